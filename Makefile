@@ -58,8 +58,8 @@ test-busy: $(READY)
 # Kill the runner around every side effect, and run 1,000 random schedules. Takes hours; `make test-long` runs a sample.
 crash-matrix: $(READY)
 	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q -n 2 tests/provision/systems/aws/test_crash_matrix.py tests/provision/systems/aws/test_crash_schedules.py \
-	  tests/provision/e2e/test_crash_whole_road.py tests/provision/guard/test_day_after_day.py
-	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/e2e/test_breakages.py tests/provision/systems/vault/test_vault_resealed.py
+	  tests/provision/e2e/test_crash_lifecycle.py tests/provision/guard/test_maintenance_sequences.py
+	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/e2e/test_breakages.py tests/provision/systems/vault/test_vault_kms_migration.py
 
 # End-to-end tests: bring-up and destroy, notebooks in a browser, installation, and every script and benchmark.
 test-long: $(READY)

@@ -34,8 +34,8 @@ from typing import Any
 from common import Document, Row, parse_options, print_results
 
 from meshlab.availability import availability
-from meshlab.availability.diagrams.compiled import compile_circuit
-from meshlab.availability.diagrams.minimal import minimal_cut_sets
+from meshlab.availability.diagrams.compiler import compile_circuit
+from meshlab.availability.diagrams.cut_sets import minimal_cut_sets
 from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.circuit import CircuitBuilder
 from meshlab.availability.trees.open_psa.read import read_open_psa
@@ -172,7 +172,7 @@ def compare_with_published(
 def time_reference_cluster() -> dict[str, float]:
     """Time all services of the reference cluster with a cold and a warm BDD cache."""
     topology = reference()
-    from meshlab.availability.exact.exact import compile_service
+    from meshlab.availability.exact.services import compile_service
 
     compile_service.cache_clear()
     _, cold_s, cold_cpu_s = time_call(lambda: availability(topology))

@@ -17,7 +17,7 @@ import simpy
 from common import Document, Row, parse_options, print_results
 from numpy.typing import NDArray
 
-from meshlab.simulate.kernels.agenda import create_queue, run_single_server, run_timers
+from meshlab.simulate.kernels.event_queue import create_queue, run_single_server, run_timers
 
 ROUNDS = 1024
 COUNTS = (10, 100, 1000, 10_000)

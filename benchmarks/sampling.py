@@ -21,7 +21,7 @@ import networkx as nx
 import numpy as np
 from common import Document, Row, parse_options, print_results, time_best_of
 
-from meshlab.availability.diagrams.compiled import compile_circuit
+from meshlab.availability.diagrams.compiler import compile_circuit
 from meshlab.availability.exact.evaluate import evaluate_probabilities
 from meshlab.availability.sampling import (
     CircuitProgram,

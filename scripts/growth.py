@@ -26,7 +26,7 @@ from typing import Any
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.processes import binaries
 from meshlab.model.errors import LiveError
-from meshlab.validation.etcd.calls import EtcdProbeClient
+from meshlab.validation.etcd.client import EtcdProbeClient
 from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.experiment import Experiment
 from meshlab.validation.vault.group import VaultProcesses

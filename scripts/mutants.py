@@ -33,7 +33,7 @@ TEST_TIMEOUT_S = 60
 _GUARD_TESTS = (
     "guard/test_guard.py",
     "guard/test_gate.py",
-    "guard/test_guards_words.py",
+    "guard/test_guard_messages.py",
     "guard/test_guard_every_plan.py",
     "guard/test_risk.py",
     "guard/test_brute_force.py",

@@ -25,12 +25,12 @@ from typing import NamedTuple
 from meshlab.emulate import lifecycle
 from meshlab.incident.cases import CASE_FILE, NO_FAULT, KnownCause, parse_known_cause, save_unranked_case
 from meshlab.incident.watch import watch
-from meshlab.live.omni.reach import create_omni_probe
+from meshlab.live.omni.accounts import create_omni_probe
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.run.drive import run_interactively
+from meshlab.provision.run.interactive import run_interactively
 from meshlab.provision.state.records import Outcome
 
 BASELINE_S = 6.0

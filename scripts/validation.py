@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from meshlab.validation.stored import (
+from meshlab.validation.results import (
     describe_experiment,
     evaluate_targets,
     format_target_row,
@@ -147,7 +147,7 @@ def _render_machines(results: Iterable[Document]) -> list[str]:
 
 def simulate(names: list[str]) -> None:
     """Recompute the simulated results in place."""
-    from meshlab.validation.cell import with_simulation
+    from meshlab.validation.runner import with_simulation
 
     for name, document in load_results(DATA).items():
         if not names or name in names:

@@ -42,9 +42,9 @@ SMOKE_COMMANDS: dict[str, list[list[str]]] = {
     ],
     "lab": [
         [PYTHON, "-m", "jupyterlab", "--version"],
-        [PYTHON, "-c", "import meshlab.views.panels.whatif, meshlab.views.panels.components.pulse"],
+        [PYTHON, "-c", "import meshlab.views.panels.whatif, meshlab.views.panels.components.heartbeat"],
     ],
-    "dask": [[PYTHON, "-c", "import distributed, meshlab.simulate.run.cluster"]],
+    "dask": [[PYTHON, "-c", "import distributed, meshlab.simulate.run.dask_jobs"]],
     "counting": [
         [PYTHON, "-c", "from meshlab.availability.exact import counting; assert counting.installed()"],
     ],

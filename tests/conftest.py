@@ -65,7 +65,7 @@ LONGEST_FIRST = (
     "emulate/kubernetes/test_faults.py",
     "emulate/pods/test_vault.py",
     "emulate/test_etcd.py",
-    "incident/rank/test_joined.py",
+    "incident/rank/test_combined_ranking.py",
     "project/test_scripts.py",
     # Scheduled after the first cluster test: idle clusters use CPU, so overlapping them is slower.
     "provision/e2e/test_through_omni.py",

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Literal
 
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
-from meshlab.simulate.raft.timed.timed import TimedGroup
+from meshlab.simulate.raft.timed.timed_group import TimedGroup
 from meshlab.simulate.tracks import Track
 
 if TYPE_CHECKING:

@@ -35,6 +35,11 @@ became a function also needs a body that calls `replacement`.
 SPLIT = {"meshlab.incident.evidence"}
 """Packages whose modules moved to several places. They import as empty packages."""
 
+RELEASED_WHOLE = {"meshlab.views.tables", "meshlab.views.plots.plan_figures"}
+"""Modules that were released with all their functions. Old names stay ordinary attributes, without a warning."""
+
+_FORMER_PARENTS = {old.rpartition(".")[0] for old in MOVED if ":" not in old}
+
 
 def install() -> None:
     """Make the old locations in `MOVED` importable. Calling it again has no effect."""
@@ -81,7 +86,7 @@ def _add_old_names(module: ModuleType) -> None:
     names: dict[str, str] = {}
     members: dict[str, dict[str, str]] = {}
     parameters: dict[str, dict[str, str]] = {}
-    for name, old in _rows_by_module()[module.__name__].items():
+    for name, old in _rows_by_module().get(module.__name__, {}).items():
         new_name = _current(old).partition(":")[2]
         if name.isidentifier():
             names[name] = old
@@ -99,7 +104,15 @@ def _add_old_names(module: ModuleType) -> None:
         setattr(owner, function, alias_parameters(vars(owner)[function], new_names))
     for class_name, new_names in members.items():
         alias_members(getattr(module, class_name), new_names)
-    _forward_attributes(module, names)
+    if module.__name__ in RELEASED_WHOLE:
+        vars(module).update(
+            {name: vars(module)[_current(old).partition(":")[2]] for name, old in names.items()}
+        )
+    elif names:
+        _forward_attributes(module, names)
+    if module.__name__ in _FORMER_PARENTS:
+        # A package that became one module still needs a path, or Python refuses to import its old submodules.
+        vars(module).setdefault("__path__", [])
 
 
 def _forward_attributes(module: ModuleType, names: dict[str, str]) -> None:
@@ -126,9 +139,10 @@ class _AliasFinder:
         if (new := _current(name)) != name:
             from importlib.util import find_spec
 
-            spec = find_spec(new)
+            spec = find_spec(new.partition(":")[0])
             return spec and ModuleSpec(name, _AliasLoader(new, spec.origin or ""), origin=spec.origin)
-        if name in _rows_by_module() and (spec := PathFinder.find_spec(name, path)):
+        has_old_names = name in _rows_by_module() or name in _FORMER_PARENTS
+        if has_old_names and (spec := PathFinder.find_spec(name, path)):
             if isinstance(spec.loader, SourceFileLoader):
                 spec.loader = _ForwardingLoader(name, spec.loader.path)
             return spec

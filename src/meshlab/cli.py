@@ -16,19 +16,19 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
-from meshlab.commands import ctrl_c, design, init, road, snapshot
+from meshlab.commands import ctrl_c, design, getting_started, init, snapshot
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as secrets
-from meshlab.commands.bringup import doctor, drift, export, holding, journals, media
+from meshlab.commands.bringup import doctor, drift, export, journals, media, pause
 from meshlab.commands.bringup import plans as bringup
 from meshlab.commands.bringup import status as cluster_status
-from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
-from meshlab.commands.failures import to_user_error
+from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, site
 from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, injecting, watching
 from meshlab.commands.incidents import evidence as saved_logs
 from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import print_error, print_notice
+from meshlab.commands.system_errors import to_user_error
 from meshlab.commands.validation import calibration, validation
 from meshlab.model.errors import MeshlabError
 from meshlab.model.extras import to_missing_extra_error
@@ -53,7 +53,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
     },
     "Capacity": {
         "availability": availability.availability,
-        "latency": planning.latency,
+        "latency": latency.latency,
         "capacity": forecast.capacity,
         "cost": cost.cost,
         "explore": explore.explore,
@@ -66,7 +66,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "apply": bringup.apply,
         "destroy": bringup.destroy,
         "status": cluster_status.status,
-        "pause": holding.pause,
+        "pause": pause.pause,
         "drift": drift.drift,
         "media": media.media,
         "export": export.export,
@@ -76,7 +76,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "journal": journals.journal,
     },
     "Incident": {"triage": saved_logs.triage, "observe": watching.observe, "advise": advising.advise},
-    "Emulate": {"demo": road.demo, "lab": road.lab},
+    "Emulate": {"demo": getting_started.demo, "lab": getting_started.lab},
     "Accuracy": {"validate": validation.validate, "calibrate": calibration.calibrate},
 }
 """The commands by help section, in the order in which `--help` lists them."""
@@ -91,7 +91,7 @@ for section, commands in COMMANDS.items():
         settings = PASS_THROUGH_SETTINGS if name == "lab" else None
         app.command(name, rich_help_panel=section, context_settings=settings)(command)
 emulation.app.command()(injecting.inject)
-app.command("hold", hidden=True)(holding.pause)
+app.command("hold", hidden=True)(pause.pause)
 for group in (app, incidents.app, emulation.app):
     for registered in group.registered_commands:
         registered.cls = Command

@@ -71,7 +71,7 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
     from meshlab.incident.post_mortem import post_mortem
     from meshlab.live.target import state_root
     from meshlab.provision.bringup import plan_bringup
-    from meshlab.provision.run.drive import run_interactively
+    from meshlab.provision.run.interactive import run_interactively
     from meshlab.provision.systems import verify
 
     def log_detail(text: str) -> None:
@@ -126,7 +126,7 @@ def _record_power_loss(
     """Record the cluster while a machine loses power. Return the incident and the fault's offset in seconds."""
     from meshlab.emulate.control import SupervisorClient
     from meshlab.incident.watch import watch
-    from meshlab.live.omni.reach import create_omni_probe
+    from meshlab.live.omni.accounts import create_omni_probe
 
     killed: list[float] = []
     waited: list[float] = []

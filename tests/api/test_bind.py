@@ -23,25 +23,25 @@ from fakes.user_clients import make_api_client, make_aws_session, make_node, mak
 from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
 from meshlab.api.live.discovery import bind_running, discover
-from meshlab.api.live.observed import observe
+from meshlab.api.live.initial_state import observe
 from meshlab.api.live.status import build_status
 from meshlab.api.scaffold import init_from_cluster
-from meshlab.live.access.ways import AccessRouter
+from meshlab.live.access.router import AccessRouter
 from meshlab.live.aws.errors import AwsError
 from meshlab.live.errors import NoRouteError
 from meshlab.live.kubernetes import KubernetesError, Timeouts
 from meshlab.live.kubernetes_bound import BoundKubernetesApi
 from meshlab.live.kubernetes_streams import open_pod_tls
-from meshlab.live.omni.reach import find_account
+from meshlab.live.omni.accounts import find_account
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import InputError, LiveError
 from meshlab.model.snapshot import Health, Snapshot, system_record
 from meshlab.provision.maintenance.reboot import plan_reboot
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.preview import summarize_plan
-from meshlab.provision.state.bound import find_missing_clients, require_clients
+from meshlab.provision.state.client_requirements import find_missing_clients, require_clients
 from meshlab.provision.state.connections import Connections
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario

@@ -17,7 +17,7 @@ from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.live.aws.credentials import AwsCredentials
-from meshlab.live.omni.reach import require_account
+from meshlab.live.omni.accounts import require_account
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.provision.state.connections import Connections

@@ -100,7 +100,7 @@ def test_an_outage_cut_off_by_the_horizon_is_flagged():
 
 def test_sealed_member_affects_only_vault_quorum():
     from meshlab.api.analysis.failures import SteadyState
-    from meshlab.api.live.observed import InitialClusterState
+    from meshlab.api.live.initial_state import InitialClusterState
 
     state = SteadyState(CLUSTER, ["master-2"], InitialClusterState(members_down=(("vault", "master-1"),)))
     assert (state.states["vault"], state.states["etcd"]) == ("no-quorum", "degraded")

@@ -12,8 +12,8 @@ import pytest
 from matplotlib.figure import Figure
 
 import meshlab
-from fakes.fake_world import make_fast_target
-from fakes.watching import write_leader_failure
+from fakes.fake_operations import make_fast_target
+from fakes.probe_samples import write_leader_failure
 from meshlab.api.incidents.drill import Drill, drill
 from meshlab.incident.record import begin_recording
 from meshlab.live.target import Target

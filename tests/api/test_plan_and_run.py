@@ -18,8 +18,8 @@ from matplotlib.figure import Figure
 from typer.testing import CliRunner
 
 import meshlab
-from fakes import fake_world
-from fakes.fake_world import FakeCloud, make_fast_target, make_plan, make_step
+from fakes import fake_operations
+from fakes.fake_operations import FakeCloud, make_fast_target, make_plan, make_step
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
 from meshlab.commands.bringup import plans as commands
@@ -43,9 +43,9 @@ from meshlab.provision.run.attach import (
 )
 from meshlab.provision.run.progress import ProgressReporter, prefix_title
 from meshlab.provision.state.approval import NotApproved, approve, format_approval_phrase
+from meshlab.provision.state.hung_writer import kill_hung_writer
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome, RecordKind
-from meshlab.provision.state.stuck import kill_hung_writer
 from meshlab.provision.state.workspace import ClientsRequired, Workspace
 from support.clock import until
 
@@ -135,7 +135,7 @@ def test_a_killed_runner_is_replaced_and_obeys_the_stop_point(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:a")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(fake_system.path / "killed"))
-    command = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
+    command = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
     plan = plan_factory("a", "b").plan
     detached = replace(target, clients=None)
     with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
@@ -248,7 +248,9 @@ def test_in_process_run_resumes_only_with_bound_clients(
 ) -> None:
     used: list[Clients] = []
     monkeypatch.setattr(
-        fake_world.NamedOperation, "perform", lambda _, context: used.append(context.target.clients) or {}
+        fake_operations.NamedOperation,
+        "perform",
+        lambda _, context: used.append(context.target.clients) or {},
     )
     monkeypatch.setattr(os, "kill", lambda *_: pytest.fail("a signal was sent"))
     plan = plan_factory("a", "b", "c")
@@ -270,7 +272,7 @@ def test_in_process_run_resumes_only_with_bound_clients(
 def test_a_kernel_that_blocks_the_journal_is_not_killed(tmp_path: Path) -> None:
     code = """
 import pathlib, sqlite3, sys
-from meshlab.provision.state.stuck import protect_this_process
+from meshlab.provision.state.hung_writer import protect_this_process
 protect_this_process(pathlib.Path(sys.argv[1]))
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
 db.executescript("PRAGMA journal_mode=WAL; BEGIN IMMEDIATE")

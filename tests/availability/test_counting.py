@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from small_circuits import brute_force_probability, circuits
 
 from meshlab.availability.diagrams.bdd import SolverStopped, TooManyNodes
-from meshlab.availability.diagrams.compiled import ModuleDecomposition, SolverLimits, compile_circuit
+from meshlab.availability.diagrams.compiler import ModuleDecomposition, SolverLimits, compile_circuit
 from meshlab.availability.exact import counting, solve
 from meshlab.availability.exact.counting import CnfFormula, encode_cnf, solve_by_counting
 from meshlab.availability.exact.evaluate import evaluate_probabilities

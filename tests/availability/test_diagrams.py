@@ -11,12 +11,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from small_circuits import brute_force_probability, circuits, iter_failure_sets
 
-from meshlab.availability.diagrams import compiled as module
+from meshlab.availability.diagrams import compiler as module
 from meshlab.availability.diagrams.bdd import TRUE_EDGE, BddManager, Diagram, SolverStopped, TooManyNodes
-from meshlab.availability.diagrams.compiled import SolverLimits, compile_circuit, compile_modules, is_coherent
+from meshlab.availability.diagrams.compiler import SolverLimits, compile_circuit, compile_modules, is_coherent
+from meshlab.availability.diagrams.cut_sets import minimal_cut_sets
 from meshlab.availability.diagrams.factoring import factor_circuit
 from meshlab.availability.diagrams.grouping import group_private_arguments
-from meshlab.availability.diagrams.minimal import minimal_cut_sets
 from meshlab.availability.diagrams.modules import find_modules
 from meshlab.availability.diagrams.ordering import propose_orders
 from meshlab.availability.exact.bounds import _ModuleBounder

@@ -12,7 +12,7 @@ import pytest
 
 from meshlab.availability import availability, structure, tolerance
 from meshlab.availability.exact.evaluate import evaluate_probabilities
-from meshlab.availability.exact.exact import compile_service
+from meshlab.availability.exact.services import compile_service
 from meshlab.availability.sampling import CircuitProgram, sample
 from meshlab.availability.trees.formula import find_single_points, holds, list_events, to_failure_circuit
 from meshlab.availability.trees.rates import collect_rates, to_unavailabilities

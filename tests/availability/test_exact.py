@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from meshlab.availability import availability, structure
-from meshlab.availability.diagrams.compiled import compile_circuit
+from meshlab.availability.diagrams.compiler import compile_circuit
 from meshlab.availability.exact.evaluate import evaluate_probabilities
 from meshlab.availability.exact.mission import analyse_mission, outages_per_second
 from meshlab.availability.trees.formula import (

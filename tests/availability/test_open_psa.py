@@ -6,13 +6,13 @@ import re
 from pathlib import Path
 
 import pytest
-from scram_beside import run_scram
+from scram_runner import run_scram
 
 from meshlab.availability import structure
-from meshlab.availability.diagrams.compiled import compile_circuit
-from meshlab.availability.diagrams.minimal import minimal_cut_sets
-from meshlab.availability.exact.exact import availability
+from meshlab.availability.diagrams.compiler import compile_circuit
+from meshlab.availability.diagrams.cut_sets import minimal_cut_sets
 from meshlab.availability.exact.importance import compute_importance
+from meshlab.availability.exact.services import availability
 from meshlab.availability.exact.solve import solve
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.availability.trees.open_psa.write import to_open_psa

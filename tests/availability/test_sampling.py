@@ -10,11 +10,11 @@ from math import prod
 
 import numpy as np
 import pytest
-from sampling_twin import collect_causes, is_serving
+from sampling_reference import collect_causes, is_serving
 
 from meshlab import cli
 from meshlab.availability import availability, structure
-from meshlab.availability.diagrams.compiled import compile_circuit
+from meshlab.availability.diagrams.compiler import compile_circuit
 from meshlab.availability.exact.evaluate import evaluate_probabilities
 from meshlab.availability.sampling import (
     CircuitProgram,

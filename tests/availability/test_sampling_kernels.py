@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from numba import njit
-from sampling_twin import SplitMixStream, count_failed_meshes, count_failed_samples, iter_weights
+from sampling_reference import SplitMixStream, count_failed_meshes, count_failed_samples, iter_weights
 from small_circuits import circuits
 
 from meshlab.availability.sampling import CircuitProgram, MeshModel, QuorumRequirement

@@ -80,7 +80,7 @@ def test_dask_simulation_matches_local(scheduler: str) -> None:
 
 @pytest.fixture
 def set_timeout(monkeypatch: pytest.MonkeyPatch) -> Callable[[float], None]:
-    return lambda seconds: monkeypatch.setattr("meshlab.simulate.run.cluster._CONNECT_TIMEOUT_S", seconds)
+    return lambda seconds: monkeypatch.setattr("meshlab.simulate.run.dask_jobs._CONNECT_TIMEOUT_S", seconds)
 
 
 def test_unreachable_scheduler_suggests_starting_one(

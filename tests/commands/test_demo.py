@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import make_fast_target
+from fakes.fake_operations import make_fast_target
 from meshlab import demo, reference
 
 
@@ -29,7 +29,7 @@ def test_fault_is_injected_once_after_the_baseline(
     control = SimpleNamespace(call=lambda _, body: injected.append(body) or {"text": "lost power"})
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     monkeypatch.setattr("meshlab.emulate.control.SupervisorClient.load", lambda _: control)
-    monkeypatch.setattr("meshlab.live.omni.reach.create_omni_probe", lambda _: None)
+    monkeypatch.setattr("meshlab.live.omni.accounts.create_omni_probe", lambda _: None)
     messages: list[str] = []
     _, at = demo._record_power_loss(
         reference(), make_fast_target(tmp_path), tmp_path, tmp_path, messages.append

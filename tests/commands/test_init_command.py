@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from command_line import CliResult
 
-from meshlab.commands import road
+from meshlab.commands import getting_started
 from meshlab.importers import import_design
 from meshlab.model.spec import data_file, dump, load
 from meshlab.model.spec.write import to_spec_dict
@@ -138,7 +138,9 @@ def test_lab_offers_to_create_a_project(
 ) -> None:
     started = []
     monkeypatch.setattr(
-        road.subprocess, "run", lambda args, **_: started.append(args) or SimpleNamespace(returncode=0)
+        getting_started.subprocess,
+        "run",
+        lambda args, **_: started.append(args) or SimpleNamespace(returncode=0),
     )
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     monkeypatch.setattr(sys, "stdin", io.StringIO(f"{reply}\n"))

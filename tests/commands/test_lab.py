@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.commands.road import build_lab_command, build_lab_environment
+from meshlab.commands.getting_started import build_lab_command, build_lab_environment
 
 
 def test_parent_of_notebook_folder_is_served(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from command_line import CliResult
 
-from fakes.saved_night import write_evidence
+from fakes.sample_evidence import write_evidence
 from meshlab.incident.pipeline import analyse_files
 from support.clock import WAIT_TIMEOUT_S, until
 

@@ -26,17 +26,17 @@ from meshlab.model import InputError
 from meshlab.model.formats import VERSIONS, NewerFormat, make_format_marker
 from meshlab.model.spec import load, reference
 from meshlab.parameters import Parameters
-from meshlab.parameters.measured import with_file
+from meshlab.parameters.overrides import with_file
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import BadPlan, Plan
 from meshlab.provision.run.attach import attach, find_open_plan, list_open_runs
 from meshlab.provision.run.stops import StopPoints
-from meshlab.provision.state.copies import EncryptedSnapshotStore
 from meshlab.provision.state.journal import Journal, JournalDamaged
-from meshlab.provision.state.mend import repair_journal
+from meshlab.provision.state.journal_repair import repair_journal
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.state.seal import verify
 from meshlab.provision.state.secret_store import SecretStore
+from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.state.workspace import Workspace
 from meshlab.simulate import load_scenario
 

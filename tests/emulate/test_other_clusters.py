@@ -9,7 +9,7 @@ from typing import Literal
 import pytest
 
 from meshlab.api import embedded
-from meshlab.emulate import own_loopback, requirements, reservations
+from meshlab.emulate import host_loopback, requirements, reservations
 from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.pods.vault import localise
@@ -19,7 +19,7 @@ from meshlab.live.target import NoTarget, Target
 from meshlab.model import Firewall, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.firewall import build_ingress_rules
 from meshlab.provision.systems.effects import resolve_effects
@@ -79,8 +79,8 @@ def test_unsupported_spec_is_rejected_before_start(old: str, new: str, names: st
 
 def test_shared_pod_network_yields_distinct_addresses() -> None:
     other = parse(dump(reference()).replace("10.20.", "10.21.").replace("10.40.", "10.41."))
-    assert set(own_loopback.list_required_addresses(reference())).isdisjoint(
-        own_loopback.list_required_addresses(other)
+    assert set(host_loopback.list_required_addresses(reference())).isdisjoint(
+        host_loopback.list_required_addresses(other)
     )
 
 

@@ -11,11 +11,11 @@ import pytest
 
 from fakes.talos_site import until
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.faults.in_force import ClusterFaultInjector
+from meshlab.emulate.faults.injector import ClusterFaultInjector
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.emulate.talos.facts import publish_disks
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
+from meshlab.emulate.talos.status_resources import publish_disks
 from meshlab.live.talos.resources import DISK, TALOS_TYPES
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference

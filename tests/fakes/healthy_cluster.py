@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from meshlab.live.aws import compute
-from meshlab.live.aws.names import PrivateZone
+from meshlab.live.aws.dns import PrivateZone
 from meshlab.live.aws.objects import (
     ElasticIp,
     Gateway,
@@ -40,7 +40,7 @@ from meshlab.provision.systems.aws.instances import LaunchTemplate as LaunchTemp
 from meshlab.provision.systems.aws.preflight import AwsPreflight
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Found
-from meshlab.provision.systems.vault.keeping import POLICY, ROLE_PATH
+from meshlab.provision.systems.vault.scheduled_snapshots import POLICY, ROLE_PATH
 
 RUNNING = SimpleNamespace(state="Running", health=SimpleNamespace(healthy=True))
 

@@ -20,7 +20,7 @@ from meshlab.emulate.kubernetes.client.leader import ElectionTimes
 from meshlab.emulate.kubernetes.controllers.managers import EmulatedManagers, ManagerTimes
 from meshlab.emulate.kubernetes.controllers.nodelifecycle import NodeTimes
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTimes, NodeFacts
-from meshlab.emulate.kubernetes.node.serving import KubeletTls
+from meshlab.emulate.kubernetes.node.kubelet_server import KubeletTls
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer, dial_loopback
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, ControlPlaneTls
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage

@@ -16,8 +16,8 @@ from meshlab.emulate.omni.service import Omni
 from meshlab.live import private_file
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.client import OmniClient
-from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
 from meshlab.model import Topology

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from fakes.fake_world import make_fast_target
+from fakes.fake_operations import make_fast_target
 from fakes.omni_site import FakeNodes
 from fakes.talos_site import TalosTestSite, shared_bundle, start_talos_site
 from meshlab.emulate.omni.joining import join
@@ -19,8 +19,8 @@ from meshlab.emulate.omni.service import Omni
 from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.emulate.talos.machine import Machine
 from meshlab.live import private_file
+from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.client import OmniClient
-from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.model.components import MachineGroup

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 from meshlab.simulate.raft.messages import NOBODY, MessageType, RaftMessage
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import RaftRole
-from meshlab.simulate.raft.timed import quiet
+from meshlab.simulate.raft.timed import quiescence
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.host import RaftHost
-from meshlab.simulate.raft.timed.timed import TimedGroup
+from meshlab.simulate.raft.timed.timed_group import TimedGroup
 
 if TYPE_CHECKING:
     import numpy as np
@@ -191,11 +191,11 @@ class TimerGroup(TimedGroup):
     def update_leader(self, leader: RaftHost, now: float) -> None:
         """Retry the reachable followers that are behind, and start the lease countdown if quorum is lost."""
         lacked_quorum = leader.lacks_quorum
-        quiet.update_responders(self, leader, now)
+        quiescence.update_responders(self, leader, now)
         if leader.lacks_quorum and not lacked_quorum:
             self._start_lease_countdown(leader, now)
         for host in self.hosts.values():
-            if host is leader or host.member_id in leader.seeking or quiet.is_in_sync(leader, host):
+            if host is leader or host.member_id in leader.seeking or quiescence.is_in_sync(leader, host):
                 continue
             if (
                 leader.is_active
@@ -214,8 +214,8 @@ class TimerGroup(TimedGroup):
             if leader.incarnation != incarnation:
                 return
             leader.seeking.discard(host.member_id)
-            if leader.is_leader and leader.is_active and not quiet.is_in_sync(leader, host):
-                self.send(leader, quiet.build_heartbeat(leader, host), now)
+            if leader.is_leader and leader.is_active and not quiescence.is_in_sync(leader, host):
+                self.send(leader, quiescence.build_heartbeat(leader, host), now)
 
         return attempt
 

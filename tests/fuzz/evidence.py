@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-from spoiling import mutate
+from mutators import mutate
 
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import FileParser

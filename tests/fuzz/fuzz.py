@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from watched import CPU_TIMEOUT_S, KINDS, MEMORY_LIMIT_BYTES, FuzzCase, FuzzOutcome, FuzzWorker
+from fuzz_process import CPU_TIMEOUT_S, KINDS, MEMORY_LIMIT_BYTES, FuzzCase, FuzzOutcome, FuzzWorker
 
 
 @dataclass

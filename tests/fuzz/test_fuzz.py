@@ -9,13 +9,13 @@ import random
 from collections.abc import Iterator
 
 import pytest
+from fuzz_process import KINDS, MEMORY_LIMIT_BYTES, FuzzCase, FuzzWorker
+from fuzz_targets import SYNTAX_BY_KIND
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
-from sound_documents import load_seeds
-from sound_files import THIRD_PARTY_SEEDS
-from spoiling import mutate
-from taking import SYNTAX_BY_KIND
-from watched import KINDS, MEMORY_LIMIT_BYTES, FuzzCase, FuzzWorker
+from mutators import mutate
+from seed_documents import load_seeds
+from third_party_seeds import THIRD_PARTY_SEEDS
 
 MUTATIONS = 500
 NATIVE_KINDS = tuple(kind for kind in KINDS if kind not in THIRD_PARTY_SEEDS)

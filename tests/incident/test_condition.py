@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from fakes.watching import (
+from fakes.probe_samples import (
     END_S,
     REFUSED,
     TIMED_OUT,

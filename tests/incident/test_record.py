@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from fakes.watching import UP, record_leader_failure, write_leader_failure
+from fakes.probe_samples import UP, record_leader_failure, write_leader_failure
 from meshlab.incident.collect.observe.connections import ObserverConnections
 from meshlab.incident.collect.observe.probes import NoResponseError
 from meshlab.incident.collect.observe.samples import read_samples

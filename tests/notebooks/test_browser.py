@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from every_way import (
+from accessibility_checks import (
     OUTPUT,
     audit_accessibility,
     choose_theme,

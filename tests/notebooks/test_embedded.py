@@ -17,7 +17,7 @@ from types import ModuleType
 from typing import Any
 
 import pytest
-from every_way import OUTPUT, audit_accessibility, find_horizontal_overflow
+from accessibility_checks import OUTPUT, audit_accessibility, find_horizontal_overflow
 from notebook_lab import (
     JupyterLabServer,
     find_axe_violations,

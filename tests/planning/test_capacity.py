@@ -14,7 +14,7 @@ from meshlab.model import Disk, Distribution, Topology
 from meshlab.model.spec import reference
 from meshlab.parameters import Parameters
 from meshlab.planning.capacity import Resource, fits, forecast, recoveries
-from meshlab.planning.capacity.claims import DAY_S
+from meshlab.planning.capacity.consumption import DAY_S
 from meshlab.planning.clients import RowSelector
 from meshlab.planning.sampling import GrowthSampler, triangular_quantile
 from meshlab.planning.tables import RangeRow, WorkloadRowKey, classify_sources, load_growth_table

@@ -21,8 +21,8 @@ from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, p
 from meshlab.planning.explore.data_centre import erlang_loss, with_chain_replicas, with_spare_workers
 from meshlab.planning.explore.designs import generate_designs
 from meshlab.planning.explore.dimensions import select_dimensions
-from meshlab.planning.explore.front import compute_objectives, find_dominators
 from meshlab.planning.explore.measures import DesignMeasurer
+from meshlab.planning.explore.pareto import compute_objectives, find_dominators
 from meshlab.planning.latency import latency
 from meshlab.planning.reference_date import today
 

@@ -10,8 +10,8 @@ import pytest
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import reference
 from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, parse_limits
-from meshlab.planning.explore.bounds import summarise_constraints
-from meshlab.planning.explore.words import format_design_row, format_headings, format_rejections
+from meshlab.planning.explore.constraint_summary import summarise_constraints
+from meshlab.planning.explore.formatting import format_design_row, format_headings, format_rejections
 from meshlab.planning.latency import latency
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 

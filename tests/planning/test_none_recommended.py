@@ -6,7 +6,7 @@ import pytest
 
 from meshlab.model.spec import reference
 from meshlab.planning.explore import Exploration, explore, parse_limits
-from meshlab.planning.explore.words import count_rejections, format_recommendation, format_rejections
+from meshlab.planning.explore.formatting import count_rejections, format_recommendation, format_rejections
 from meshlab.planning.report import Answers, Table, answers, capacity_plan
 from meshlab.planning.report.document import to_plain_text
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fakes import fake_world
-from fakes.fake_world import FakeCloud, make_fast_target
+from fakes import fake_operations
+from fakes.fake_operations import FakeCloud, make_fast_target
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
@@ -32,4 +32,4 @@ def cluster() -> Topology:
 
 @pytest.fixture
 def fake_runner() -> tuple[str, str]:
-    return (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
+    return (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))

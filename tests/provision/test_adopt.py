@@ -23,7 +23,7 @@ from meshlab.model.spec import load
 from meshlab.provision.adopt import discover_cluster, store_credentials
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.connections import TALOSCONFIG
 from meshlab.provision.systems.session import open_context
 from support import clock

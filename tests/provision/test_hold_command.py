@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_plan, make_small_plan, make_step
-from meshlab.commands.bringup.holding import pause
+from fakes.fake_operations import FakeCloud, make_plan, make_small_plan, make_step
+from meshlab.commands.bringup.pause import pause
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file

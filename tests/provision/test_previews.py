@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from fakes.fake_world import FakeCloud, make_small_plan
+from fakes.fake_operations import FakeCloud, make_small_plan
 from fakes.user_clients import state  # noqa: F401
 from meshlab import Cluster
 from meshlab.cli import app
@@ -19,9 +19,9 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.state.approval import NotApproved
+from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.journal import Journal, JournalError
 from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.state.stuck import protect_this_process
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import open_context
 from support.addresses import network

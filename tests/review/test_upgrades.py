@@ -15,8 +15,8 @@ from meshlab.model import Topology
 from meshlab.model.errors import InputError
 from meshlab.model.spec import reference
 from meshlab.review import Finding
+from meshlab.review.compatibility import find_compatibility_range, parse_version
 from meshlab.review.upgrade import CHANGES, Rehearsal, rehearse
-from meshlab.review.versions.compatibility import find_compatibility_range, parse_version
 
 HERE = Path(__file__).parent
 EXAMPLES = {

@@ -9,7 +9,7 @@ from typing import Any
 
 from fakes import pki
 from fakes.kubelab import KubeLab, count_connections, wait_for
-from fakes.storm import ScriptedFaultInjector
+from fakes.scripted_faults import ScriptedFaultInjector
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer
 from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.live.kubernetes import KubernetesApi, Timeouts, connect

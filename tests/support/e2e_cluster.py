@@ -7,7 +7,7 @@ import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from fakes.fake_world import get_crash_marker
+from fakes.fake_operations import get_crash_marker
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, load

@@ -20,7 +20,7 @@ from meshlab.emulate.processes.binaries import MissingBinary, find
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.vault import InitKeys, VaultClient, VaultError
-from meshlab.provision.manifests.keeper import AUDIT_FILE
+from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE
 from support import clock, needs
 
 SERVERS = ("bao", pytest.param("vault", marks=pytest.mark.vendor))

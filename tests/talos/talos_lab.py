@@ -26,7 +26,7 @@ from meshlab.live.talos.resources import VOLUME_STATUS
 from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import MeshlabError
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import layout
 from meshlab.provision.systems.talos.disks import OccupiedDisk, check_disks

@@ -7,10 +7,10 @@ from functools import partial
 import pytest
 from talos_lab import Lab
 
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.layout import parse_size
-from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store
 
 KEY_BEFORE_SNAPSHOT = "/meshlab-test/before-snapshot"
 KEY_AFTER_SNAPSHOT = "/meshlab-test/after-snapshot"

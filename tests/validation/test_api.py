@@ -12,7 +12,7 @@ from typer.testing import CliRunner
 
 from meshlab.cli import app
 from meshlab.validation.api.model import ApiModel
-from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.experiment import Experiment
 from support.processes import find_descendants
 

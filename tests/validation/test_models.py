@@ -12,7 +12,7 @@ from meshlab.simulate.raft_groups.commit_latency import (
     sample_put_latencies,
 )
 from meshlab.validation.etcd.commit import simulate_commit_latency
-from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.etcd.model import EtcdModel
 from meshlab.validation.experiment import Experiment
 from meshlab.validation.vault.model import VaultModel

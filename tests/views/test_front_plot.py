@@ -7,7 +7,7 @@ import pytest
 
 from meshlab.model.spec import reference
 from meshlab.planning.explore import Limits, explore
-from meshlab.views.plots.front import plot_pareto_front
+from meshlab.views.plots.pareto_front import plot_pareto_front
 
 
 def test_designs_are_plotted_at_cost_and_downtime() -> None:

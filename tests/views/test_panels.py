@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from ipywidgets import Widget
 
-from fakes import fake_world
-from fakes.fake_world import CANARY, FakeCloud, make_fast_target, make_plan, make_small_plan, make_step
+from fakes import fake_operations
+from fakes.fake_operations import CANARY, FakeCloud, make_fast_target, make_plan, make_small_plan, make_step
 from meshlab.incident.record import HEADER_FILE, Incident
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, CallerIdentity
@@ -26,22 +26,22 @@ from meshlab.model.timeline import Event
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.run import others
+from meshlab.provision.run import remote_runs
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase
 from meshlab.provision.state.records import Outcome
-from meshlab.views.panels.breaking import BreakPanel
 from meshlab.views.panels.bringup import BringUpPanel
+from meshlab.views.panels.components.expected_state import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.gate import NotYet
-from meshlab.views.panels.components.lit import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS
 from meshlab.views.panels.components.step_preview import StepImpacts, render_step_preview
 from meshlab.views.panels.components.steps import STEP_SYMBOLS
 from meshlab.views.panels.failures import FailurePanel
+from meshlab.views.panels.fault_injection import BreakPanel
 from meshlab.views.panels.incident import IncidentPanel
 from meshlab.views.panels.scenarios import ScenarioPanel
 from support.clock import WAIT_TIMEOUT_S, until
 
-RUNNER = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
+RUNNER = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
 
 
 @pytest.fixture(scope="module")
@@ -427,8 +427,8 @@ def test_failed_panel_follows_other_operator(
             yield f"ana@laptop works on this cluster: Upgrade Talos ({done} of 2 steps)"
             shown.append(panel._status.value)
 
-    monkeypatch.setattr(others, "describe_remote_run", lambda *_: "ana@laptop")
-    monkeypatch.setattr(others, "follow_remote_run", following)
+    monkeypatch.setattr(remote_runs, "describe_remote_run", lambda *_: "ana@laptop")
+    monkeypatch.setattr(remote_runs, "follow_remote_run", following)
     plan = make_plan(make_step(world.path, "vpc", "secret"))
     panel = make_panel(plan, cluster, target)
     panel.widget()

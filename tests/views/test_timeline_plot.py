@@ -11,7 +11,7 @@ from matplotlib.colors import to_rgba
 from meshlab.model import Estimate, Event, Interval, IntervalBuilder, State, Timeline
 from meshlab.model.spec import reference
 from meshlab.model.timeline import NOT_CREATED_YET
-from meshlab.views.panels.components.lanes import TimelineImage
+from meshlab.views.panels.components.timeline_image import TimelineImage
 from meshlab.views.plots.outages import plot_outages
 from meshlab.views.plots.time_axis import find_active_span
 from meshlab.views.plots.timeline import STATE_LETTERS, plot_timeline, select_default_lanes

@@ -33,7 +33,7 @@ class Accuracy(Table):
     """The accuracy targets, and in how many experiments each is met. Returned by `meshlab.accuracy`."""
 
     def __init__(self) -> None:
-        from meshlab.validation.stored import evaluate_targets, format_target_row, load_compared_results
+        from meshlab.validation.results import evaluate_targets, format_target_row, load_compared_results
 
         self.experiments = load_compared_results()
         rows = [
@@ -72,7 +72,7 @@ class Accuracy(Table):
         Takes about ten seconds, on loopback only, and needs the ``emulate`` extra.
         """
         with arguments.explain_missing_extras():
-            from meshlab.validation.live import evaluate_checks, run_quick_validation
+            from meshlab.validation.quick_check import evaluate_checks, run_quick_validation
 
             run = await run_quick_validation()
         times = ", ".join(f"{ms:,.0f} ms" for ms in run["real"]["leader_after_ms"])

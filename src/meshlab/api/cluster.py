@@ -9,7 +9,7 @@ from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
 from meshlab.api.arguments import explain_missing_extras
 from meshlab.model import Machine, MeshlabError, Topology
-from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model.snapshot import Snapshot as CapturedState
     from meshlab.provision.media import BootMedia
-    from meshlab.provision.plan.draft import Mode
+    from meshlab.provision.plan.builder import Mode
 
 
 class NotBound(MeshlabError):
@@ -421,7 +421,7 @@ class Cluster(Analyses):
 
     def _observe_state(self, design: Topology) -> InitialClusterState | None:
         if self.captured is not None:
-            from meshlab.api.live.observed import observe
+            from meshlab.api.live.initial_state import observe
 
             return observe(design, self.captured)
         with explain_missing_extras():

@@ -13,7 +13,7 @@ from meshlab.api.cluster import Cluster
 from meshlab.api.design import get_topology_fields
 from meshlab.model import InputError, Machine, Topology, spec
 from meshlab.model.snapshot import Snapshot
-from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from meshlab.importers.partial_spec import PartialSpec

@@ -7,7 +7,7 @@ provides Monte Carlo estimates, and `crews` models a limited number of repair cr
 
 from __future__ import annotations
 
-from meshlab.availability.exact.exact import ServiceAvailability, availability, availability_notes
+from meshlab.availability.exact.services import ServiceAvailability, availability, availability_notes
 from meshlab.availability.exact.structure import structure
 from meshlab.availability.exact.tolerance import tolerance
 

@@ -205,7 +205,7 @@ def import_(
     `meshlab import cluster.yaml apps.yaml -o full.yaml`.
     """
     from meshlab.importers import import_design
-    from meshlab.importers.told import summarize_import
+    from meshlab.importers.summary import summarize_import
     from meshlab.model.spec import dump
 
     ensure_writable(output)

@@ -352,7 +352,7 @@ def inject_log(
 @app.command()
 def seal(as_json: Json = False) -> None:
     """Seal the active Vault pod; `meshlab apply` unseals it. Example: `meshlab emulate seal`"""
-    from meshlab.commands.bringup.mishaps import seal_vault
+    from meshlab.commands.bringup.operator_faults import seal_vault
 
     pod = seal_vault(_find_state_directory())
     print_result({"pod": pod}, as_json, f"{pod} is sealed")
@@ -361,7 +361,7 @@ def seal(as_json: Json = False) -> None:
 @app.command("remove-peer")
 def remove_peer(machine: ControlPlaneNode, as_json: Json = False) -> None:
     """Remove a running Vault pod from its Raft cluster. Example: `meshlab emulate remove-peer master-2`"""
-    from meshlab.commands.bringup.mishaps import remove_vault_peer
+    from meshlab.commands.bringup.operator_faults import remove_vault_peer
 
     remove_vault_peer(machine, _find_state_directory())
     _inject_fault({"fault": "remove-peer", "component": machine}, as_json)
@@ -370,7 +370,7 @@ def remove_peer(machine: ControlPlaneNode, as_json: Json = False) -> None:
 @app.command()
 def stop(machine: ControlPlaneNode, as_json: Json = False) -> None:
     """Stop an instance through the emulated EC2 API. Example: `meshlab emulate stop master-2`"""
-    from meshlab.commands.bringup.mishaps import stop_instance
+    from meshlab.commands.bringup.operator_faults import stop_instance
 
     instance = stop_instance(machine, _find_state_directory())
     print_result(

@@ -17,7 +17,7 @@ from meshlab.emulate import requirements
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.instances import EmulatedInstance, PowerHooks
 from meshlab.emulate.aws.settings import AwsSettings
-from meshlab.emulate.kubernetes.own_objects import build_cni_placeholder
+from meshlab.emulate.kubernetes.system_manifests import build_cni_placeholder
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.network.addresses import RANGES, find_private_range, loopback
 from meshlab.emulate.network.api_faults import ApiFaultInjector
@@ -34,7 +34,7 @@ from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
 from meshlab.emulate.timings import Timings
 from meshlab.live import private_file
-from meshlab.live.omni.reach import KEY_FILE
+from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions

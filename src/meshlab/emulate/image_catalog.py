@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import re
 
-from meshlab.review.versions.compatibility import (
+from meshlab.review.compatibility import (
     find_compatibility_range,
     format_version,
     load_compatibility_ranges,

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
-from meshlab.emulate import own_loopback, requirements, reservations, running
+from meshlab.emulate import host_loopback, requirements, reservations, running
 from meshlab.emulate.control import CONTROL_FILE, EmulatorNotRunningError, SupervisorClient
 from meshlab.emulate.reservations import TALOS_PORT as TALOS_PORT
 from meshlab.emulate.running import MARKER_FILE as MARKER_FILE
@@ -117,7 +117,7 @@ def _start_supervisor(
         emulator = Emulator.from_directory(folder) or Emulator(folder, None)
         raise EmulatorConflict(f"{emulator} is already running; delete it with `{emulator.stop_command}`")
     clean(folder)
-    own_loopback.require_addresses(own_loopback.list_required_addresses(topology))
+    host_loopback.require_addresses(host_loopback.list_required_addresses(topology))
     log = folder / "supervisor.log"
     spec = folder / running.SPEC_FILE
     argv = [sys.executable, "-P", "-m", running.SUPERVISOR_MODULE, str(folder), str(spec), *options]

@@ -17,7 +17,7 @@ from meshlab.emulate.network.addresses import RANGES, find_private_range, loopba
 from meshlab.live.talos.config_schema.minors import MINORS
 from meshlab.model import LiveError, Topology
 from meshlab.model.suggestions import suggest_names
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.review.compatibility import parse_version
 
 _PRIVATE_RANGES_TEXT = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
 _DNS_LABEL_PATTERN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"

@@ -11,7 +11,7 @@ import contextlib
 import socket
 from collections.abc import Iterator
 
-from meshlab.emulate import own_loopback
+from meshlab.emulate import host_loopback
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.ports import RESERVATION_PORT
 from meshlab.emulate.running import Emulator, EmulatorConflict
@@ -32,7 +32,7 @@ def reserve_addresses(topology: Topology) -> Iterator[list[int]]:
     machines = {loopback(machine.address) for machine in topology.machines}
     with contextlib.ExitStack() as stack:
         descriptors = []
-        for host in dict.fromkeys(own_loopback.list_required_addresses(topology)):
+        for host in dict.fromkeys(host_loopback.list_required_addresses(topology)):
             reservation = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
             _bind(reservation, host, RESERVATION_PORT, topology)
             descriptors.append(reservation.fileno())

@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING
 from meshlab.emulate.kubernetes.objects import protobuf, selectors, status
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server import tables
-from meshlab.emulate.kubernetes.server.answers import (
+from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
+from meshlab.emulate.kubernetes.server.responses import (
     JSON,
     build_response,
     encode_json,
     get_table_include_policy,
     serve_discovery,
 )
-from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
 from meshlab.emulate.kubernetes.server.watching import INITIAL_EVENTS_END
 from meshlab.emulate.kubernetes.storage.events import to_events_v1
 from meshlab.emulate.saved_logs import SavedLogOptions, parse_count, parse_flag, read_log_rows

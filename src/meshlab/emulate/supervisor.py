@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.control import SupervisorClient
-from meshlab.emulate.faults.in_force import ClusterFaultInjector
+from meshlab.emulate.faults.injector import ClusterFaultInjector
 from meshlab.emulate.network.fabric import PortTaken
 from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.emulate.pods.pod_spec import is_openbao

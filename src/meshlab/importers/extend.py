@@ -15,7 +15,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.observed import HARDWARE, without_observed_values
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
-from meshlab.model.spec.sound import find_spec_violations
+from meshlab.model.spec.topology_checks import find_spec_violations
 from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("needs", "min_ready", "startup", "reliability", "source")

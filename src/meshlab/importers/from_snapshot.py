@@ -9,7 +9,7 @@ from meshlab.importers.configs.kubectl import import_snapshot
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.extend import extend_topology, without_gaps
 from meshlab.importers.partial_spec import check_machine_limit, merge
-from meshlab.importers.possible import build_valid_topology
+from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
 from meshlab.model.scope import NODE_STATES

@@ -44,8 +44,8 @@ from meshlab.importers.graphml import to_graphml
 from meshlab.importers.interface import Exporter, Imported, Importer
 from meshlab.importers.node_link import to_node_link
 from meshlab.importers.partial_spec import PartialSpec, check_machine_limit, merge
-from meshlab.importers.possible import build_valid_topology
 from meshlab.importers.to_mermaid import to_mermaid
+from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.model.components import Application, Machine, Workload
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import JSON_LIMITS, Limits, make_limit_error, read_bytes, read_text

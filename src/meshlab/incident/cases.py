@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.loading import get_stored_options
@@ -26,8 +26,8 @@ from meshlab.model.formats import check_document
 from meshlab.model.parsing import read_json
 from meshlab.model.suggestions import suggest_names
 from meshlab.parameters import Parameters
+from meshlab.simulate.scenario.dump import dump_scenario
 from meshlab.simulate.scenario.scenario import Scenario
-from meshlab.simulate.scenario.written import dump_scenario
 
 CASE_FILE = "case.json"
 SCENARIO_FILE = "scenario.yaml"

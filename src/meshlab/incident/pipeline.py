@@ -15,11 +15,11 @@ from typing import Any
 
 from meshlab.incident.catalogue.table import Catalogue, load_catalogue
 from meshlab.incident.collect.files.store import INDEX_FILE, LOGS_FOLDER
-from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.collect.observe.samples import WatchSamples, is_samples_file, read_samples
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.detect.capture import Capture, capture_state, detect_unreported_failures
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, sort_in_log_order
-from meshlab.incident.detect.metrics import exclude_mixed_clusters
+from meshlab.incident.detect.metric_gaps import exclude_mixed_clusters
 from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.incident.detect.signatures import scan
 from meshlab.incident.detect.state import (

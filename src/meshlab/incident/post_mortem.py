@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.pipeline import read_incident
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.rank.simulation.explain import Explanation

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.collect.observe.samples import WatchSamples
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.detect.observations import detect_recorded_findings
 from meshlab.incident.detect.table import sort_findings

@@ -13,8 +13,8 @@ from meshlab.incident.collect.collection import collect
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.collect.files.store import LOGS_FOLDER
 from meshlab.incident.collect.observe.connections import ObserverConnections, connect
-from meshlab.incident.collect.observe.observed import samples_to_timeline
 from meshlab.incident.collect.observe.observer import Observer, Progress
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.collect.systems import open_live_sources
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.record import SAMPLES_FILE, Incident, begin_recording

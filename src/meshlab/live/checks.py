@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from meshlab.review.versions.compatibility import find_compatibility_range, format_version, parse_version
+from meshlab.review.compatibility import find_compatibility_range, format_version, parse_version
 
 Status = Literal["pass", "fail", "unknown"]
 

@@ -124,7 +124,7 @@ class Parameters:
     def with_file(self, path: str | Path) -> Parameters:
         """Return the table updated from a calibration or CSV file.
 
-        Deprecated: use ``meshlab.parameters.measured.with_file(parameters, path)``.
+        Deprecated: use ``meshlab.parameters.overrides.with_file(parameters, path)``.
         """
         updated: Parameters = replacement("meshlab.parameters:Parameters.with_file")(self, path)
         return updated

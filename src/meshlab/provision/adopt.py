@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from meshlab.live.access.ways import AccessRouter
+from meshlab.live.access.router import AccessRouter
 from meshlab.live.secret import Secret
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
 from meshlab.provision.compare import has_only_checks, is_wait_step
 from meshlab.provision.notices import NO_STATE_MESSAGE
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.run.attach import find_open_plan
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG

@@ -20,22 +20,22 @@ from meshlab.provision.notices import AWS_ONLY_HINT
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ordering import order_free_steps_first
 from meshlab.provision.ownership import find_unowned, read_cluster_resources
-from meshlab.provision.plan.draft import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.plan import PENDING_ACTIONS, Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import build_plan
 from meshlab.provision.run.billing import DESTROY_POLICY_HINT
 from meshlab.provision.systems import verify
-from meshlab.provision.systems.aws.authors import describe_last_change
-from meshlab.provision.systems.aws.reaching import require_reachable_machines
+from meshlab.provision.systems.aws.attribution import describe_last_change
+from meshlab.provision.systems.aws.reachability import require_reachable_machines
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_leftover_check
-from meshlab.provision.systems.aws.variants import require_supported_design
-from meshlab.provision.systems.kubernetes.strangers import find_unknown_nodes
+from meshlab.provision.systems.aws.unsupported import require_supported_design
+from meshlab.provision.systems.kubernetes.unknown_nodes import find_unknown_nodes
 from meshlab.provision.systems.omni.steps import describe_omni_leftovers
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.secret_store.steps import SECRET_STORE_DURATION
 from meshlab.provision.systems.table import SYSTEMS
-from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store
 from meshlab.review.interface import is_specified, join_names
 
 

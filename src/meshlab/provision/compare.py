@@ -9,10 +9,9 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
 from meshlab.live.clients import describe_unbound
-from meshlab.once import SingleFlightCache
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.bound import get_required_systems
+from meshlab.provision.state.client_requirements import get_required_systems
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import SETTLED
 from meshlab.provision.state.secret_store import SecretStoreError
@@ -29,6 +28,7 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
+from meshlab.single_flight import SingleFlightCache
 
 _OMNI_KUBECONFIG = "omni/kubeconfig"
 PROBE_THREADS_PER_SYSTEM = 4

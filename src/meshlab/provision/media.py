@@ -12,7 +12,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
 from meshlab.provision.state.connections import JOIN_TOKEN

@@ -58,8 +58,8 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.model.components import LoadBalancer
     from meshlab.provision.compare import has_only_checks
     from meshlab.provision.drain_preview import format_drain_notices
-    from meshlab.provision.systems.aws.variants import list_scaling_groups
-    from meshlab.provision.systems.chains.anew import describe_resyncs
+    from meshlab.provision.systems.aws.unsupported import list_scaling_groups
+    from meshlab.provision.systems.chains.resync import describe_resyncs
     from meshlab.provision.unapplied import describe_unapplied_settings
 
     if has_only_checks(plan):

@@ -13,7 +13,7 @@ from meshlab.live.clients import describe_unbound
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.manifests.vault import NAMESPACE
-from meshlab.provision.plan.draft import CannotPlan, Mode
+from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.run.status import read_run_status
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.systems.context import OperationContext
@@ -27,8 +27,8 @@ from meshlab.provision.systems.vault.operations import fetch_health
 MAX_ATTEMPTS = 3
 """Requests are retried because a busy machine or network may drop one."""
 
-ItemT = TypeVar("Part")
-ResponseT = TypeVar("Answer")
+ItemT = TypeVar("ItemT")
+ResponseT = TypeVar("ResponseT")
 VaultPodStatus = Literal["leads", "has data", "empty", "silent"]
 
 

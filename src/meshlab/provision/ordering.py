@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.phases import AWS_NETWORK, prepares_machines
 from meshlab.provision.plan.step import Step
 

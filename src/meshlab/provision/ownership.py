@@ -13,11 +13,10 @@ from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from meshlab.model import LiveError
-from meshlab.once import SingleFlightCache
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.bound import get_required_systems
+from meshlab.provision.state.client_requirements import get_required_systems
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
@@ -32,6 +31,7 @@ from meshlab.provision.systems.omni.locks import read_locks
 from meshlab.provision.systems.omni.ownership import find_omni_cluster
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import MissingPrerequisiteError, StepFailed
+from meshlab.single_flight import SingleFlightCache
 
 T = TypeVar("T")
 ALLOWED_WITHOUT_STATE = frozenset(

@@ -11,7 +11,7 @@ from meshlab.model import MeshlabError, Topology
 from meshlab.provision.compare import compare, compare_with_results, is_wait_step
 from meshlab.provision.observed_state import ObservedState, observe_cluster
 from meshlab.provision.ownership import NotOwned, check_plan, find_unowned
-from meshlab.provision.plan.draft import Mode, PlanBuilder
+from meshlab.provision.plan.builder import Mode, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan, Purpose, sort_topologically
 from meshlab.provision.run.attach import find_open_plan
 from meshlab.provision.run.lease_backends import can_reach_aws, has_aws_steps

@@ -12,10 +12,10 @@ from meshlab.model.errors import InputError
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.maintenance.rotation.authority import CaComponent
+    from meshlab.provision.maintenance.rotation.ca import CaComponent
     from meshlab.provision.maintenance.snapshots import SnapshotSubject
     from meshlab.provision.maintenance.upgrade import Software
-    from meshlab.provision.plan.draft import Mode
+    from meshlab.provision.plan.builder import Mode
     from meshlab.provision.plan.plan import Plan
 
 RecoverySystem = Literal["etcd", "vault"]
@@ -140,15 +140,15 @@ class PlanRequest:
         from meshlab.provision.maintenance import (
             clocks,
             defragment,
-            members,
+            disk_space,
+            etcd_members,
             reboot,
             retire,
-            room,
             snapshots,
             upgrade,
         )
-        from meshlab.provision.maintenance.recovery import etcd, vault_copy
-        from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
+        from meshlab.provision.maintenance.recovery import etcd, vault_restore
+        from meshlab.provision.maintenance.rotation import ca, jwt, seal, shares
 
         if any(step.operation == "strongbox.adopt" for step in plan):
             return cls(adopt=True)
@@ -159,20 +159,20 @@ class PlanRequest:
         if plan.purpose == "recovery":
             if recovery := etcd.get_recovery_arguments(plan, topology):
                 return cls(recover="etcd", lost=recovery[0], snapshot=recovery[1])
-            return cls(recover="vault", snapshot=vault_copy.get_restored_snapshot(plan))
+            return cls(recover="vault", snapshot=vault_restore.get_restored_snapshot(plan))
         if seal.get_target_seal(plan):
             return cls(reseal=True)
         if defragment.is_defragmentation_plan(plan):
             return cls(defragment=True)
-        if members.is_member_repair_plan(plan):
+        if etcd_members.is_member_repair_plan(plan):
             return cls(mend_members=True)
         if clocks.is_clock_sync_plan(plan):
             return cls(mend_clocks=True)
-        if machine := room.get_wiped_machine(plan):
+        if machine := disk_space.get_wiped_machine(plan):
             return cls(make_room=machine)
         if jwt.is_jwt_rotation_plan(plan):
             return cls(rotate_jwt=True)
-        if ca_system := authority.get_rotated_component(plan):
+        if ca_system := ca.get_rotated_component(plan):
             return cls(rotate_ca=ca_system)
         if snapshot_system := snapshots.get_snapshot_subject(plan):
             return cls(save=snapshot_system)
@@ -205,15 +205,15 @@ class PlanRequest:
         from meshlab.provision.maintenance import (
             clocks,
             defragment,
-            members,
+            disk_space,
+            etcd_members,
             reboot,
             retire,
-            room,
             snapshots,
             upgrade,
         )
-        from meshlab.provision.maintenance.recovery import etcd, vault, vault_copy
-        from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
+        from meshlab.provision.maintenance.recovery import etcd, vault, vault_restore
+        from meshlab.provision.maintenance.rotation import ca, jwt, seal, shares
 
         if self.adopt:
             return plan_adoption(topology, target, mode)
@@ -235,7 +235,7 @@ class PlanRequest:
         if self.reseal:
             return seal.plan_reseal(topology, target)
         if self.rotate_ca:
-            return authority.plan_rotation(topology, target, self.rotate_ca)
+            return ca.plan_rotation(topology, target, self.rotate_ca)
         if self.rotate_jwt:
             return jwt.plan_jwt_rotation(topology, target)
         if self.save:
@@ -243,13 +243,13 @@ class PlanRequest:
         if self.defragment:
             return defragment.plan_defragmentation(topology, target)
         if self.mend_members:
-            return members.plan_member_repair(topology, target)
+            return etcd_members.plan_member_repair(topology, target)
         if self.mend_clocks:
             return clocks.plan_clock_sync(topology, target)
         if self.make_room:
-            return room.plan_ephemeral_wipe(topology, target, self.make_room)
+            return disk_space.plan_ephemeral_wipe(topology, target, self.make_room)
         if self.recover == "vault" and self.snapshot:
-            return vault_copy.plan_restore(topology, target, self.snapshot)
+            return vault_restore.plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":
             return vault.plan_vault_recovery(topology, target)
         if self.recover:

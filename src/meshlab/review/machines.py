@@ -11,7 +11,7 @@ from meshlab.model.instances import get_instance_size
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes, humanize_duration
-from meshlab.review.endpoint.host import find_machine_by_host
+from meshlab.review.endpoint_host import find_machine_by_host
 from meshlab.review.interface import Finding, is_specified, join_names, review_rule
 
 GIB = 2.0**30

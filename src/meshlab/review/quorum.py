@@ -10,7 +10,7 @@ from itertools import combinations
 from meshlab.model.components import MachineGroup
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, is_specified, join_names, list_location_fields, review_rule
-from meshlab.review.voting import find_etcd_groups
+from meshlab.review.raft_groups import find_etcd_groups
 
 MAX_VOTERS = 7
 

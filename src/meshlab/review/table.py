@@ -6,18 +6,18 @@ from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,
     coverage,
+    endpoint,
     firewall,
     machines,
     management,
     network,
     quorum,
+    storage,
     vault,
+    versions,
     workloads,
 )
-from meshlab.review.endpoint import rules as endpoint
 from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule
-from meshlab.review.storage import rules as storage
-from meshlab.review.versions import rules as versions
 
 RULES: tuple[Rule, ...] = (
     network.check_cilium_bypasses_kubespan,

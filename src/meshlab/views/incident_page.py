@@ -7,7 +7,7 @@ from pathlib import Path
 
 from meshlab.model import State
 from meshlab.reporting.html import render
-from meshlab.views.panels.components.lanes import TimelineImage
+from meshlab.views.panels.components.timeline_image import TimelineImage
 from meshlab.views.panels.incident import TIMELINE_ALT_TEXT, IncidentPanel
 from meshlab.views.state_badges import render_svg
 

@@ -294,7 +294,7 @@ def proposals(report: Report) -> Sheet:
 
 def targets(results: Iterable[tuple[str, list[tuple[str, float, bool]]]]) -> Sheet:
     """Tabulate the validation targets and the number of experiment cells that meet each."""
-    from meshlab.validation.stored import format_target_row
+    from meshlab.validation.results import format_target_row
 
     rows = []
     for title, cell_results in results:

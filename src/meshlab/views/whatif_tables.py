@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from html import escape
 
-from meshlab.availability.exact.exact import MINUTES_PER_YEAR
+from meshlab.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.planning.capacity import Resource, summarise_capacity
 from meshlab.planning.latency import Latency
 from meshlab.planning.report.chapters.demand import LIKELY
@@ -21,7 +21,7 @@ from meshlab.planning.report.formatting import (
     years,
 )
 from meshlab.planning.whatif import WhatIfResult
-from meshlab.planning.whatif.quick import COMPARISON_SAMPLES
+from meshlab.planning.whatif.evaluator import COMPARISON_SAMPLES
 from meshlab.reporting.html import Cell, html_table
 from meshlab.views.interval_bar import render_interval_bar
 

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from listed_chain import solve_reference_chain
+from reference_crew_chain import solve_reference_chain
 from small_circuits import circuits
 
 from meshlab.availability.crews import Crews, RepairOrder, availability_with_crews, solve_crew_chain

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from scram_beside import run_scram
+from scram_runner import run_scram
 from small_models import document_xml, gate_xml, solve_files, tree_xml, write_model
 
 EXPRESSIONS = {

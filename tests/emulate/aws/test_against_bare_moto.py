@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 
 from fakes.awslab import IMAGE, AwsLab, BackgroundLoop, make_client
 from meshlab.emulate.aws.moto.backend import MotoBackend
-from meshlab.emulate.network.hidden import UnixSocketProxy
+from meshlab.emulate.network.unix_proxy import UnixSocketProxy
 
 
 def _create_network(ec2: Any) -> dict[str, str]:

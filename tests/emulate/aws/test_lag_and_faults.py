@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError, ConnectionClosedError
 
 from fakes.awslab import AwsLab, expect_error_code
-from fakes.storm import ScriptedFaultInjector
+from fakes.scripted_faults import ScriptedFaultInjector
 from meshlab.emulate.aws.settings import AwsTimings
 from meshlab.emulate.aws.visibility import MAX_STALENESS_S
 from meshlab.emulate.network.api_faults import ApiFault

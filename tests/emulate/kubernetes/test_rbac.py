@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import make_fast_target
+from fakes.fake_operations import make_fast_target
 from fakes.kubelab import KubeLab
 from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect
@@ -21,7 +21,7 @@ from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.policies import build_rbac_objects
-from meshlab.provision.run import lease_backends, turn
+from meshlab.provision.run import distributed_lease, lease_backends
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.lease import Busy
 from meshlab.provision.state.workspace import Workspace
@@ -144,7 +144,7 @@ def test_missing_lease_permission_blocks_run(issuer: KubeconfigIssuer, tmp_path:
         issuer.admin.delete("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
         with open_context(issuer.grant(permissions), "hybrid") as context:
             for _ in range(2):  # Create the lease, then update it.
-                with turn.DistributedLease(
+                with distributed_lease.DistributedLease(
                     lease_backends.KubernetesLeaseBackend(lambda: context.connections.kubernetes),
                     Workspace(tmp_path),
                     str,

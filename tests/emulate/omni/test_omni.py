@@ -16,20 +16,20 @@ import pytest
 
 from fakes import talos_site
 from fakes.omni_site import start_omni_site, wait_for_cleanup
-from fakes.storm import ScriptedFaultInjector
+from fakes.scripted_faults import ScriptedFaultInjector
 from fakes.talos_site import call, shared_bundle, until
 from meshlab.emulate.network.api_faults import ApiFault
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.talos.api.errors import TalosRpcError
-from meshlab.live.access.ways import AccessRouter
+from meshlab.live.access.router import AccessRouter
 from meshlab.live.errors import NoRouteError
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.authors import read_authors
 from meshlab.live.omni.client import OmniClient, OmniError
-from meshlab.live.omni.door import connect_through_omni
 from meshlab.live.omni.signature import ServiceAccount
+from meshlab.live.omni.talos_proxy import connect_through_omni
 from meshlab.live.secret import Secret
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.machine_config import generate_machine_config

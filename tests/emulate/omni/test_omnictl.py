@@ -11,8 +11,8 @@ import pytest
 
 from fakes.omni_site import OmniSite, start_omni_site, wait_for_cleanup, with_machine_class
 from fakes.talos_site import call, until
-from meshlab.emulate.omni.kinds import RESOURCE_TYPES
-from meshlab.live.omni import clusters, labelled, template
+from meshlab.emulate.omni.resource_types import RESOURCE_TYPES
+from meshlab.live.omni import clusters, machine_labels, template
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.resources import INSTALL_DISK
 from meshlab.live.omni.signature import ServiceAccount
@@ -118,7 +118,7 @@ def test_clients_agree_on_optional_template_features(by: str, tmp_path: Path) ->
             omnictl.file.write_text(text)
             await omnictl.template("validate")
             if by == "omnictl":
-                (tmp_path / "classes.yaml").write_text(labelled.as_yaml(extra))
+                (tmp_path / "classes.yaml").write_text(machine_labels.as_yaml(extra))
                 await omnictl.run("apply", "-f", str(tmp_path / "classes.yaml"))
                 await omnictl.template("sync")
             else:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.storm import ScriptedFaultInjector
+from fakes.scripted_faults import ScriptedFaultInjector
 from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until
 from meshlab.emulate.network.api_faults import ApiFault
 from meshlab.emulate.network.fabric import Fabric

@@ -14,7 +14,7 @@ from meshlab.model import InputError
 from meshlab.model.components import Application, LoadBalancer, MachineGroup
 from meshlab.model.spec import parse
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from support.imported_diagrams import find_gap_fields, get_roles, import_diagram
 
 

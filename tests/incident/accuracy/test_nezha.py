@@ -9,7 +9,12 @@ from pathlib import Path
 from statistics import fmean
 
 import pytest
-from marks import DiagnosisScore, compute_calibration_error, compute_reliability_bins, compute_top_k_accuracy
+from diagnosis_scores import (
+    DiagnosisScore,
+    compute_calibration_error,
+    compute_reliability_bins,
+    compute_top_k_accuracy,
+)
 from nezha import LabelledFault, build_topology, load_faults, write_clock, write_incident
 
 from meshlab.incident.cases import list_ranking_entries

@@ -14,9 +14,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from marks import DiagnosisScore, compute_top_k_accuracy, format_accuracy_table, score_ranking
+from diagnosis_scores import DiagnosisScore, compute_top_k_accuracy, format_accuracy_table, score_ranking
 
-from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.cases import NO_FAULT, find_cases, load_case
 from meshlab.incident.pipeline import analyse_recording
 from meshlab.incident.rank.joined import explained

@@ -7,7 +7,7 @@ import shlex
 from collections import defaultdict
 
 import pytest
-from found_in import build_evidence
+from detector_harness import build_evidence
 
 from meshlab.incident.advise.actions import build_advice
 from meshlab.incident.catalogue.schema import RuleReader, fault_from_dict, fault_to_dict

@@ -6,7 +6,7 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from found_in import make_detector, run_detectors
+from detector_harness import make_detector, run_detectors
 
 from meshlab.incident.advise.actions import build_advice, build_check_command
 from meshlab.incident.detect.table import detect_findings

@@ -17,7 +17,7 @@ from meshlab.incident.collect import systems as reaching
 from meshlab.incident.collect.collection import CollectedEvidence, FetchOutcome
 from meshlab.incident.collect.collectors import machines
 from meshlab.incident.collect.collectors.interface import LiveSources
-from meshlab.incident.collect.files.places import infer_origin
+from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.store.ingest import ingest
 from meshlab.live.target import Target
 from meshlab.model import Topology

@@ -14,7 +14,7 @@ from fakes.talos_site import shared_bundle, start_talos_site
 from meshlab.emulate.network.addresses import loopback
 from meshlab.incident.collect.collection import collect
 from meshlab.incident.collect.collectors.interface import LiveSources
-from meshlab.incident.collect.files.places import infer_origin
+from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.pipeline import analyse_files
 from meshlab.incident.store.ingest import ingest
 from meshlab.live.talos.client import TalosClient

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import make_kubeconfig
+from fakes.fake_operations import make_kubeconfig
 from fakes.talos_site import shared_bundle
 from meshlab.live.aws.credentials import AwsCredentials
-from meshlab.live.omni.reach import KEY_FILE
+from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki

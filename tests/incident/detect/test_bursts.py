@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from found_in import EMPTY_TOPOLOGY, make_detector, run_detectors
+from detector_harness import EMPTY_TOPOLOGY, make_detector, run_detectors
 
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN_TIME, Evidence, IncidentFinding

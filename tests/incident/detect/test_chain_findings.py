@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
-from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds
+from meshlab.incident.detect.chains import heights, limits, missing_peers, rejected_blocks, rewinds
 from meshlab.incident.detect.machines import kills
 from meshlab.model.spec import reference
 from meshlab.model.states import State
@@ -224,7 +224,7 @@ RESTARTED = make_tron_line(
 def test_unsupported_rule_is_a_missed_upgrade() -> None:
     log = make_rejection("03:00:00") + RESTARTED + make_rejection("05:00:09")
     (finding,) = run_detectors(
-        refusals.detect_missed_upgrades, {"node.json": make_node_info("06:00", 699), "tron.log": log}
+        rejected_blocks.detect_missed_upgrades, {"node.json": make_node_info("06:00", 699), "tron.log": log}
     )
     assert mentions(
         finding,
@@ -248,8 +248,8 @@ def test_state_mismatch_is_not_a_missed_upgrade() -> None:
         "node.json": make_node_info("06:00", 699),
         "tron.log": make_rejection("03:00:00", 700, reason) + make_rejection("05:00:09", 700, reason),
     }
-    assert not run_detectors(refusals.detect_missed_upgrades, files)
-    (finding,) = run_detectors(refusals.detect_rejected_blocks, files)
+    assert not run_detectors(rejected_blocks.detect_missed_upgrades, files)
+    (finding,) = run_detectors(rejected_blocks.detect_rejected_blocks, files)
     assert mentions(finding, "again", "05:00:09Z", reason)
 
 
@@ -258,7 +258,7 @@ def test_passing_rejected_block_ends_finding() -> None:
         "node.json": make_node_info("06:00", 900, "4.8.0"),
         "tron.log": make_rejection("03:00:00") + make_rejection("05:00:09"),
     }
-    (finding,) = run_detectors(refusals.detect_missed_upgrades, files)
+    (finding,) = run_detectors(rejected_blocks.detect_missed_upgrades, files)
     assert mentions(finding, "resumed", "06:00:00Z")
     assert finding.end is not None
 
@@ -281,7 +281,8 @@ RETH = (
 
 def test_engine_timeouts_follow_from_missed_fork() -> None:
     (finding,) = run_detectors(
-        refusals.detect_missed_upgrades, {"reth.log": RETH, "lighthouse.log": FORK + SYNCING + ENGINE_TIMEOUT}
+        rejected_blocks.detect_missed_upgrades,
+        {"reth.log": RETH, "lighthouse.log": FORK + SYNCING + ENGINE_TIMEOUT},
     )
     assert finding.kind == "missed-fork"
     assert "7,200 slots (1 day) behind" in finding.text
@@ -290,7 +291,7 @@ def test_engine_timeouts_follow_from_missed_fork() -> None:
 
 @pytest.mark.parametrize("log", [FORK, SYNCING + ENGINE_TIMEOUT], ids=["a stray peer", "no fork"])
 def test_stray_block_or_timeout_is_not_a_missed_fork(log: str) -> None:
-    assert not run_detectors(refusals.detect_missed_upgrades, {"lighthouse.log": log})
+    assert not run_detectors(rejected_blocks.detect_missed_upgrades, {"lighthouse.log": log})
 
 
 def test_constant_polled_height_is_a_stall() -> None:
@@ -358,7 +359,8 @@ def make_no_consensus_log(*minutes: int, lacks: str = "no consensus updates rece
 def test_consensus_client_exit_stalls_geth() -> None:
     crash = SYSTEMD + "lighthouse.service: Main process exited, code=exited, status=1/FAILURE\n"
     (stall,) = run_detectors(
-        partners.detect_missing_peers, {"syslog.log": crash, "geth.log": make_no_consensus_log(5, 10, 15)}
+        missing_peers.detect_missing_peers,
+        {"syslog.log": crash, "geth.log": make_no_consensus_log(5, 10, 15)},
     )
     assert mentions(
         stall,
@@ -375,11 +377,11 @@ def test_consensus_client_exit_stalls_geth() -> None:
 
 def test_missing_client_at_startup_is_ignored() -> None:
     after_start = make_no_consensus_log(5, 7, lacks="never received consensus updates")
-    assert not run_detectors(partners.detect_missing_peers, {"geth.log": after_start})
+    assert not run_detectors(missing_peers.detect_missing_peers, {"geth.log": after_start})
     # This message means that geth received updates earlier and has since waited for minutes.
-    assert run_detectors(partners.detect_missing_peers, {"geth.log": make_no_consensus_log(5)})
+    assert run_detectors(missing_peers.detect_missing_peers, {"geth.log": make_no_consensus_log(5)})
     assert not run_detectors(
-        partners.detect_missing_peers, {"geth.log": make_no_consensus_log(5, 15), "lighthouse.log": FORK}
+        missing_peers.detect_missing_peers, {"geth.log": make_no_consensus_log(5, 15), "lighthouse.log": FORK}
     )
 
 
@@ -406,13 +408,14 @@ def test_single_tron_state_mismatch_is_reported() -> None:
         "04:24:10.986 ERROR [pool-1] [net](Manager.java:281) Process block failed, Num:27,ID:001a, reason: "
     )
     (finding,) = run_detectors(
-        refusals.detect_rejected_blocks, {"tron.log": f"{refused}Different resultCode.\n"}
+        rejected_blocks.detect_rejected_blocks, {"tron.log": f"{refused}Different resultCode.\n"}
     )
     assert mentions(finding, "rejects block 27")
     assert run_detectors(
-        refusals.detect_rejected_blocks, {"tron.log": f"{refused}account [T9] has insufficient balance[3]\n"}
+        rejected_blocks.detect_rejected_blocks,
+        {"tron.log": f"{refused}account [T9] has insufficient balance[3]\n"},
     )
-    assert not run_detectors(refusals.detect_rejected_blocks, {"tron.log": f"{refused}too early.\n"})
+    assert not run_detectors(rejected_blocks.detect_rejected_blocks, {"tron.log": f"{refused}too early.\n"})
 
 
 def test_version_disconnects_are_a_missed_upgrade() -> None:
@@ -439,5 +442,5 @@ def test_version_disconnects_are_a_missed_upgrade() -> None:
     ],
 )
 def test_single_ethereum_state_mismatch_is_reported(line: str) -> None:
-    (finding,) = run_detectors(refusals.detect_rejected_blocks, {"node.log": f"{line}\n"})
+    (finding,) = run_detectors(rejected_blocks.detect_rejected_blocks, {"node.log": f"{line}\n"})
     assert mentions(finding, "rejects", "slot 27" if "slot" in line else "block 27")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from found_in import mentions, run_detectors
+from detector_harness import mentions, run_detectors
 
 from meshlab.incident.detect import changes
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
 from meshlab.incident.detect import clocks
 

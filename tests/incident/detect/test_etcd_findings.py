@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
 from meshlab.incident.pipeline import analyse_files

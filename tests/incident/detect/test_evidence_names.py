@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from found_in import build_evidence
+from detector_harness import build_evidence
 
 MEMBER_LIST = "5be1f0c2a7d94c31, started, north, https://192.0.2.21:2380, https://192.0.2.21:2379, false\n"
 HEARTBEAT_ERROR = "2026-05-02T03:04:05.250Z [ERROR] storage.raft: failed to heartbeat to: "

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.store.folded import MAX_UNFOLDED_LINES, FoldableLine, fold_lines
+from meshlab.incident.store.burst_folding import MAX_UNFOLDED_LINES, FoldableLine, fold_lines
 
 
 def make_line(at: float, text: str) -> FoldableLine:

@@ -6,9 +6,9 @@ import json
 from collections.abc import Sequence
 
 import pytest
-from found_in import mentions, run_detectors
+from detector_harness import mentions, run_detectors
 
-from meshlab.incident.detect import measures, metrics, ways
+from meshlab.incident.detect import metric_gaps, metric_symptoms, network_latency
 from meshlab.incident.detect.etcd import peers
 
 LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
@@ -37,7 +37,7 @@ def make_gap(before: int, after: int) -> Sequence[int | None]:
 
 def test_unchanged_counter_rules_out_events_in_gap() -> None:
     (finding,) = run_detectors(
-        metrics.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)))
+        metric_gaps.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)))
     )
     assert (finding.kind, finding.component, finding.state) == ("observation-gap", "etcd", None)
     assert mentions(
@@ -56,7 +56,7 @@ def test_unchanged_counter_rules_out_events_in_gap() -> None:
 )
 def test_counter_change_across_gap_is_described(before: int, after: int, expected: str) -> None:
     (finding,) = run_detectors(
-        metrics.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(before, after)))
+        metric_gaps.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(before, after)))
     )
     assert finding.text.endswith(expected)
 
@@ -64,7 +64,8 @@ def test_counter_change_across_gap_is_described(before: int, after: int, expecte
 def test_recording_rule_does_not_fill_gap() -> None:
     quantile = make_series("etcd_disk_wal_fsync_duration_seconds:p99", *[0] * 16)
     (finding,) = run_detectors(
-        metrics.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), quantile)
+        metric_gaps.detect_metric_gaps,
+        make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), quantile),
     )
     assert mentions(finding, "4 min 30 s")
 
@@ -75,7 +76,7 @@ def test_alert_starting_in_gap_is_listed() -> None:
     )
     before = make_series("ALERTS", 1, 1, 1, alertname="etcdSlow", alertstate="firing", target="")
     (finding,) = run_detectors(
-        metrics.detect_metric_gaps,
+        metric_gaps.detect_metric_gaps,
         make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), fires, before),
     )
     assert finding.text.endswith(": etcdManyLeaders")
@@ -84,14 +85,14 @@ def test_alert_starting_in_gap_is_listed() -> None:
 def test_one_missing_series_is_not_a_gap() -> None:
     other = make_series("etcd_server_has_leader", *[1] * 16)
     assert not run_detectors(
-        metrics.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), other)
+        metric_gaps.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), other)
     )
 
 
 def test_gap_of_one_member_names_that_member() -> None:
     others = [make_series(LEADER_CHANGES, *[7] * 16, target=f"192.0.2.{number}:2381") for number in (2, 3)]
     (finding,) = run_detectors(
-        metrics.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), *others)
+        metric_gaps.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), *others)
     )
     assert finding.component == "192.0.2.1"
 
@@ -99,7 +100,7 @@ def test_gap_of_one_member_names_that_member() -> None:
 def test_failed_scrapes_show_prometheus_was_running() -> None:
     scraped = make_series("up", *[1] * 4, *[0] * 8, *[1] * 4)
     (finding,) = run_detectors(
-        metrics.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), scraped)
+        metric_gaps.detect_metric_gaps, make_query_file(make_series(LEADER_CHANGES, *make_gap(7, 7)), scraped)
     )
     assert mentions(finding, "unknown", "scrapes failed")
 
@@ -109,7 +110,7 @@ def test_gap_of_all_members_names_etcd() -> None:
         make_series(LEADER_CHANGES, *make_gap(7, 7), target=f"192.0.2.{number}:2381") for number in (1, 2, 3)
     ]
     load = make_series("node_load1", *[7] * 16, target="192.0.2.1:9100")
-    (finding,) = run_detectors(metrics.detect_metric_gaps, make_query_file(*members, load))
+    (finding,) = run_detectors(metric_gaps.detect_metric_gaps, make_query_file(*members, load))
     assert finding.component == "etcd"
 
 
@@ -124,24 +125,26 @@ def test_simultaneous_gaps_are_merged() -> None:
     )
     assert [
         finding.component
-        for finding in run_detectors(metrics.detect_metric_gaps, make_query_file(*all_series))
+        for finding in run_detectors(metric_gaps.detect_metric_gaps, make_query_file(*all_series))
     ] == ["8 targets"]
 
 
 def test_has_leader_gauge_shows_missing_leader() -> None:
     (finding,) = run_detectors(
-        measures.detect_metric_symptoms, make_query_file(make_series("etcd_server_has_leader", 1, 1, 0, 0))
+        metric_symptoms.detect_metric_symptoms,
+        make_query_file(make_series("etcd_server_has_leader", 1, 1, 0, 0)),
     )
     assert (finding.kind, finding.component) == ("no-leader", "192.0.2.1")
     assert not run_detectors(
-        measures.detect_metric_symptoms, make_query_file(make_series("etcd_server_has_leader", 1, 1, 1))
+        metric_symptoms.detect_metric_symptoms,
+        make_query_file(make_series("etcd_server_has_leader", 1, 1, 1)),
     )
 
 
 def test_never_scraped_job_is_an_observation_gap() -> None:
     proxy = make_up_series("kube-proxy", "192.0.2.1:10249", 0, 0, 0)
     kubelet = make_up_series("kubelet", "192.0.2.1:10250", 1, 1, 1)
-    (finding,) = run_detectors(measures.detect_scrape_failures, make_query_file(proxy, kubelet))
+    (finding,) = run_detectors(metric_symptoms.detect_scrape_failures, make_query_file(proxy, kubelet))
     assert (finding.kind, finding.component, finding.state) == ("observation-gap", "kube-proxy", None)
 
 
@@ -151,7 +154,7 @@ def test_all_targets_down_is_a_lost_machine() -> None:
         make_up_series("node", "192.0.2.1:2", 1, 0, 0),
     )
     (finding,) = run_detectors(
-        measures.detect_scrape_failures,
+        metric_symptoms.detect_scrape_failures,
         make_query_file(*failing, make_up_series("node", "192.0.2.2:2", 1, 1, 1)),
     )
     assert (finding.component, finding.fault) == ("192.0.2.1", "machine-lost")
@@ -160,18 +163,20 @@ def test_all_targets_down_is_a_lost_machine() -> None:
 def test_down_alert_with_targets_up_is_false_alarm() -> None:
     fires = make_series("ALERTS", 1, 1, alertname="MembersDown", alertstate="firing", target="", job="etcd")
     (finding,) = run_detectors(
-        measures.detect_false_alerts, make_query_file(fires, make_up_series("etcd", "192.0.2.1:2381", 1, 1))
+        metric_symptoms.detect_false_alerts,
+        make_query_file(fires, make_up_series("etcd", "192.0.2.1:2381", 1, 1)),
     )
     assert finding.kind == "false-alarm"
     assert not run_detectors(
-        measures.detect_false_alerts, make_query_file(fires, make_up_series("etcd", "192.0.2.1:2381", 1, 0))
+        metric_symptoms.detect_false_alerts,
+        make_query_file(fires, make_up_series("etcd", "192.0.2.1:2381", 1, 0)),
     )
 
 
 def test_pod_at_cpu_limit_is_throttled() -> None:
     cpu = [0.1, 0.2, 0.98, 0.99]
     (finding,) = run_detectors(
-        measures.detect_metric_symptoms,
+        metric_symptoms.detect_metric_symptoms,
         make_query_file(make_series("container_cpu_of_limit", *cpu, target="", pod="vault-0")),
     )
     assert (finding.kind, finding.component) == ("throttled", "vault-0")
@@ -204,7 +209,7 @@ def test_slow_paths_are_attributed_to_common_endpoint(late: list[tuple[str, str]
             for pair in pairs
         )
     )
-    (finding,) = run_detectors(ways.detect_slow_network, files)
+    (finding,) = run_detectors(network_latency.detect_slow_network, files)
     assert (finding.component, finding.fault) == (component, "slow-way")
 
 
@@ -217,7 +222,7 @@ def test_member_with_high_peer_rtt_is_identified() -> None:
 
     members = [f"192.0.2.{number}" for number in (1, 2, 3)]
     (finding,) = run_detectors(
-        ways.detect_slow_network,
+        network_latency.detect_slow_network,
         make_query_file(*(make_rtt_series(a, b) for a in members for b in members if a != b)),
     )
     assert finding.component == "192.0.2.3"

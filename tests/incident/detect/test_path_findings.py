@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from found_in import mentions, run_detectors
+from detector_harness import mentions, run_detectors
 
 from meshlab.incident.detect import paths
 from meshlab.model.spec import reference

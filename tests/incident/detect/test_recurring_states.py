@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from found_in import EMPTY_TOPOLOGY
+from detector_harness import EMPTY_TOPOLOGY
 
 from meshlab.incident.detect import mesh
-from meshlab.incident.detect.chains import refusals
+from meshlab.incident.detect.chains import rejected_blocks
 from meshlab.incident.detect.interface import Detector, Evidence
 from meshlab.incident.detect.machines import instances
 from meshlab.incident.detect.vault import seals
@@ -41,10 +41,12 @@ def test_missed_fork_is_separate_from_next_rejection() -> None:
     first = [make_row(at, "geth", "bad-block", block=700, too_old="fork") for at in (1, 2)]
     first.append(make_row(3, "geth", "state", block=800))
     fork = [make_row(at, "geth", "bad-block", block=900, too_old="fork") for at in (8, 9)]
-    assert detect_periods(refusals.detect_missed_upgrades, *first, *fork) == [(1, 3), (8, None)]
+    assert detect_periods(rejected_blocks.detect_missed_upgrades, *first, *fork) == [(1, 3), (8, None)]
     other = [make_row(at, "geth", "bad-block", block=900) for at in (8, 9)]
-    assert detect_periods(refusals.detect_missed_upgrades, *first, *other) == [(1, 3)]
-    assert [start for start, _ in detect_periods(refusals.detect_rejected_blocks, *first, *other)] == [8]
+    assert detect_periods(rejected_blocks.detect_missed_upgrades, *first, *other) == [(1, 3)]
+    assert [start for start, _ in detect_periods(rejected_blocks.detect_rejected_blocks, *first, *other)] == [
+        8
+    ]
 
 
 def test_only_same_ec2_check_starts_new_impairment() -> None:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
-from meshlab.incident.detect.vault import peers, seals, servers, terms
+from meshlab.incident.detect.vault import elections, peers, seals, servers
 from meshlab.model.states import State
 
 PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"
@@ -34,7 +34,7 @@ ACTIVE = make_line(46, "core: post-unseal setup complete")
 
 def test_restarted_follower_deposes_healthy_leader() -> None:
     files = {"vault-0.log": APPEND_FAILED + DEPOSED, "vault-2.log": UNSEALED + CAMPAIGN + ACTIVE}
-    (finding,) = run_detectors(terms.detect_disruptive_rejoins, files)
+    (finding,) = run_detectors(elections.detect_disruptive_rejoins, files)
     assert finding.component == "vault-2"
     assert mentions(finding, "restarted", "14 s")
     assert mentions(finding, "vault-0", "newer term", "stepped down")
@@ -46,14 +46,14 @@ def test_partitioned_follower_deposes_leader() -> None:
         "storage.raft: heartbeat timeout reached, starting election: last-leader-addr=vault-0 last-leader-id=x",
     )
     (finding,) = run_detectors(
-        terms.detect_disruptive_rejoins, {"vault-0.log": DEPOSED, "vault-2.log": early_campaign + ACTIVE}
+        elections.detect_disruptive_rejoins, {"vault-0.log": DEPOSED, "vault-2.log": early_campaign + ACTIVE}
     )
     assert mentions(finding, "vault-2", "unreachable", "election")
 
 
 def test_connected_follower_is_not_a_disruptive_rejoin() -> None:
     assert not run_detectors(
-        terms.detect_disruptive_rejoins, {"vault-0.log": DEPOSED, "vault-2.log": CAMPAIGN + ACTIVE}
+        elections.detect_disruptive_rejoins, {"vault-0.log": DEPOSED, "vault-2.log": CAMPAIGN + ACTIVE}
     )
 
 
@@ -63,19 +63,19 @@ def test_quorum_loss_is_not_a_disruptive_rejoin() -> None:
         "vault-0.log": APPEND_FAILED + quorum_lost + DEPOSED,
         "vault-2.log": UNSEALED + CAMPAIGN + ACTIVE,
     }
-    assert not run_detectors(terms.detect_disruptive_rejoins, files)
-    (change,) = run_detectors(terms.detect_leader_changes, files)
+    assert not run_detectors(elections.detect_disruptive_rejoins, files)
+    (change,) = run_detectors(elections.detect_leader_changes, files)
     assert change.state is State.NO_QUORUM
 
 
 def test_leader_change_reports_downtime() -> None:
     log = make_line(40, "core: leadership lost, stopping active operation", "WARN") + ACTIVE
-    (change,) = run_detectors(terms.detect_leader_changes, {"vault-0.log": log})
+    (change,) = run_detectors(elections.detect_leader_changes, {"vault-0.log": log})
     assert mentions(change, "vault-0", "again", "6 s")
 
 
 def test_first_start_is_not_a_leader_change() -> None:
-    assert not run_detectors(terms.detect_leader_changes, {"vault-0.log": ACTIVE})
+    assert not run_detectors(elections.detect_leader_changes, {"vault-0.log": ACTIVE})
 
 
 AUTOPILOT_REMOVAL = make_line(
@@ -371,7 +371,7 @@ WON = make_line(45, "storage.raft: election won: term=4 tally=2")
 
 def test_killed_leader_is_identified_by_follower() -> None:
     files = {"vault-1.log": HEARTBEAT_TIMEOUT + WON + ACTIVE + make_refused_log("vault-0", 47, 60)}
-    (change,) = run_detectors(terms.detect_leader_changes, files)
+    (change,) = run_detectors(elections.detect_leader_changes, files)
     assert mentions(change, "vault-1", "vault-0", "4 s", "heartbeat timeout")
     (stopped,) = run_detectors(peers.detect_stopped_servers, files)
     assert (stopped.component, stopped.fault) == ("vault-0", "vault-ended")

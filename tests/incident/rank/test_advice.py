@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.watching import (
+from fakes.probe_samples import (
     IDS,
     MACHINES,
     MASTERS,
@@ -24,11 +24,11 @@ from meshlab.incident.advise.condition import (
     find_responders,
     infer_condition_from_recording,
 )
-from meshlab.incident.collect.observe.observed import samples_to_timeline
-from meshlab.incident.look import infer_state_from_samples, is_probing_complete, read_final_state
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
+from meshlab.incident.current_state import infer_state_from_samples, is_probing_complete, read_final_state
 from meshlab.incident.pipeline import analyse_files
 from meshlab.model import Topology
-from meshlab.planning.advise.people import DATA_OWNER, KEY_HOLDERS, OPERATOR
+from meshlab.planning.advise.escalation import DATA_OWNER, KEY_HOLDERS, OPERATOR
 
 VOTER_IDS = [IDS[name] for name in MASTERS]
 

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from fakes.watching import write_leader_failure
+from fakes.probe_samples import write_leader_failure
 from meshlab.incident.cases import CASE_FILE, KnownCause, find_cases, parse_known_cause, recheck, save_case
 from meshlab.incident.pipeline import analyse_files, analyse_recording
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file
 from meshlab.simulate import load_scenario, parse_scenario
-from meshlab.simulate.scenario.written import dump_scenario
+from meshlab.simulate.scenario.dump import dump_scenario
 
 MACHINE_LOST = KnownCause("machine-lost", ("master-1",))
 

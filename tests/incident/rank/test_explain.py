@@ -6,12 +6,18 @@ import math
 from itertools import cycle, pairwise
 
 import pytest
-from staged import simulate_recording
+from simulated_recordings import simulate_recording
 
-from fakes.watching import TIMED_OUT, make_etcd_response, merge_samples, record_leader_failure, sample_probe
+from fakes.probe_samples import (
+    TIMED_OUT,
+    make_etcd_response,
+    merge_samples,
+    record_leader_failure,
+    sample_probe,
+)
 from meshlab.incident.advise import condition
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
-from meshlab.incident.collect.observe.observed import samples_to_timeline
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.replay import replay

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from staged import simulate_recording
+from simulated_recordings import simulate_recording
 
-from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, explain
 from meshlab.incident.rank.simulation.reasons import Reasons

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from fakes.saved_night import FILES, write_evidence
+from fakes.sample_evidence import FILES, write_evidence
 from meshlab.incident.pipeline import analyse_files, load_summary
 from meshlab.incident.record import Incident
 from meshlab.incident.report.from_logs.page import LogReport, log_report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MOST_LINES, lines
 from meshlab.incident.report.markdown import markdown
-from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
+from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 from support import needs
 from support.clock import WAIT_TIMEOUT_S

@@ -10,7 +10,7 @@ from html.parser import HTMLParser
 import matplotlib
 import pytest
 
-from fakes.watching import (
+from fakes.probe_samples import (
     ProbeResponse,
     merge_samples,
     record_leader_failure,

@@ -20,8 +20,8 @@ from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient, OmniError
-from meshlab.live.omni.door import connect_through_omni
 from meshlab.live.omni.signature import ServiceAccount
+from meshlab.live.omni.talos_proxy import connect_through_omni
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from meshlab.model.spec import reference

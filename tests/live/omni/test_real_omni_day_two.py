@@ -32,7 +32,7 @@ from meshlab.model import Topology
 from meshlab.model.spec import load
 from meshlab.provision.bringup import destroy, detect_drift, plan_bringup
 from meshlab.provision.maintenance import retire
-from meshlab.provision.maintenance.running import read_running_versions
+from meshlab.provision.maintenance.running_versions import read_running_versions
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

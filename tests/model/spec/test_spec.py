@@ -18,7 +18,7 @@ from ruamel.yaml import YAML
 from meshlab.model import InputError, Topology
 from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.model.spec import data_file, dump, load, parse, reference
-from meshlab.model.spec.lines import iter_block_lines
+from meshlab.model.spec.block_layout import iter_block_lines
 from meshlab.model.spec.schema import json_schema
 from support import needs
 

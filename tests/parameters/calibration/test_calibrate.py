@@ -18,7 +18,7 @@ from meshlab.parameters.calibration.calibrate import apply_calibration, calibrat
 from meshlab.parameters.calibration.histogram import Histogram
 from meshlab.parameters.calibration.histories import RecordedTimeline
 from meshlab.parameters.calibration.outcome import Calibration
-from meshlab.parameters.measured import with_file
+from meshlab.parameters.overrides import with_file
 from meshlab.simulate import Fault, Scenario, simulate
 
 EPOCH = 1_760_000_000.0

@@ -15,11 +15,11 @@ from meshlab.model import Site, Topology
 from meshlab.model.spec import dump, reference
 from meshlab.planning.cost import CostItem, describe_price_fallbacks, monthly_cost
 from meshlab.planning.explore import Limits, explore
-from meshlab.planning.explore.words import format_design_row, format_price_notes
+from meshlab.planning.explore.formatting import format_design_row, format_price_notes
 from meshlab.planning.whatif import Change, WhatIfEvaluator
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.preview import summarize_plan
-from meshlab.provision.run.brief import format_approval_summary
+from meshlab.provision.run.approval_summary import format_approval_summary
 from meshlab.views.whatif_tables import summarize_answer
 
 MISSING = "EC2 m7a.xlarge"

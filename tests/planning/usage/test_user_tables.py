@@ -10,7 +10,7 @@ from meshlab.model.parsing import cells
 from meshlab.parameters import Parameters
 from meshlab.parameters.calibration.calibrate import apply_calibration, calibrate
 from meshlab.parameters.calibration.scrape import Scrape
-from meshlab.parameters.measured import with_file
+from meshlab.parameters.overrides import with_file
 
 GROWTH = "workload,quantity,value,unit,date\ndb,size,0.28,TB,2026-03-21\ndb,growth,14,GB/week,\n"
 

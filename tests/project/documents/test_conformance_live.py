@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from documents import ROOT
+from doc_snippets import ROOT
 
 PAGE = (ROOT / "docs/conformance-live.md").read_text()
 TALOS_CLIENT = (ROOT / "src/meshlab/live/talos/client.py").read_text()

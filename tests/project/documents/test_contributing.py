@@ -16,7 +16,7 @@ from meshlab.importers import table as notations
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.provision import bringup
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems import operations
 from meshlab.provision.systems.kubernetes.steps import add_kubernetes_steps
 from meshlab.review import table as rules

@@ -15,9 +15,17 @@ from unittest.mock import create_autospec
 
 import pytest
 from command_tree import get_option_defaults, get_root_command, list_commands, parse
-from documents import DOCUMENTS, ROOT, CodeBlock, ShellCommand, find_blocks, iter_inline_code, split_commands
+from doc_snippets import (
+    DOCUMENTS,
+    ROOT,
+    CodeBlock,
+    ShellCommand,
+    find_blocks,
+    iter_inline_code,
+    split_commands,
+)
 
-from fakes import amber, saved_night
+from fakes import amber, sample_evidence
 from meshlab import Cluster, cli, load
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.api.provisioning.runs import Run
@@ -37,15 +45,15 @@ ONLY_PARSED = {
     "destroy": "changes live systems; tests/provision",
     "drift": "compares with live systems; tests/provision",
     "media": "needs a run that waits for machines; tests/provision/systems/omni/test_steps_omni.py",
-    "credentials": "needs a cluster that was brought up; tests/provision/state/test_owners_keys.py",
-    "backup": "needs a cluster that was brought up; tests/provision/state/test_owners_keys.py",
-    "restore": "needs a backup; tests/provision/state/test_owners_keys.py",
+    "credentials": "needs a cluster that was brought up; tests/provision/state/test_credential_backup.py",
+    "backup": "needs a cluster that was brought up; tests/provision/state/test_credential_backup.py",
+    "restore": "needs a backup; tests/provision/state/test_credential_backup.py",
     "journal": "needs a cluster that was brought up; tests/provision/state/test_journal_chain.py",
     "observe": "watches live systems; tests/incident",
     "pause": "needs a run that is open; tests/provision/test_hold_command.py",
     "incident": "needs a recorded incident and a minute of simulations; tests/incident",
     "calibrate": "needs a recorded incident; tests/parameters/calibration",
-    "status": "needs the embedded cluster; tests/provision/guard/test_standing.py",
+    "status": "needs the embedded cluster; tests/provision/guard/test_run_reporting.py",
     "demo": "the embedded cluster and minutes; `make demo`",
     "lab": "starts a server that does not end",
     "validate": "real processes for minutes; tests/validation",
@@ -60,7 +68,7 @@ OTHER_PROGRAMS = {
     "pip": "installs; that the extra exists is tested",
     "kubectl": "needs the embedded cluster; tests/emulate",
     "talosctl": "needs the embedded cluster; tests/emulate/talos",
-    "bao": "needs a Vault; tests/provision/e2e/test_least_rights.py does the same by its API",
+    "bao": "needs a Vault; tests/provision/e2e/test_least_privilege.py does the same by its API",
     "cp": "copies the credentials of a cluster",
     "dask": "starts a cluster that does not end",
     "source": "of the shell itself",
@@ -138,7 +146,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "cluster-template.yaml").write_text(amber.TEMPLATE)
     (tmp_path / "tfplan.json").write_text(amber.render_terraform_state(amber.make_terraform_resources()))
     (tmp_path / "cluster.json").write_text(amber.render_cluster_objects())
-    saved_night.write_evidence(tmp_path / "saved")
+    sample_evidence.write_evidence(tmp_path / "saved")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
     return tmp_path

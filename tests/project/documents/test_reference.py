@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from command_tree import GLOBAL_OPTIONS, get_option_defaults, get_root_command, list_commands, parse
-from documents import ROOT, iter_inline_code
+from doc_snippets import ROOT, iter_inline_code
 
 import meshlab
 from meshlab.model.spec.schema import json_schema

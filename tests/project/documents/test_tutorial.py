@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from documents import ROOT, find_blocks
+from doc_snippets import ROOT, find_blocks
 
 from meshlab import load_scenario, reference, review
 from meshlab.availability import availability

@@ -19,7 +19,7 @@ from zlib import crc32
 
 import pytest
 
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
 from meshlab.live.target import Target
@@ -29,7 +29,7 @@ from meshlab.provision.bringup import Drift, detect_drift
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import get_rebooted_machines
 from meshlab.provision.observed_state import observe_cluster
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.state.records import Outcome

@@ -34,21 +34,21 @@ from meshlab.provision.bringup import DriftEntry, destroy, detect_drift, plan_br
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.recovery.etcd import plan_recovery
-from meshlab.provision.maintenance.rotation.authority import CaComponent, plan_rotation
+from meshlab.provision.maintenance.rotation.ca import CaComponent, plan_rotation
 from meshlab.provision.maintenance.upgrade import Software, plan_upgrade
 from meshlab.provision.manifests.vault import build_rbac
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import RunHandle, start_or_attach
 from meshlab.provision.state.approval import format_approval_phrase
 from meshlab.provision.state.connections import VAULT_AUTHORITY
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.chains.anew import describe_resyncs
+from meshlab.provision.systems.chains.resync import describe_resyncs
 from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import open_context
-from meshlab.provision.systems.vault.claims import check_kubernetes_login
 from meshlab.provision.systems.vault.keys import INIT_REPLY, get_current_keys
+from meshlab.provision.systems.vault.verification import check_kubernetes_login
 from support.clock import WAIT_TIMEOUT_S, until
 from support.e2e_cluster import kill_runner_at, load_isolated_reference, start
 

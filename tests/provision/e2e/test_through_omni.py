@@ -18,13 +18,13 @@ import pytest
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
-from meshlab.incident.advise.watched import serialize_explanation
+from meshlab.incident.advise.recorded_causes import serialize_explanation
 from meshlab.incident.collect.observe.connections import connect as watching
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.watch import watch
 from meshlab.live.kubernetes import connect
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.reach import create_omni_probe
+from meshlab.live.omni.accounts import create_omni_probe
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology

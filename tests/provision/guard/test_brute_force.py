@@ -8,7 +8,7 @@ from itertools import chain, combinations, product
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_plan
+from fakes.fake_operations import FakeCloud, make_plan
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import make_plan, make_step
+from fakes.fake_operations import make_plan, make_step
 from meshlab.model import State, Topology
 from meshlab.provision.guard import gate as gates
 from meshlab.provision.guard.gate import QuorumGate, StepRefused

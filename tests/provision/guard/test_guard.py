@@ -6,7 +6,7 @@ from itertools import combinations
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_step
+from fakes.fake_operations import FakeCloud, make_step
 from meshlab.model import State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.rule import Refused

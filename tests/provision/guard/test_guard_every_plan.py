@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_plan, make_step
+from fakes.fake_operations import FakeCloud, make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.guard.course import find_bootstrapped_groups, find_teardown_groups
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers
+from meshlab.provision.guard.plan_evaluation import find_bootstrapped_groups, find_teardown_groups
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect

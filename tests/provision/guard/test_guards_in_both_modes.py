@@ -19,7 +19,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach

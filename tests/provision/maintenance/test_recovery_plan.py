@@ -9,18 +9,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.recovery import etcd as recover
 from meshlab.provision.maintenance.recovery.etcd import EtcdNodeState, plan_recovery
 from meshlab.provision.maintenance.snapshots import plan_snapshot
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.approval import format_approval_phrase
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos import calls
-from meshlab.provision.systems.talos.maintenance.recovering import open_snapshot_store
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store
 
 
 @pytest.fixture

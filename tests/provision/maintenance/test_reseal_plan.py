@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.live.vault import Seal
@@ -17,7 +17,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import RaftMembers
 from meshlab.provision.maintenance.rotation.seal import PodSealState, add_migration_steps
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.steps import add_vault_steps

@@ -7,13 +7,13 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance import retire
 from meshlab.provision.maintenance.retire import plan_retirement
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.connections import Connections
 
 

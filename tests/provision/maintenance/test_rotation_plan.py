@@ -7,15 +7,15 @@ from dataclasses import replace
 import pytest
 
 from fakes.talos_site import shared_bundle
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.maintenance.rotation import authority, jwt
-from meshlab.provision.maintenance.rotation.authority import plan_rotation
+from meshlab.provision.maintenance.rotation import ca, jwt
+from meshlab.provision.maintenance.rotation.ca import plan_rotation
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.systems.kubernetes.secrets import JWT
 from meshlab.provision.systems.operations import create_operation
@@ -27,7 +27,7 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 def test_pods_trust_new_ca_before_old_is_removed(
     monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
 ) -> None:
-    monkeypatch.setattr(authority, "_require_known_cas", lambda *_: None)
+    monkeypatch.setattr(ca, "_require_known_cas", lambda *_: None)
     monkeypatch.setattr(ObservedState, "read_vault_pod", lambda _, pod: (f"master-{int(pod[-1]) + 1}", ""))
     with open_context(target, cluster.name) as context:
         keys = {TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: Secret("{}", name="keys")}

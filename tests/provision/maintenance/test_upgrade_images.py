@@ -15,8 +15,8 @@ from meshlab.live.talos.extensions import EMPTY_SCHEMATIC, OFFICIAL_AMI
 from meshlab.live.talos.secrets_bundle import SecretsBundle, UnsupportedConfiguration
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.maintenance import upgrade
-from meshlab.provision.maintenance.running import RunningVersions
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.maintenance.running_versions import RunningVersions
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH

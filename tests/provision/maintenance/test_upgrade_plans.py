@@ -7,19 +7,19 @@ from itertools import pairwise
 
 import pytest
 
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import InputError, State, Topology, Workload
 from meshlab.provision.bringup import destroy
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
-from meshlab.provision.maintenance.running import RunningVersions
+from meshlab.provision.maintenance.running_versions import RunningVersions
 from meshlab.provision.maintenance.upgrade import get_upgrade_target, plan_upgrade
 from meshlab.provision.maintenance.upgrade_path import require_compatible_versions, require_supported_path
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.brief import format_cautions
-from meshlab.provision.run.histories import build_planned_timeline
+from meshlab.provision.run.approval_summary import format_cautions
+from meshlab.provision.run.timelines import build_planned_timeline
 
 
 def test_order_is_followers_then_leader_then_workers(cluster: Topology) -> None:

@@ -12,7 +12,7 @@ from meshlab.model.constraints import DisruptionBudget
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.maintenance import reboot, retire, upgrade
 from meshlab.provision.notices import format_approval_notices
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from support.workload_clusters import make_app, make_rack
 

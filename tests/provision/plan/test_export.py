@@ -16,7 +16,7 @@ from meshlab.model import Disk, Firewall, Topology
 from meshlab.model.spec.load import data_file, parse
 from meshlab.provision import planner
 from meshlab.provision.export.files import KUBERNETES_FILE, OMNI_TEMPLATE_FILE, TERRAFORM_FILE, export_files
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 
 
 @pytest.fixture(autouse=True)

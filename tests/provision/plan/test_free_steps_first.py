@@ -10,7 +10,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import dump
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.builder import Mode
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace

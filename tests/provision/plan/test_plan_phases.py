@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import make_plan, make_step
+from fakes.fake_operations import make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.builder import Mode
 from meshlab.provision.plan.phases import phases
 
 

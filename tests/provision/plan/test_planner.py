@@ -13,7 +13,7 @@ from meshlab.model import Topology
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
 from meshlab.provision.observed_state import ObservedState, query_each
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.planner import build_plan

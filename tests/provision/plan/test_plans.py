@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.commands.bringup.plan_text import format_approval_notices
 from meshlab.commands.bringup.plans import plan as plan_command
-from meshlab.commands.bringup.shown import format_approval_notices
 from meshlab.live.target import DialRule, NoTarget, Target
 from meshlab.model import State, Topology
 from meshlab.model.components import LoadBalancer
@@ -17,10 +17,10 @@ from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import BadPlan, Plan, sort_topologically
 from meshlab.provision.plan.preview import build_step_rows, preview, summarize_plan
-from meshlab.provision.run.histories import build_planned_timeline
+from meshlab.provision.run.timelines import build_planned_timeline
 from meshlab.provision.run.tokens import client_token
 from meshlab.provision.state.records import find_open_intent
 from meshlab.provision.systems.aws.steps import build_plan_policy
@@ -184,7 +184,7 @@ def test_real_target_can_be_planned_without_credentials(
     for name in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN", "PROFILE", "DEFAULT_PROFILE"):
         monkeypatch.delenv(f"AWS_{name}", raising=False)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    monkeypatch.setattr("meshlab.live.access.ways.AccessRouter.dial", lambda self, machine: "127.0.0.1")
+    monkeypatch.setattr("meshlab.live.access.router.AccessRouter.dial", lambda self, machine: "127.0.0.1")
     plan_command(data_file("reference.yaml"), "live")
     output = " ".join(capsys.readouterr().out.split())
     assert "(no AWS credentials found: run `aws sso login`" in output
@@ -203,7 +203,7 @@ def test_policy_generation_makes_no_live_calls(
         raise AssertionError("a policy follows from the steps alone")
 
     monkeypatch.setattr("meshlab.provision.planner.compare", fail_live_call)
-    monkeypatch.setattr("meshlab.provision.guard.observed.evaluate_plan", fail_live_call)
+    monkeypatch.setattr("meshlab.provision.guard.live_membership.evaluate_plan", fail_live_call)
     target_file = tmp_path / "target.json"
     output_dir = tmp_path / "policies"
     target.save(target_file)

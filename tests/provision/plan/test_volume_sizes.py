@@ -12,7 +12,7 @@ from meshlab.model import Disk
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.doctor.checklist import _check_spec
 from meshlab.provision.export.files import export_files
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.unapplied import describe_unapplied_settings
 

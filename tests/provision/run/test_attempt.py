@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_plan, make_step, register_operation
+from fakes.fake_operations import FakeCloud, make_plan, make_step, register_operation
 from meshlab.live.target import Target
 from meshlab.model import LiveError
 from meshlab.provision.plan.plan import Action, Plan

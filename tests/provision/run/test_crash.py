@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from fakes.fake_world import FakeCloud, make_plan, make_small_plan, make_step
+from fakes.fake_operations import FakeCloud, make_plan, make_small_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.run import attach

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import CANARY, FakeCloud, make_plan, make_small_plan, make_step
+from fakes.fake_operations import CANARY, FakeCloud, make_plan, make_small_plan, make_step
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.compare import compare
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.run.executor import Executor
-from meshlab.provision.run.histories import build_executed_timeline, build_planned_timeline
+from meshlab.provision.run.timelines import build_executed_timeline, build_planned_timeline
 from meshlab.provision.state.approval import NotApproved, approve, format_approval_phrase
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind

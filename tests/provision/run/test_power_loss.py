@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from forgetful import LoopDisk, mount_loop_disk
+from power_loss_disk import LoopDisk, mount_loop_disk
 
-from fakes.fake_world import CANARY, FakeCloud, lose_power, make_fast_target, make_small_plan, make_step
+from fakes.fake_operations import CANARY, FakeCloud, lose_power, make_fast_target, make_small_plan, make_step
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.journal import Journal

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_plan, make_step
+from fakes.fake_operations import FakeCloud, make_plan, make_step
 from meshlab.live.target import Target
 from meshlab.provision.run.resolve import Resolution, resolve
 from meshlab.provision.systems.aws.calls import AwsWaitOperation

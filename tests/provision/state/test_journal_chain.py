@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import FakeCloud, make_small_plan
+from fakes.fake_operations import FakeCloud, make_small_plan
 from meshlab.commands.bringup.journals import journal as command
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, Topology
 from meshlab.model.spec import data_file
 from meshlab.provision.run.attach import start_or_attach
-from meshlab.provision.state import chain
+from meshlab.provision.state import hash_chain
 from meshlab.provision.state.approval import approve, format_approval_phrase
 from meshlab.provision.state.journal import Journal, JournalDamaged
 from meshlab.provision.state.lease import Lease
@@ -80,7 +80,7 @@ def test_all_random_tampering_is_detected(journal_path: Path) -> None:
             with sqlite3.connect(":memory:") as copy:
                 original.backup(copy)
                 action = tamper(copy, rng)
-                if not chain.find_first_break(copy):
+                if not hash_chain.find_first_break(copy):
                     missed.append(action)
             copy.close()
     original.close()

@@ -23,7 +23,7 @@ from meshlab.live.registry import ImageReference, RegistryError, fetch_architect
 from meshlab.live.registry_auth import RegistryLogin
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import chains, probe
-from meshlab.provision.systems.chains.following import measure_sync_status
+from meshlab.provision.systems.chains.sync_status import measure_sync_status
 from support import needs, vault_servers
 from support.clock import WAIT_TIMEOUT_S, until
 

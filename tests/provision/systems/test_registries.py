@@ -21,7 +21,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes import images

@@ -18,8 +18,8 @@ from meshlab.live.talos.secrets_bundle import advance_rotation
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import parse
-from meshlab.provision.maintenance.rotation.authority import CaComponent, plan_rotation
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.maintenance.rotation.ca import CaComponent, plan_rotation
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import make_plan
+from fakes.fake_operations import make_plan
 from fakes.kubelab import KubeLab, RealKubeLab
 from fakes.talos_site import TalosTestSite, call
 from meshlab.emulate.kubernetes.upstream.managers import MANAGER, SCHEDULER
@@ -27,14 +27,14 @@ from meshlab.provision.manifests import probe
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.attempt import StepAttempt, VerificationFailed
-from meshlab.provision.run.drive import PauseOptions, start_if_new
+from meshlab.provision.run.interactive import PauseOptions, start_if_new
 from meshlab.provision.state.approval import approve, consume, format_approval_phrase
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationSubject
-from meshlab.provision.systems.kubernetes import claims, probing
+from meshlab.provision.systems.kubernetes import probe_pods, verification
 from meshlab.provision.systems.outcome import Found
-from meshlab.provision.systems.talos.claims import check_machines_ready
+from meshlab.provision.systems.talos.verification import check_machines_ready
 from support import single_control_plane
 from support.clock import until
 from support.needs import on_path, require_program
@@ -86,7 +86,8 @@ def run_probe_checks(step: Step, ctx: OperationContext, *, approved: bool = True
 def get_probe_statuses(result: dict[str, Any]) -> list[str]:
     by_name = {check["claim"]: check["status"] for check in verify.list_checks(result)}
     return [
-        by_name[name] for name in (probing.SCHEDULING_CHECK, probing.DNS_CHECK, probing.CONNECTIVITY_CHECK)
+        by_name[name]
+        for name in (probe_pods.SCHEDULING_CHECK, probe_pods.DNS_CHECK, probe_pods.CONNECTIVITY_CHECK)
     ]
 
 
@@ -120,8 +121,8 @@ def test_checks_run_only_with_exported_permissions(
         assert {
             check.status
             for check in (
-                *claims.check_leader_leases(ctx, EMPTY_SUBJECT),
-                *claims.check_system_pods(ctx, EMPTY_SUBJECT),
+                *verification.check_leader_leases(ctx, EMPTY_SUBJECT),
+                *verification.check_system_pods(ctx, EMPTY_SUBJECT),
             )
         } == {"not run"}
         assert get_probe_statuses(run_probe_checks(step, ctx)) == ["not run"] * 3
@@ -131,9 +132,10 @@ def test_checks_run_only_with_exported_permissions(
             if manifest["metadata"].get("namespace") in (None, "default", "kube-system"):
                 api.apply(manifest)
         until(
-            lambda: all(check.holds for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)), "the leases"
+            lambda: all(check.holds for check in verification.check_leader_leases(ctx, EMPTY_SUBJECT)),
+            "the leases",
         )
-        assert all(check.ran for check in claims.check_system_pods(ctx, EMPTY_SUBJECT))
+        assert all(check.ran for check in verification.check_system_pods(ctx, EMPTY_SUBJECT))
         assert verify.format_verdict({verify.VERIFY_STEP_ID: run_probe_checks(step, ctx)}) == "verified"
     assert not api.list("v1", "Pod", probe.NAMESPACE)
 
@@ -216,13 +218,13 @@ def test_a_pending_system_pod_fails_the_check(api: KubernetesApi, target: Target
         api.apply(probe.build_pod(name, [node]) | {"metadata": {"name": name, "namespace": "kube-system"}})
 
     ctx = make_api_context(target, api)
-    assert next(claims.check_system_pods(ctx, EMPTY_SUBJECT)).status == "failed", (
+    assert next(verification.check_system_pods(ctx, EMPTY_SUBJECT)).status == "failed", (
         "there is no system pod at all"
     )
     start("kube-proxy-1", "n1")
-    until(lambda: next(claims.check_system_pods(ctx, EMPTY_SUBJECT)).holds, "the pod")
+    until(lambda: next(verification.check_system_pods(ctx, EMPTY_SUBJECT)).holds, "the pod")
     start("coredns-1", "absent")
-    (check,) = claims.check_system_pods(ctx, EMPTY_SUBJECT)
+    (check,) = verification.check_system_pods(ctx, EMPTY_SUBJECT)
     assert check.status == "failed" and "coredns-1" in check.measured and "kube-proxy-1" not in check.measured
 
 
@@ -236,7 +238,10 @@ def test_a_pending_system_pod_fails_the_check(api: KubernetesApi, target: Target
 )
 def test_a_lease_without_a_live_holder_fails(target: Target, lease: object) -> None:
     ctx = make_api_context(target, SimpleNamespace(find=lambda *_: lease))
-    assert [check.status for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)] == ["failed", "failed"]
+    assert [check.status for check in verification.check_leader_leases(ctx, EMPTY_SUBJECT)] == [
+        "failed",
+        "failed",
+    ]
 
 
 def test_a_node_that_talos_calls_unready_fails(cluster: Topology, target: Target, tmp_path: Path) -> None:
@@ -261,14 +266,15 @@ def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, 
     ):
         lab.kubectl("label", "namespace", probe.NAMESPACE, "pod-security.kubernetes.io/enforce=restricted")
         ctx = make_api_context(target, api)
-        assert next(probing._run_checks(ctx, PODS)).holds
-        probing.remove_probes(ctx, PODS)
+        assert next(probe_pods._run_checks(ctx, PODS)).holds
+        probe_pods.remove_probes(ctx, PODS)
         assert not api.list("v1", "Pod", probe.NAMESPACE)
         until(
-            lambda: all(check.holds for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)), "the leases"
+            lambda: all(check.holds for check in verification.check_leader_leases(ctx, EMPTY_SUBJECT)),
+            "the leases",
         )
         lab.stop_managers()
-        assert [check.status for check in claims.check_leader_leases(ctx, EMPTY_SUBJECT)] == [
+        assert [check.status for check in verification.check_leader_leases(ctx, EMPTY_SUBJECT)] == [
             "failed",
             "failed",
         ]
@@ -277,16 +283,18 @@ def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, 
 @pytest.mark.parametrize(
     ("specs", "excused"),
     [
-        ([{"policyTypes": ["Ingress"]}], [probing.CONNECTIVITY_CHECK]),
-        ([{"policyTypes": ["Egress"]}], [probing.DNS_CHECK, probing.CONNECTIVITY_CHECK]),
+        ([{"policyTypes": ["Ingress"]}], [probe_pods.CONNECTIVITY_CHECK]),
+        ([{"policyTypes": ["Egress"]}], [probe_pods.DNS_CHECK, probe_pods.CONNECTIVITY_CHECK]),
         ([{"policyTypes": ["Egress"]}, {"policyTypes": ["Egress"], "egress": [{}]}], []),
         ([{"policyTypes": ["Egress"], "podSelector": {"matchLabels": {"app": "other"}}}], []),
     ],
 )
 def test_only_blocking_policy_excuses_probe_failure(specs, excused) -> None:
     network_policies = [{"metadata": {"name": f"policy-{n}"}, "spec": spec} for n, spec in enumerate(specs)]
-    checks = (probing.DNS_CHECK, probing.CONNECTIVITY_CHECK)
-    assert [check for check in checks if probing.find_isolating_policies(network_policies, check)] == excused
+    checks = (probe_pods.DNS_CHECK, probe_pods.CONNECTIVITY_CHECK)
+    assert [
+        check for check in checks if probe_pods.find_isolating_policies(network_policies, check)
+    ] == excused
 
 
 @pytest.mark.parametrize("matches", [True, False])

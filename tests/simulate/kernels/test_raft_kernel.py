@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from raft_twin import ReferenceRaft
+from raft_reference import ReferenceRaft
 
 from meshlab.simulate.kernels import raft
 from meshlab.simulate.kernels import raft_state as x

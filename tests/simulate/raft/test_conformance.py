@@ -15,7 +15,7 @@ from typing import Protocol
 import pytest
 from trace_arithmetic import ConfChangeRunner, QuorumRunner
 from trace_file import Directive, read_directives
-from trace_stage import InteractionRunner
+from trace_interaction import InteractionRunner
 
 from meshlab.simulate.raft.member import RaftMember
 from meshlab.simulate.raft.messages import RaftMessage

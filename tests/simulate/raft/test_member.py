@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
-from wild_network import UnreliableNetwork
+from unreliable_network import UnreliableNetwork
 
 from meshlab.simulate.raft.log import RaftLog
 from meshlab.simulate.raft.member import RaftMember

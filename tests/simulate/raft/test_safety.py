@@ -6,7 +6,7 @@ import random
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from wild_network import UnreliableNetwork
+from unreliable_network import UnreliableNetwork
 
 from meshlab.simulate.raft.messages import ChangeKind
 from meshlab.simulate.raft.settings import RaftSettings

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from fakes.timer_group import TimerGroup
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
-from meshlab.simulate.raft.timed.timed import TimedGroup
+from meshlab.simulate.raft.timed.timed_group import TimedGroup
 from meshlab.simulate.tracks import Track
 
 FAULTS_END_S = 120.0

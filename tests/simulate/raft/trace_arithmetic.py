@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from trace_file import Directive
-from trace_stage import parse_changes
+from trace_interaction import parse_changes
 
 from meshlab.simulate.raft.membership import ConfigChanger, MembershipError, RaftConfiguration
 from meshlab.simulate.raft.quorum import MAX_INDEX, JointConfig

@@ -20,9 +20,8 @@ from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.target import Patience, Target
 from meshlab.model import Topology
-from meshlab.once import SingleFlightCache
 from meshlab.provision.compare import compare
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.executor import Executor
@@ -36,6 +35,7 @@ from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG
 from meshlab.provision.systems.aws.steps import add_aws_removal_steps, add_aws_steps, add_leftover_check
 from meshlab.provision.systems.context import OperationContext
+from meshlab.single_flight import SingleFlightCache
 from support.clock import WAIT_TIMEOUT_S, until
 
 

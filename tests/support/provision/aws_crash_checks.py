@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.live.aws import keys, names, scaling
+from meshlab.live.aws import dns, keys, scaling
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG
 from support.clock import WAIT_TIMEOUT_S
@@ -35,7 +35,7 @@ def count_resources(account: EmulatedAccount) -> Counter[str]:
         enabled_keys = [key for key in keys.find_keys_by_tags(aws, tags) if key.state == "Enabled"]
         non_ec2 = {
             "key": enabled_keys,
-            "zone": names.list_private_zones(aws),
+            "zone": dns.list_private_zones(aws),
             "group": scaling.groups_tagged(aws, CLUSTER_TAG, "hybrid"),
         }
         return Counter(

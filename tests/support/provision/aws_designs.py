@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.model import Topology
-from support.provision.aws_records import with_egress_rules
+from support.provision.aws_egress import with_egress_rules
 
 
 def with_kms_and_egress(cluster: Topology) -> Topology:

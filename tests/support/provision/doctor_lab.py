@@ -24,7 +24,7 @@ from meshlab.emulate.talos.api.server import TalosApi
 from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.live import private_file
 from meshlab.live.omni import resources as omni_types
-from meshlab.live.omni.reach import KEY_FILE
+from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Patience, Target
 from meshlab.provision.doctor import machines

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import cache
 from itertools import chain, combinations
 
-from fakes.fake_world import FakeCloud, make_step
+from fakes.fake_operations import FakeCloud, make_step
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.plan.step import Effect, Step
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fakes.fake_world import make_plan, make_step
+from fakes.fake_operations import make_plan, make_step
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step

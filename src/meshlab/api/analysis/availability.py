@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
-from meshlab.availability.exact.exact import (
+from meshlab.availability.exact.services import (
     MINUTES_PER_YEAR,
     availability,
     availability_notes,
@@ -21,7 +21,7 @@ from meshlab.model.scope import (
     PARTIAL_RESULT,
     compute_scope,
 )
-from meshlab.planning.assumed import describe_assumed_fields
+from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.review.interface import join_names
 from meshlab.views.shortlist import most_affected
 

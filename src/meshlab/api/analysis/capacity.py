@@ -20,7 +20,7 @@ from meshlab.planning.capacity import fits, list_workload_sizes, recoveries, sum
 from meshlab.planning.capacity.forecast import iter_sampled_forecasts
 from meshlab.planning.capacity.projection import Headroom, n_plus_one_date, project_topology
 from meshlab.planning.cost import monthly_cost
-from meshlab.planning.cost.borrowed import list_bill_notes
+from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report import formatting
 from meshlab.planning.report.dates import Runout
@@ -28,7 +28,7 @@ from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
 from meshlab.planning.usage.limits import ETCD_QUOTA_BYTES
 from meshlab.planning.usage.summary import NEARLY_FULL, usage_notes, usage_rows, usage_warnings
 from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
-from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -15,13 +15,13 @@ from meshlab.model.scope import (
     PARTIAL_RESULT,
     compute_scope,
 )
-from meshlab.planning.explore import Exploration, explore, parse_limits, words
+from meshlab.planning.explore import Exploration, explore, formatting, parse_limits
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.sizing import size_workers
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
-from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -133,13 +133,13 @@ class Comparison(Result):
     @property
     def notes(self) -> Sequence[str]:
         exploration = self.exploration
-        advice = words.format_recommendation(exploration.recommendation)
+        advice = formatting.format_recommendation(exploration.recommendation)
         return (
-            *words.format_n_plus_one(exploration),
+            *formatting.format_n_plus_one(exploration),
             *advice,
-            *words.format_baseline_notes(exploration),
-            *words.format_rejections(exploration),
-            *words.format_price_notes(exploration),
+            *formatting.format_baseline_notes(exploration),
+            *formatting.format_rejections(exploration),
+            *formatting.format_price_notes(exploration),
         )
 
     def to_frame(self) -> pd.DataFrame:
@@ -172,7 +172,7 @@ class Comparison(Result):
     def _display_frame(self) -> pd.DataFrame:
         return (
             self.to_frame()
-            .loc[[variant.design.name for variant in words.select_displayed_designs(self.exploration)]]
+            .loc[[variant.design.name for variant in formatting.select_displayed_designs(self.exploration)]]
             .iloc[:, :4]
         )
 
@@ -182,7 +182,7 @@ class Comparison(Result):
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw downtime against cost, on `ax` or on a new figure."""
-        from meshlab.views.plots.front import plot_pareto_front
+        from meshlab.views.plots.pareto_front import plot_pareto_front
 
         return finish_plot(plot_pareto_front(self.exploration, ax), ax)
 

@@ -17,7 +17,7 @@ from meshlab.model.failover import failover_assumptions
 from meshlab.model.scope import compute_scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.parameters import Parameters
-from meshlab.parameters.measured import with_file
+from meshlab.parameters.overrides import with_file
 from meshlab.simulate import Fault, Scenario, simulate
 from meshlab.simulate.run.steady_state import (
     compute_state_with_stopped,
@@ -26,7 +26,7 @@ from meshlab.simulate.run.steady_state import (
 )
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
-from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.progress_bar import NotebookProgressBar
 from meshlab.views.shortlist import get_simulated_impact, most_affected
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from meshlab.api import arguments
 from meshlab.api.arguments import Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, UnknownComponent, units
-from meshlab.planning.assumed import describe_assumed_fields
+from meshlab.planning.assumptions import describe_assumed_fields
 from meshlab.planning.latency import REQUESTS, request_latencies, round_trip
 
 if TYPE_CHECKING:

@@ -13,9 +13,9 @@ from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
 from meshlab.planning.report import Signed, answers, capacity_plan, document
-from meshlab.views.bar import NotebookProgressBar
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd

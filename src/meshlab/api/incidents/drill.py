@@ -10,8 +10,8 @@ from meshlab.api.incidents.incident import Incident, load_incident
 from meshlab.api.incidents.inputs import PathArgument
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.topology import UnknownComponent
-from meshlab.views.bar import NotebookProgressBar
-from meshlab.views.panels.breaking import BreakPanel
+from meshlab.views.panels.fault_injection import BreakPanel
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target

@@ -45,7 +45,7 @@ from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
-from meshlab.views.bar import NotebookProgressBar
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from meshlab.incident.collect.files.places import infer_origin
+from meshlab.incident.collect.files.layouts import infer_origin
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.table import READERS

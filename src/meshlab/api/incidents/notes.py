@@ -30,7 +30,7 @@ def describe_caveats(
     stored: Incident, summary: Summary, recording: PostMortem | None, *, parsed: bool
 ) -> Iterator[str]:
     """Yield the limits of a diagnosis. `parsed` is whether any line was recognised."""
-    from meshlab.incident.collect.observe.observed import get_overload_notes
+    from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 
     machines = {machine.name for machine in stored.topology.machines}
     logged_count = len(machines.intersection(summary["components"]))

@@ -12,9 +12,9 @@ from meshlab.api.live.assessment import STATUS_KINDS, TIMEOUT_S
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
 from meshlab.api.live.drift import DriftReport, detect_drift
+from meshlab.api.live.initial_state import InitialClusterState, observe
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
-from meshlab.api.live.observed import InitialClusterState, observe
 from meshlab.api.live.status import Status, build_status
 from meshlab.importers import from_snapshot
 from meshlab.importers.extend import with_workload_gaps

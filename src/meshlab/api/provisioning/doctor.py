@@ -10,8 +10,8 @@ from meshlab.api.result import Result, build_frame
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.doctor import checklist
-from meshlab.provision.plan.draft import Mode
-from meshlab.provision.state.stuck import protect_this_process
+from meshlab.provision.plan.builder import Mode
+from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.workspace import Workspace
 
 if TYPE_CHECKING:

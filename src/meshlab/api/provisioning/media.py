@@ -7,7 +7,7 @@ from pathlib import Path
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.media import BootMedia, write_media
-from meshlab.provision.run.drive import run_interactively
+from meshlab.provision.run.interactive import run_interactively
 from meshlab.provision.state.approval import NotApproved
 
 

@@ -21,22 +21,22 @@ from meshlab.provision import notices
 from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.guard.observed import evaluate_plan
+from meshlab.provision.guard.live_membership import evaluate_plan
 from meshlab.provision.guard.rule import GuardVerdict
-from meshlab.provision.plan.draft import CannotPlan, Mode
+from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_monthly_cost, format_seconds, preview
 from meshlab.provision.request import PlanRequest
+from meshlab.provision.run.approval_summary import format_cautions, format_change_count
 from meshlab.provision.run.attach import RunHandle, attach
-from meshlab.provision.run.brief import format_cautions, format_change_count
-from meshlab.provision.run.drive import PauseOptions, start_if_new
-from meshlab.provision.run.histories import estimate_remaining_s
+from meshlab.provision.run.interactive import PauseOptions, start_if_new
 from meshlab.provision.run.stops import check_stop, find_critical_sequences, find_step, is_irreversible
+from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.state.approval import NotApproved, format_approval_phrase, split_phrase
-from meshlab.provision.state.bound import find_missing_clients
+from meshlab.provision.state.client_requirements import find_missing_clients
+from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.state.stuck import protect_this_process
 from meshlab.provision.state.workspace import Workspace
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from meshlab.model import LiveError, Timeline
 from meshlab.provision.notices import describe_remaining_resources
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.run.attach import RunHandle
-from meshlab.provision.run.drive import watch
+from meshlab.provision.run.interactive import watch
 from meshlab.provision.run.progress import format_step_status, is_check
 from meshlab.provision.run.status import COMPLETED_STATES, compute_step_states
 from meshlab.provision.state.records import SETTLED, RecordKind

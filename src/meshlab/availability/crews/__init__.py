@@ -6,8 +6,8 @@ The model is a Markov chain. It is solved exactly if it is small enough, and sam
 
 from __future__ import annotations
 
-from meshlab.availability.crews.proven import solve_crew_chain
-from meshlab.availability.crews.repaired import CrewAvailability, CrewMission, availability_with_crews
+from meshlab.availability.crews.analysis import CrewAvailability, CrewMission, availability_with_crews
+from meshlab.availability.crews.solver import solve_crew_chain
 from meshlab.availability.sampling.crews import Crews, RepairOrder
 
 __all__ = [

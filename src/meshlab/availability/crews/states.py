@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.availability.crews.kinds import ComponentGroup, pack_rows
-from meshlab.availability.crews.waiting import FifoRepairQueue, PriorityRepairQueue, RepairQueue
+from meshlab.availability.crews.lumping import ComponentGroup, pack_rows
+from meshlab.availability.crews.queues import FifoRepairQueue, PriorityRepairQueue, RepairQueue
 from meshlab.availability.sampling.crews import Crews, RepairOrder
 from meshlab.model.errors import MeshlabError
 

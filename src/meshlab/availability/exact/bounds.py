@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.availability.diagrams.bdd import BddManager, Diagram, SolverStopped, TooManyNodes
-from meshlab.availability.diagrams.compiled import (
+from meshlab.availability.diagrams.compiler import (
     DeadlineWatchdog,
     SolverLimits,
     apply_gate,

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 import numpy as np
 
 from meshlab.availability.diagrams.bdd import TooManyNodes
-from meshlab.availability.diagrams.compiled import ModuleDecomposition, SolverLimits, compile_module
+from meshlab.availability.diagrams.compiler import ModuleDecomposition, SolverLimits, compile_module
 from meshlab.availability.exact.evaluate import evaluate_diagram
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.model.errors import MeshlabError

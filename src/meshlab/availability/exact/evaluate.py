@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.diagrams.compiled import CompiledCircuit
+from meshlab.availability.diagrams.compiler import CompiledCircuit
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

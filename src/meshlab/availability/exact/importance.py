@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.diagrams.compiled import CompiledCircuit
+from meshlab.availability.diagrams.compiler import CompiledCircuit
 from meshlab.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from meshlab.availability.diagrams.compiled import CompiledCircuit
+from meshlab.availability.diagrams.compiler import CompiledCircuit
 from meshlab.availability.exact.evaluate import evaluate_gradient, evaluate_probabilities
 from meshlab.availability.trees.rates import ComponentRates
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 
 from meshlab.availability.diagrams.bdd import FALSE_EDGE, TRUE_EDGE, BddManager
-from meshlab.availability.diagrams.compiled import CompiledCircuit, CompiledModule, apply_gate
+from meshlab.availability.diagrams.compiler import CompiledCircuit, CompiledModule, apply_gate
 from meshlab.availability.trees.formula import AtLeast, Formula, Works, get_threshold, list_events
 
 _MAX_REUSED_NODES = 20_000

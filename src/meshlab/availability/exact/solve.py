@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, Literal
 
 from meshlab.availability.diagrams.bdd import SolverStopped, TooManyNodes
-from meshlab.availability.diagrams.compiled import CompiledCircuit, Progress, SolverLimits, compile_circuit
-from meshlab.availability.diagrams.minimal import minimal_cut_sets
+from meshlab.availability.diagrams.compiler import CompiledCircuit, Progress, SolverLimits, compile_circuit
+from meshlab.availability.diagrams.cut_sets import minimal_cut_sets
 from meshlab.availability.exact.bounds import ProbabilityBounds, compute_bounds
 from meshlab.availability.exact.counting import (
     INSTALL_HINT,

@@ -7,11 +7,11 @@ Start at `estimate.sample` for a circuit, `mesh.sample_mesh` for network connect
 from __future__ import annotations
 
 from meshlab.availability.sampling.crews import Crews, RepairOrder
+from meshlab.availability.sampling.estimate import UnavailabilityEstimate, sample
 from meshlab.availability.sampling.intervals import HalfWidth
 from meshlab.availability.sampling.mesh import MeshModel, QuorumRequirement, build_mesh_model, sample_mesh
 from meshlab.availability.sampling.program import CircuitProgram
 from meshlab.availability.sampling.renewal import MissionEstimate, sample_mission
-from meshlab.availability.sampling.sampled import UnavailabilityEstimate, sample
 
 __all__ = [
     "CircuitProgram",

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.availability.sampling.intervals import HalfWidth
-from meshlab.availability.sampling.sampled import (
+from meshlab.availability.sampling.estimate import (
     MonteCarloOptions,
     Progress,
     UnavailabilityEstimate,
     run_plain_sampling,
     validate_stop_rule,
 )
+from meshlab.availability.sampling.intervals import HalfWidth
 from meshlab.availability.sampling.streams import compute_skip_scales, seed_streams
 from meshlab.model.errors import InputError
 

@@ -22,7 +22,7 @@ class PlainSamplingTask:
 
     def run_chunk(self, number: int) -> tuple[int, int]:
         """Return the chunk's failure count and sample count."""
-        from meshlab.availability.sampling.kernels.worlds import count_failures
+        from meshlab.availability.sampling.kernels.circuits import count_failures
 
         program = self.program
         samples = (

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.availability.sampling.campaign import run_chunks
 from meshlab.availability.sampling.crews import Crews, RepairOrder
+from meshlab.availability.sampling.estimate import validate_stop_rule
 from meshlab.availability.sampling.intervals import HalfWidth, gamma_interval, wilson_interval
+from meshlab.availability.sampling.parallel import run_chunks
 from meshlab.availability.sampling.program import CircuitProgram
-from meshlab.availability.sampling.sampled import validate_stop_rule
 from meshlab.availability.sampling.streams import seed_streams
 from meshlab.model.errors import InputError
 

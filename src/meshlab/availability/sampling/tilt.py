@@ -75,7 +75,7 @@ def _search_cut_sets(
 
     Components are repaired in a random order that tends to put unlikely failures first.
     """
-    from meshlab.availability.sampling.kernels.worlds import reduce_to_cut_sets
+    from meshlab.availability.sampling.kernels.circuits import reduce_to_cut_sets
 
     event_count = len(program.events)
     failures = 0

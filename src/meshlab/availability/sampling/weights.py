@@ -118,7 +118,7 @@ class ImportanceSamplingTask:
         return totals, shares / totals.total if totals.total else shares
 
     def _sample_chunk(self, number: int, shares: NDArray[np.float64]) -> WeightTotals:
-        from meshlab.availability.sampling.kernels.worlds import accumulate_weights
+        from meshlab.availability.sampling.kernels.circuits import accumulate_weights
 
         program = self.program
         cuts = self.cuts

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from meshlab.availability.trees.circuit import FALSE, TRUE, Circuit, CircuitBuilder
-from meshlab.availability.trees.in_order import sort_topologically
+from meshlab.availability.trees.toposort import sort_topologically
 
 Connective = Literal[
     "and", "or", "not", "atleast", "cardinality", "xor", "nand", "nor", "iff", "imply", "constant", "pass"

@@ -203,7 +203,7 @@ def _point_kubeconfig_at(kubeconfig: Secret[bytes], target: Target, cluster: str
     kubeconfig from Omni is returned unchanged, because it connects through Omni.
     """
     from meshlab.live import yaml_text
-    from meshlab.live.access.ways import AccessRouter
+    from meshlab.live.access.router import AccessRouter
 
     document = yaml_text.load(kubeconfig.reveal_text())
     if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni issues tokens

@@ -22,7 +22,7 @@ def journal(
     intact entries; the next plan reads the remaining state from the live systems.
     """
     from meshlab.provision.state.journal import Journal, JournalDamaged
-    from meshlab.provision.state.mend import repair_journal
+    from meshlab.provision.state.journal_repair import repair_journal
     from meshlab.provision.state.seal import reset_seal, verify
     from meshlab.provision.state.secret_store import SecretStore
     from meshlab.provision.state.workspace import Workspace

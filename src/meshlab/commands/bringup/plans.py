@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.bringup import options, shown
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup import options, plan_text
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from meshlab.provision.guard.rule import GuardVerdict
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.attach import RunHandle
-    from meshlab.provision.run.drive import PauseOptions
+    from meshlab.provision.run.interactive import PauseOptions
 
 
 def plan(
@@ -82,9 +82,9 @@ def plan(
     Example: `meshlab plan cluster.yaml`, `meshlab plan reference --reboot master-2`
     """
     from meshlab.provision.drain_preview import preview_drains
-    from meshlab.provision.guard.observed import evaluate_plan
+    from meshlab.provision.guard.live_membership import evaluate_plan
     from meshlab.provision.plan.preview import build_step_rows, summarize_plan
-    from meshlab.provision.run.brief import format_cautions
+    from meshlab.provision.run.approval_summary import format_cautions
     from meshlab.provision.run.status import read_run_status
     from meshlab.provision.systems.operations import create_operation
     from meshlab.provision.systems.permissions import format_permissions
@@ -135,15 +135,15 @@ def plan(
     ]
     text = "\n".join(
         [
-            *shown.format_run_status(run_status),
+            *plan_text.format_run_status(run_status),
             summarize_plan(run_plan),
-            shown.format_steps(run_plan, step_rows, show_all=every, show_reasons=why),
-            *shown.format_diffs(run_plan, step_rows, show_all=every),
-            *shown.describe_unreachable_steps(run_plan),
-            *shown.format_approval_notices(run_plan, topology),
+            plan_text.format_steps(run_plan, step_rows, show_all=every, show_reasons=why),
+            *plan_text.format_diffs(run_plan, step_rows, show_all=every),
+            *plan_text.describe_unreachable_steps(run_plan),
+            *plan_text.format_approval_notices(run_plan, topology),
             *format_cautions(run_plan),
             *_format_refusals(run_plan, step_verdicts),
-            *shown.format_destroy_notices(run_plan, request.leave_out),
+            *plan_text.format_destroy_notices(run_plan, request.leave_out),
             _format_approval_hint(run_plan, request.format_command(str(spec), target), open_run is not None),
         ]
     )
@@ -195,7 +195,7 @@ def apply(
     phrase, with the name that `doctor` prints; `--yes` never does that.
     """
     from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
-    from meshlab.provision.run.drive import PauseOptions
+    from meshlab.provision.run.interactive import PauseOptions
     from meshlab.provision.systems.verify import format_verdict
 
     request = _build_request(locals())
@@ -203,7 +203,7 @@ def apply(
     live_target = resolve_target(target, topology)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    for line in shown.format_approval_notices(run_plan, topology):
+    for line in plan_text.format_approval_notices(run_plan, topology):
         print_notice(line)
     pace = PauseOptions(until, step, pause_before_irreversible)
     with show_activity("running the preflight checks"):
@@ -253,14 +253,14 @@ def destroy(
     In direct mode, bare-metal user volumes are kept. Asks for confirmation first, and verifies the removal.
     """
     from meshlab.provision.notices import describe_remaining_resources
-    from meshlab.provision.run.drive import PauseOptions
+    from meshlab.provision.run.interactive import PauseOptions
 
     request = PlanRequest(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
     topology = load_topology(spec)
     live_target = resolve_target(target, topology)
     with show_activity(f"reading the state of {live_target.name}"):
         run_plan = request.plan(topology, live_target, mode)
-    for line in shown.format_destroy_notices(run_plan, request.leave_out):
+    for line in plan_text.format_destroy_notices(run_plan, request.leave_out):
         print_notice(line)
     pace = PauseOptions(until, step, pause_before_irreversible)
     run = _execute_plan(run_plan, topology, live_target, approve, yes, override, pace, verbose)
@@ -353,8 +353,8 @@ def _execute_plan(
     preflight_result: Preflight | None = None,
 ) -> RunHandle:
     """Get approval from ``--approve``, ``--yes`` or a prompt, and run the plan."""
-    from meshlab.provision.run.brief import format_approval_summary
-    from meshlab.provision.run.drive import run_interactively
+    from meshlab.provision.run.approval_summary import format_approval_summary
+    from meshlab.provision.run.interactive import run_interactively
     from meshlab.provision.state.approval import split_phrase
 
     def request_approval(required_phrase: str) -> str:
@@ -423,7 +423,7 @@ def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message:
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
     document["checks"] = verify.list_checks(run.results().get(verify.VERIFY_STEP_ID, {}))
     paused = [
-        *shown.format_run_status(run_status),
+        *plan_text.format_run_status(run_status),
         f"to continue: {command} (add --step or --until STEP to pause again)",
     ]
     print_result(document, as_json, "\n".join(paused) if run_status.open else success_message)

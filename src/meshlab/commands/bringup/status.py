@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.bringup.asked import PlanRequest
-from meshlab.commands.bringup.troubles import format_node_warnings
+from meshlab.commands.bringup.node_warnings import format_node_warnings
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from meshlab.model.snapshot import Snapshot
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.status import RunStatus
-    from meshlab.provision.systems.chains.following import ChainSyncStatus
+    from meshlab.provision.systems.chains.sync_status import ChainSyncStatus
     from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport
 
 
@@ -56,12 +56,12 @@ def status(
 ) -> None:
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
     from meshlab.api.live.assessment import Assessment
-    from meshlab.commands.bringup.ends import (
+    from meshlab.commands.bringup.expiry import (
         read_ca_expiry_dates,
         read_credential_dates,
         read_vault_certificate_dates,
     )
-    from meshlab.provision.run import others
+    from meshlab.provision.run import remote_runs
     from meshlab.provision.run.status import read_run_status
     from meshlab.provision.state.workspace import ClientsRequired
 
@@ -72,7 +72,7 @@ def status(
         )
     live_target = resolve_target(target, topology)
     if follow:
-        for line in others.follow_remote_run(topology, live_target):
+        for line in remote_runs.follow_remote_run(topology, live_target):
             print_notice(line)
     run_status = read_run_status(live_target, topology.name)
     with show_activity(f"querying the machines of {topology.name}"):
@@ -80,7 +80,7 @@ def status(
         machine_states = _summarize_machines(assessment)
         alarms = _find_etcd_alarms(assessment)
         chains = _read_chain_lag(topology, live_target)
-        remote_run = others.describe_remote_run(topology, live_target)
+        remote_run = remote_runs.describe_remote_run(topology, live_target)
         node_health = _read_node_health(topology, live_target) if machine_states else {}
     ca_expiries = read_ca_expiry_dates(topology, live_target)
     certificate = read_vault_certificate_dates(topology, live_target)
@@ -168,7 +168,7 @@ def _format_stop_options(run_status: RunStatus) -> str:
 def _format_resume_hint(plan: Plan, spec: Path, live_target: Target, target: str, stops: str = "") -> str:
     """Suggest the command that resumes exactly this run, with the current spec or the copy saved at its start."""
     from meshlab.model.spec import load
-    from meshlab.provision.plan.draft import CannotPlan, Mode
+    from meshlab.provision.plan.builder import CannotPlan, Mode
     from meshlab.provision.state.workspace import Workspace
 
     request = PlanRequest()
@@ -211,8 +211,8 @@ def _read_chain_lag(topology: Topology, live_target: Target) -> dict[str, ChainS
     """Return each blockchain pod's lag behind its network; empty without credentials or a Kubernetes API."""
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.provision.state.secret_store import SecretStoreError
-    from meshlab.provision.systems.chains.following import measure_sync_status
     from meshlab.provision.systems.chains.pods import list_chain_pods
+    from meshlab.provision.systems.chains.sync_status import measure_sync_status
     from meshlab.provision.systems.session import open_context
 
     nodes = {

@@ -129,7 +129,7 @@ def _analyse_services(
 ) -> None:
     from meshlab.api.analysis.availability import Availability
     from meshlab.model.scope import PARTIAL_RESULT
-    from meshlab.planning.assumed import describe_assumed_fields
+    from meshlab.planning.assumptions import describe_assumed_fields
     from meshlab.views.shortlist import describe_omitted, most_affected
 
     topology = load_topology(spec)
@@ -262,7 +262,7 @@ def _format_downtime(result: ServiceAvailability) -> str:
 
 
 def _format_minutes(unavailability: float) -> str:
-    from meshlab.availability.exact.exact import MINUTES_PER_YEAR
+    from meshlab.availability.exact.services import MINUTES_PER_YEAR
 
     minutes = unavailability * MINUTES_PER_YEAR
     return f"{minutes:,.0f}" if minutes >= 100 else f"{minutes:.2g}"

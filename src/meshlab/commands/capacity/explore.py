@@ -72,14 +72,14 @@ def explore(
 
 
 def _format_exploration(title: str, exploration: Exploration) -> str:
-    from meshlab.planning.explore import words
+    from meshlab.planning.explore import formatting
 
-    shortlist = words.select_displayed_designs(exploration)
+    shortlist = formatting.select_displayed_designs(exploration)
     lines = [
         table(
             title,
-            words.format_headings(exploration),
-            [words.format_design_row(variant, exploration) for variant in shortlist],
+            formatting.format_headings(exploration),
+            [formatting.format_design_row(variant, exploration) for variant in shortlist],
         )
     ]
     if len(shortlist) < len(exploration.designs):
@@ -93,16 +93,16 @@ def _format_exploration(title: str, exploration: Exploration) -> str:
             f"p99 latency at {exploration.load:g} requests per second, for each request type separately"
         )
     lines += [
-        *words.format_baseline_notes(exploration),
-        *words.format_rejections(exploration),
-        *words.format_price_notes(exploration),
+        *formatting.format_baseline_notes(exploration),
+        *formatting.format_rejections(exploration),
+        *formatting.format_price_notes(exploration),
     ]
     lines.append(f"first to run out in the current design: {exploration.today.measures.first_exhausted}")
     return "\n".join(
         [
-            *words.format_n_plus_one(exploration),
+            *formatting.format_n_plus_one(exploration),
             "",
-            *words.format_recommendation(exploration.recommendation),
+            *formatting.format_recommendation(exploration.recommendation),
             "",
             *lines,
         ]

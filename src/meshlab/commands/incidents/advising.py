@@ -82,7 +82,7 @@ def advise(
     if not incident and not target:
         condition = condition.merge(ClusterCondition.from_states(topology.not_ready, {}))
     if incident:
-        from meshlab.incident.look import read_final_state
+        from meshlab.incident.current_state import read_final_state
 
         observed, caveats = read_final_state(incident, topology)
         condition = condition.merge(observed)
@@ -104,8 +104,8 @@ def advise(
 def _probe_cluster(
     topology: Topology, target: str, seconds: float
 ) -> tuple[ClusterCondition, tuple[str, ...]]:
-    from meshlab.incident.look import probe_state
-    from meshlab.live.omni.reach import create_omni_probe
+    from meshlab.incident.current_state import probe_state
+    from meshlab.live.omni.accounts import create_omni_probe
 
     live_target = resolve_target(target, topology)
     return probe_state(topology, live_target, seconds, omni=create_omni_probe(live_target))

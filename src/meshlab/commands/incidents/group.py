@@ -7,7 +7,7 @@ from typing import Any
 import typer
 
 from meshlab.commands.helptext import Group
-from meshlab.commands.incidents import causes, collecting, evidence, keeping, serving, watching
+from meshlab.commands.incidents import causes, collecting, evidence, regression_cases, serving, watching
 
 DEFAULT_COMMAND = "explain"
 
@@ -33,5 +33,5 @@ app.command("collect")(collecting.collect)
 app.command("ingest")(evidence.ingest)
 app.command("events")(evidence.events)
 app.command("serve")(serving.serve)
-app.command("keep")(keeping.keep)
-app.command("recheck")(keeping.recheck)
+app.command("keep")(regression_cases.keep)
+app.command("recheck")(regression_cases.recheck)

@@ -57,7 +57,7 @@ class CandidateProgress(_ProgressLine):
 
 def format_diagnosis(result: PostMortem, show_all: bool) -> str:
     """Format the top cause, the outages, the urgent actions and the table of likely causes."""
-    from meshlab.incident.collect.observe.observed import get_overload_notes
+    from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
     from meshlab.incident.report import formatting
 
     causes = result.explanation.causes

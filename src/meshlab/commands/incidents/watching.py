@@ -9,7 +9,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.incidents.ongoing import LiveIncidentDisplay, build_final_change, format_saved_message
+from meshlab.commands.incidents.live_display import (
+    LiveIncidentDisplay,
+    build_final_change,
+    format_saved_message,
+)
 from meshlab.commands.incidents.recording import RecordingProgress
 from meshlab.commands.output import (
     Json,
@@ -85,7 +89,7 @@ def _record_cluster(
 ) -> Timeline:
     from meshlab.incident.record import SAMPLES_FILE
     from meshlab.incident.watch import watch as watch_live
-    from meshlab.live.omni.reach import create_omni_probe
+    from meshlab.live.omni.accounts import create_omni_probe
 
     duration_s = inf if seconds is None else parse_duration_option("--for", seconds, "for example 90s, 10min")
     interval_s = parse_duration_option("--interval", interval, "for example 500ms")
@@ -112,7 +116,7 @@ def _record_cluster(
 
 def _summarize_recording(timeline: Timeline, output: Path) -> str:
     """List the unhealthy periods and the location of the recording."""
-    from meshlab.incident.collect.observe.observed import get_overload_notes
+    from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 
     rows = [
         [i.component, i.state.value, f"{i.start:.1f} s", humanize_duration(i.length), i.cause]

@@ -161,7 +161,7 @@ def _read_run(folder: Path, topology: Topology, inputs: CalibrationInputs) -> No
     """Read the executed timeline and the step durations from a run's journal."""
     from meshlab.parameters.calibration.histories import RecordedTimeline
     from meshlab.provision.plan.plan import Plan
-    from meshlab.provision.run.histories import build_executed_timeline
+    from meshlab.provision.run.timelines import build_executed_timeline
     from meshlab.provision.state.journal import Journal
     from meshlab.provision.state.workspace import RunDirectory
 

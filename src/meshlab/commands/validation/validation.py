@@ -83,8 +83,8 @@ def validate(
     as_json: Json = False,
 ) -> None:
     """Compare the simulator with real local processes. Example: `meshlab validate etcd --repeats 20`"""
-    from meshlab.validation.cell import measure_real_system, with_simulation
-    from meshlab.validation.requests import build_experiment
+    from meshlab.validation.options import build_experiment
+    from meshlab.validation.runner import measure_real_system, with_simulation
     from meshlab.validation.tables import COLUMNS, format_notes, format_rows
 
     experiment = build_experiment(

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.aws import launch, quotas, scaling, signature, tagging, wire
 from meshlab.emulate.aws.faults import AwsFaultInjector, LostReply
 from meshlab.emulate.aws.iam.caller import IamUser
-from meshlab.emulate.aws.iam.needs import list_ebs_encryption_permissions
+from meshlab.emulate.aws.iam.required_permissions import list_ebs_encryption_permissions
 from meshlab.emulate.aws.iam.roles import InstanceRoles
 from meshlab.emulate.aws.instances import EmulatedInstance, InstanceManager, PowerHooks
 from meshlab.emulate.aws.log import RequestLog

@@ -16,7 +16,7 @@ from meshlab.emulate.faults.interface import (
 from meshlab.emulate.faults.machines import wipe_volumes
 from meshlab.emulate.faults.processes import get_component_process
 from meshlab.emulate.processes.tasks import cancel_and_wait, repeat_forever
-from meshlab.emulate.talos.facts import publish_disks
+from meshlab.emulate.talos.status_resources import publish_disks
 from meshlab.live.talos import resources
 from meshlab.model import MeshlabError
 

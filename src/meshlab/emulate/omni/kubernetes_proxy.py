@@ -15,7 +15,7 @@ from meshlab.emulate.kubernetes.control_plane import API_PORT
 from meshlab.emulate.kubernetes.server.credentials import ClientKeyPair, create_client_context
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import create_client_socket, create_listening_socket
-from meshlab.emulate.network.upgraded import is_websocket_request, proxy_websocket
+from meshlab.emulate.network.websocket_proxy import is_websocket_request, proxy_websocket
 from meshlab.live.talos import pki
 
 if TYPE_CHECKING:

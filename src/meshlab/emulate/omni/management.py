@@ -6,7 +6,7 @@ import secrets
 from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.omni.signed import get_metadata
+from meshlab.emulate.omni.middleware import get_metadata
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.disk import BASE62
 from meshlab.live import yaml_text

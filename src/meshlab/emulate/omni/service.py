@@ -17,22 +17,22 @@ from meshlab.emulate.cosi.store import RESOURCE_DEFINITION, ResourceStore, rende
 from meshlab.emulate.cosi.yaml import spec_to_dict
 from meshlab.emulate.image_catalog import EXTENSIONS
 from meshlab.emulate.network.api_faults import ApiFault
-from meshlab.emulate.network.hidden import UnixSocketProxy
 from meshlab.emulate.network.ports import free_port
+from meshlab.emulate.network.unix_proxy import UnixSocketProxy
 from meshlab.emulate.omni.access import authorize
 from meshlab.emulate.omni.accounts import AccountService
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.clusters.cluster import OmniCluster
 from meshlab.emulate.omni.clusters.nodes import OmniNodeClient
 from meshlab.emulate.omni.joining import ProvisionService
-from meshlab.emulate.omni.kinds import RESOURCE_TYPES
 from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend, KubernetesProxy
 from meshlab.emulate.omni.machines import MachineRegistry
 from meshlab.emulate.omni.management import ManagementService, create_join_token
-from meshlab.emulate.omni.offered import iter_supported_versions
-from meshlab.emulate.omni.signed import get_metadata, wrap_service
+from meshlab.emulate.omni.middleware import get_metadata, wrap_service
+from meshlab.emulate.omni.resource_types import RESOURCE_TYPES
 from meshlab.emulate.omni.state import StateService
-from meshlab.emulate.omni.talos_door import TalosProxy
+from meshlab.emulate.omni.talos_proxy import TalosProxy
+from meshlab.emulate.omni.versions import iter_supported_versions
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.environment import Site
@@ -40,7 +40,7 @@ from meshlab.live import rpc, yaml_text
 from meshlab.live._generated import cosi_resource_pb2, omni_management_pb2, omni_specs_pb2, siderolink_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.signature import InvalidSignature, ServiceAccount, verify
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.review.compatibility import parse_version
 
 specs: Any = omni_specs_pb2
 

@@ -9,9 +9,14 @@ from meshlab.emulate.cosi.store import ResourceConflictError, ResourceStore, mat
 from meshlab.emulate.omni.access import build_permissions
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.machines import FINALIZER
-from meshlab.emulate.omni.rules import has_install_disks, require_unlocked, require_unused, validate_resource
-from meshlab.emulate.omni.signed import get_metadata
-from meshlab.emulate.omni.talos_door import TalosProxy
+from meshlab.emulate.omni.middleware import get_metadata
+from meshlab.emulate.omni.talos_proxy import TalosProxy
+from meshlab.emulate.omni.validation import (
+    has_install_disks,
+    require_unlocked,
+    require_unused,
+    validate_resource,
+)
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.live._generated import cosi_resource_pb2
 from meshlab.live.omni import resources as types

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
+from meshlab.emulate.pods.command_validation import StartupFailure, parse_command
 from meshlab.emulate.pods.pod_spec import Spec
-from meshlab.emulate.pods.programs import StartupFailure, parse_command
 from meshlab.emulate.pods.vault import expand
 
 

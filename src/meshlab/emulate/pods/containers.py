@@ -14,6 +14,7 @@ from pathlib import Path
 from meshlab.emulate.image_catalog import is_discontinued
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, confinement, vault_limits
+from meshlab.emulate.pods.command_validation import NoSuchProgram, StartupFailure, check_command
 from meshlab.emulate.pods.commands import ExecResult, build_keeper_command
 from meshlab.emulate.pods.consensus import build_engine_args
 from meshlab.emulate.pods.pod_spec import (
@@ -29,7 +30,6 @@ from meshlab.emulate.pods.pod_spec import (
     rewrite_mount_paths,
 )
 from meshlab.emulate.pods.probes import ProbeTarget, ProbeTiming, ProbeTracker, fetch_http_status, run_probe
-from meshlab.emulate.pods.programs import NoSuchProgram, StartupFailure, check_command
 from meshlab.emulate.pods.vault import (
     SERVICE_REGISTRATION_PATTERN,
     VAULT_COMPATIBILITY_CONFIG,

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 
-from meshlab.emulate.pods import questions
+from meshlab.emulate.pods import exec_probes
+from meshlab.emulate.pods.command_validation import find_image
 from meshlab.emulate.pods.pod_spec import ContainerKind, Spec
-from meshlab.emulate.pods.programs import find_image
 
 _VAULT_HEALTH_PATH = "/v1/sys/health?standbyok=true&perfstandbyok=true"
 """The request that replaces any exec probe of a Vault container."""
@@ -91,7 +91,7 @@ async def _probe_exec(command: list[str], target: ProbeTarget, timeout_s: float)
 
     try:
         async with asyncio.timeout(timeout_s):
-            return await questions.run_exec_probe(command, call, find_image(target.image), target.variables)
+            return await exec_probes.run_exec_probe(command, call, find_image(target.image), target.variables)
     except TimeoutError:
         return f"command timed out after {timeout_s:g}s"
 

@@ -21,15 +21,10 @@ from meshlab.emulate.kubernetes.control_plane import (
 )
 from meshlab.emulate.kubernetes.node.in_cluster import InClusterProxy
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, NodeFacts
+from meshlab.emulate.kubernetes.node.kubelet_server import KubeletTls
 from meshlab.emulate.kubernetes.node.pod_network import PodNetwork
-from meshlab.emulate.kubernetes.node.serving import KubeletTls
 from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.kubernetes.own_objects import (
-    build_bootstrap_manifests,
-    build_static_pods,
-    create_missing_objects,
-)
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer, ServingTls
 from meshlab.emulate.kubernetes.server.credentials import (
     ClientKeyPair,
@@ -37,6 +32,11 @@ from meshlab.emulate.kubernetes.server.credentials import (
     create_client_context,
 )
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
+from meshlab.emulate.kubernetes.system_manifests import (
+    build_bootstrap_manifests,
+    build_static_pods,
+    create_missing_objects,
+)
 from meshlab.emulate.kubernetes.upstream import server as real
 from meshlab.emulate.kubernetes.upstream.managers import (
     MANAGER,

@@ -15,13 +15,13 @@ from typing import Any
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.image_catalog import find_pull_error
-from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS
+from meshlab.emulate.kubernetes.system_manifests import CONTROL_PLANE_PODS
 from meshlab.emulate.kubespan.discovery import DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import cancel_and_wait
-from meshlab.emulate.talos import facts as machine_facts
 from meshlab.emulate.talos import pki as machine_pki
+from meshlab.emulate.talos import status_resources as machine_facts
 from meshlab.emulate.talos.api.server import TalosApi
 from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
 from meshlab.emulate.talos.disk import Disk

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import combinations
 
-from meshlab.importers.defaults.filling import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
+from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.defaults.places import SiteAssignments
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Link

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from meshlab.importers.defaults.filling import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
+from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.defaults.places import MachineLocation, SiteAssignments
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, merge_duplicates
 from meshlab.model.components import Disk, Host, Machine, MachineGroup, Workload, Zone

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from meshlab.importers.defaults import ranges
-from meshlab.importers.defaults.filling import NO_RATES, FieldDefault, build_component
+from meshlab.importers.defaults.components import NO_RATES, FieldDefault, build_component
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Component, Firewall, Machine, Networks, Site, Zone
 from meshlab.model.topology import Topology

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from meshlab.importers.defaults.filling import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
+from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components as c
 from meshlab.model.profiles import CHAINS

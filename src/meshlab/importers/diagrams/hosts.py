@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 
-from meshlab.importers.diagrams.facts import parse_machine_fields
 from meshlab.importers.diagrams.kinds import NODE_SOFTWARE, SYSTEM_SOFTWARE, classify_box
+from meshlab.importers.diagrams.label_fields import parse_machine_fields
 from meshlab.importers.diagrams.names import (
     SOFTWARE,
     MachineNames,

@@ -7,17 +7,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from meshlab.importers import plantuml
+from meshlab.importers.diagrams.duplicates import flag_possible_duplicates
+from meshlab.importers.diagrams.host_lists.kubectl_output import parse_pasted_nodes
 from meshlab.importers.diagrams.host_lists.lists import parse_host_lists
-from meshlab.importers.diagrams.host_lists.printed import parse_pasted_nodes
 from meshlab.importers.diagrams.host_lists.tables import (
     is_same_machine,
     match_rows_to_diagram,
     parse_host_tables,
 )
+from meshlab.importers.diagrams.interpreter import interpret_diagram
 from meshlab.importers.diagrams.kinds import VAULT
-from meshlab.importers.diagrams.reading import interpret_diagram
-from meshlab.importers.diagrams.twice import flag_possible_duplicates
-from meshlab.importers.diagrams.words import DesignProse
+from meshlab.importers.diagrams.prose import DesignProse
 from meshlab.importers.markdown import Diagram, extract_diagrams
 from meshlab.importers.mermaid import read
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit, merge

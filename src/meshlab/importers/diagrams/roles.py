@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from meshlab.importers.diagrams.facts import find_addresses
+from meshlab.importers.diagrams.label_fields import find_addresses
 from meshlab.importers.diagrams.names import (
     MachineNames,
     Role,

@@ -6,10 +6,10 @@ import re
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
-from meshlab.importers.diagrams.facts import find_cidrs, parse_link_fields
+from meshlab.importers.diagrams.label_fields import find_cidrs, parse_link_fields
+from meshlab.importers.diagrams.locations import LocationHint, as_letter, aws_places, parse_location
 from meshlab.importers.diagrams.names import role_of, slug
 from meshlab.importers.diagrams.tree import Box, DiagramTree
-from meshlab.importers.diagrams.where import LocationHint, as_letter, aws_places, parse_location
 from meshlab.importers.mermaid import Subgraph
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model import components as c

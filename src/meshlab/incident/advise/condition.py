@@ -10,7 +10,11 @@ from typing import Any, NamedTuple
 from meshlab.incident.advise.actions import build_fault_advice
 from meshlab.incident.catalogue.interface import FaultAdvice, FaultDefinition
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.collect.observe.observed import find_still_down, find_still_sealed, find_unresolved
+from meshlab.incident.collect.observe.timeline_builder import (
+    find_still_down,
+    find_still_sealed,
+    find_unresolved,
+)
 from meshlab.incident.detect.interface import IncidentFinding, get_fault_definition
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import RaftGroup, State, Timeline, Topology

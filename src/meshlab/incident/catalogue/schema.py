@@ -34,7 +34,7 @@ _CHOICES = {
     "state": ("degraded", "down", "unreachable", "sealed", "syncing", "none"),
     "level": LEVELS,
 }
-_NESTED_TYPES = {"Advice": FaultAdvice, "Injection": Injection, "InjectedLog | None": InjectedLog}
+_NESTED_TYPES = {"FaultAdvice": FaultAdvice, "Injection": Injection, "InjectedLog | None": InjectedLog}
 _SIGNATURE_LISTS = ("signatures", "recovery", "confirmation")
 _COMMAND_VARIABLES = ("node", "address", "pod", "namespace", "host", "port")
 

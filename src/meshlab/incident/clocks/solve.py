@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
+from meshlab.incident.clocks.boundary_steps import add_boundary_steps
 from meshlab.incident.clocks.corrected_time import ClockCorrections, Interval, StretchCorrection
 from meshlab.incident.clocks.dates import DateHints, DateResolver, TimeBase
-from meshlab.incident.clocks.ends import add_boundary_steps
-from meshlab.incident.clocks.notes import OffsetBoundBuilder
 from meshlab.incident.clocks.observations import UTC, ClockObservations
+from meshlab.incident.clocks.offset_bounds import OffsetBoundBuilder
 from meshlab.incident.clocks.readings import ClockHistory
 from meshlab.incident.clocks.solver.agreements import ClockAgreement, build_agreements
 from meshlab.incident.clocks.solver.offsets import close_open_bound, solve_offsets

@@ -27,7 +27,7 @@ from meshlab.incident.collect.collectors.interface import (
 )
 from meshlab.incident.collect.collectors.table import COLLECTORS
 from meshlab.incident.collect.files.manifest import FORMAT
-from meshlab.incident.collect.files.masking.masked import MAX_SECRET_BYTES, mask_secrets
+from meshlab.incident.collect.files.masking.stream import MAX_SECRET_BYTES, mask_secrets
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.collect.observe.probes import NoResponseError, ProbePathError, ProbeRefusedError
 from meshlab.incident.collect.times import format_rfc3339

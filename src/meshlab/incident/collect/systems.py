@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.collect.observe.connections import create_api_probe_client, load_talosconfig
-from meshlab.live.omni.reach import find_account
+from meshlab.live.omni.accounts import find_account
 from meshlab.live.target import Target
 from meshlab.live.vault import InitKeys
 from meshlab.model import CheckFailed, Topology

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.incident.clocks.constraints.measured import parse_seconds
+from meshlab.incident.clocks.constraints.measured_offsets import parse_seconds
 from meshlab.incident.detect.bursts import build_finding, group_bursts
 from meshlab.incident.detect.formatting import format_occurrences, format_time_of_day
 from meshlab.incident.detect.interface import (

@@ -26,7 +26,7 @@ from meshlab.incident.detect.interface import (
     deduplicate_rows,
     get_machine_name,
 )
-from meshlab.incident.detect.values import get_float
+from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 from meshlab.model.units import humanize_duration

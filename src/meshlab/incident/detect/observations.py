@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from meshlab.incident.collect.observe.observed import LAG, UNRESPONSIVE_SYMPTOM_S
+from meshlab.incident.collect.observe.timeline_builder import LAG, UNRESPONSIVE_SYMPTOM_S
 from meshlab.incident.detect.interface import IncidentFinding, TimeBounds
 from meshlab.model import Event, Interval, State, Timeline, Topology
 from meshlab.model.timeline import Span

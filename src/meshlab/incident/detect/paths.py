@@ -10,7 +10,7 @@ from itertools import pairwise
 from meshlab.incident.detect.bursts import build_finding, group_by, split_bursts
 from meshlab.incident.detect.formatting import format_occurrences, join_names
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
-from meshlab.incident.detect.values import get_float
+from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.units import humanize_duration
 

@@ -30,8 +30,8 @@ from meshlab.incident.detect.interface import (
     get_time_span,
 )
 from meshlab.incident.detect.kubernetes.pods import get_pod_name, get_pod_workload
+from meshlab.incident.detect.row_fields import get_int
 from meshlab.incident.detect.subjects import get_failing_program, identify
-from meshlab.incident.detect.values import get_int
 from meshlab.incident.parse.blocks import ANSI_ESCAPE_PATTERN
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.incident.store.search import StoredRecord, search

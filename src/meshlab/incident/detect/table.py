@@ -9,14 +9,14 @@ from meshlab.incident.detect import (
     certificates,
     changes,
     clocks,
-    measures,
+    connectivity,
     mesh,
-    metrics,
-    outside,
+    metric_gaps,
+    metric_symptoms,
+    network_latency,
     paths,
-    ways,
 )
-from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds
+from meshlab.incident.detect.chains import heights, limits, missing_peers, rejected_blocks, rewinds
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
 from meshlab.incident.detect.interface import (
     UNNAMED_MACHINE,
@@ -31,8 +31,8 @@ from meshlab.incident.detect.kubernetes import api, nodes, pods
 from meshlab.incident.detect.machines import instances, kills, talos
 from meshlab.incident.detect.signatures import RecoveryIndex, detect_signature_findings
 from meshlab.incident.detect.subjects import identify
+from meshlab.incident.detect.vault import elections, seals, servers
 from meshlab.incident.detect.vault import peers as peers_of_vault
-from meshlab.incident.detect.vault import seals, servers, terms
 from meshlab.incident.store.rows import EvidenceRow
 
 DETECTORS: tuple[Detector, ...] = (
@@ -55,8 +55,8 @@ DETECTORS: tuple[Detector, ...] = (
     storage.detect_inconsistent_data,
     storage.detect_damaged_data,
     # Vault
-    terms.detect_leader_changes,
-    terms.detect_disruptive_rejoins,
+    elections.detect_leader_changes,
+    elections.detect_disruptive_rejoins,
     servers.detect_removed_servers,
     servers.detect_asymmetric_connectivity,
     seals.detect_sealed_servers,
@@ -90,34 +90,34 @@ DETECTORS: tuple[Detector, ...] = (
     instances.detect_impaired_instances,
     instances.detect_launch_failures,
     # metrics
-    metrics.detect_metric_gaps,
-    measures.detect_metric_symptoms,
-    measures.detect_scrape_failures,
+    metric_gaps.detect_metric_gaps,
+    metric_symptoms.detect_metric_symptoms,
+    metric_symptoms.detect_scrape_failures,
     # false alarms
-    outside.detect_tcp_health_checks,
-    measures.detect_false_alerts,
+    connectivity.detect_tcp_health_checks,
+    metric_symptoms.detect_false_alerts,
     # the network and external services
-    outside.detect_lost_omni_links,
-    outside.detect_missing_routes,
-    outside.detect_unreachable_destinations,
-    outside.detect_dns_failures,
+    connectivity.detect_lost_omni_links,
+    connectivity.detect_missing_routes,
+    connectivity.detect_unreachable_destinations,
+    connectivity.detect_dns_failures,
     paths.detect_mtu_limits,
     paths.detect_one_way_paths,
-    ways.detect_slow_network,
+    network_latency.detect_slow_network,
     # killed processes and chain nodes
     kills.detect_oom_kills,
     kills.detect_oom_without_victim,
     kills.detect_unexplained_sigkills,
     rewinds.detect_rewinds,
-    refusals.detect_missed_upgrades,
-    refusals.detect_rejected_blocks,
+    rejected_blocks.detect_missed_upgrades,
+    rejected_blocks.detect_rejected_blocks,
     limits.detect_full_disks,
     heights.detect_stalled_heights,
     limits.detect_system_limits,
-    partners.detect_missing_peers,
+    missing_peers.detect_missing_peers,
 )
 
-_FALLBACK_DETECTORS = (outside.detect_unreachable_destinations, outside.detect_dns_failures)
+_FALLBACK_DETECTORS = (connectivity.detect_unreachable_destinations, connectivity.detect_dns_failures)
 """Detectors that see only the lines that match no specific signature."""
 _NONSPECIFIC_FAULTS = ("ended", "certificate-shown", "no-answer", "killed")
 """Faults that are reported only if no other finding rests on the same lines."""
@@ -142,7 +142,10 @@ def detect_findings(evidence: Evidence, rules: Sequence[Detector] = DETECTORS) -
         (finding.kind, line) for finding in detected if _is_specific(finding) for line in finding.proof
     }
     excused = {
-        line for finding in detected if finding.kind == measures.FALSE_ALARM_KIND for line in finding.proof
+        line
+        for finding in detected
+        if finding.kind == metric_symptoms.FALSE_ALARM_KIND
+        for line in finding.proof
     }
     detected += [
         finding

@@ -19,13 +19,13 @@ from typing import Any
 
 from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.incident.collect.observe.samples import read_samples
-from meshlab.incident.live_analysis.outlook import (
+from meshlab.incident.live_analysis.blackouts import build_timeline_without_blackouts
+from meshlab.incident.live_analysis.status import (
     RankingTracker,
     merge_status,
     summarize_ranking,
     summarize_state,
 )
-from meshlab.incident.live_analysis.silence import build_timeline_without_blackouts
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.hypotheses import Memory
 from meshlab.incident.record import HEADER_FILE, SAMPLES_FILE, TOPOLOGY_FILE

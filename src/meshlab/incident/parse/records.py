@@ -167,7 +167,9 @@ class LineRun(NamedTuple):
             wrappers = (LogRecord(text, stamp, fields=fields, inner=text),)
         stamp = ParsedTimestamp(matches.seconds.item(index), shape.resolution, shape.lacks)
         took = matches.durations_s.item(index)
-        record = LogRecord(text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=took)
+        record = LogRecord(
+            text, stamp, shape.level, shape.program, shape.extract_subject(text), shape.kind, took=took
+        )
         return LocatedRecord(
             record,
             wrappers,

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
-from meshlab.incident.collect.observe.observed import SPARE, get_overload_notes
+from meshlab.incident.collect.observe.timeline_builder import SPARE, get_overload_notes
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.rank.simulation.explain import Cause, Explanation

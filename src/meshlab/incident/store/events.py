@@ -16,7 +16,7 @@ from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import OBJECT, parse_deferred_bytes
-from meshlab.incident.store.folded import FoldableLine, fold_lines
+from meshlab.incident.store.burst_folding import FoldableLine, fold_lines
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.store import (
     ENTRIES_FILE,

@@ -18,7 +18,7 @@ from meshlab.importers.configs.normalize import normalize_address, normalize_nam
 from meshlab.importers.configs.places import PLATFORMS, resolve_placement
 from meshlab.importers.defaults import complete
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit, merge
-from meshlab.importers.possible import build_valid_topology
+from meshlab.importers.valid_topology import build_valid_topology
 from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.store.events import find_log_writers
 from meshlab.model import InputError, Topology

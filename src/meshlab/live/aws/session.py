@@ -24,7 +24,7 @@ from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.clients import Clients, describe_client_error, describe_unbound
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
-from meshlab.once import SingleFlightCache
+from meshlab.single_flight import SingleFlightCache
 
 _READ_PREFIXES = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATE_PREFIXES = ("create_", "run_", "allocate_")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.live import yaml_text
-from meshlab.live.omni import install_disks, labelled, template
+from meshlab.live.omni import install_disks, machine_labels, template
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.talos.resources import Resource, ResourceType
@@ -67,7 +67,7 @@ def diff_template(
     name = wanted[0].id
     existing = {
         (item.type, item.id): item
-        for item in (*list_cluster_resources(client, name), *labelled.list_managed(client, name))
+        for item in (*list_cluster_resources(client, name), *machine_labels.list_managed(client, name))
     }
     differences = []
     for item in wanted:
@@ -76,13 +76,15 @@ def diff_template(
         if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS, types.INSTALL_DISK):
             present = client.find(item.kind, item.id)
         desired = (
-            labelled.merge_labels(item, present) if present and item.kind is types.MACHINE_LABELS else item
+            machine_labels.merge_labels(item, present)
+            if present and item.kind is types.MACHINE_LABELS
+            else item
         )
         if present is None or not matches(desired, present):
             differences.append(TemplateChange(item.kind, item.id, desired, present))
     differences += [_plan_removal(item) for item in existing.values()]
     if extra_resources:  # Omni does not release a machine that has lost its class label
-        class_members = {item.id for item in extra_resources if labelled.CLASS in item.labels}
+        class_members = {item.id for item in extra_resources if machine_labels.CLASS in item.labels}
         allocated = client.resources(
             types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name, types.LABEL_BY_CLASS: ""}
         )
@@ -93,7 +95,10 @@ def diff_template(
 def _plan_removal(item: Resource) -> TemplateChange:
     kind = types.OMNI_TYPES[item.type]
     return TemplateChange(
-        kind, item.id, labelled.strip_managed_labels(item) if kind is types.MACHINE_LABELS else None, item
+        kind,
+        item.id,
+        machine_labels.strip_managed_labels(item) if kind is types.MACHINE_LABELS else None,
+        item,
     )
 
 
@@ -147,7 +152,7 @@ def _put(client: OmniClient, item: template.DesiredResource, existing: Resource 
         client.create(item.kind, item.id, item.spec, item.labels, item.annotations)
         return
     try:
-        if item.kind is types.MACHINE_LABELS and labelled.CLUSTER not in item.labels:
+        if item.kind is types.MACHINE_LABELS and machine_labels.CLUSTER not in item.labels:
             install_disks.release(client, item.id)
         client.update(existing, item.spec, item.labels, item.annotations)
     except OmniError as error:
@@ -155,7 +160,7 @@ def _put(client: OmniClient, item: template.DesiredResource, existing: Resource 
         if (
             error.code != "NOT_FOUND"
             or item.kind is not types.MACHINE_LABELS
-            or item != labelled.strip_managed_labels(existing)
+            or item != machine_labels.strip_managed_labels(existing)
         ):
             raise
 
@@ -163,7 +168,7 @@ def _put(client: OmniClient, item: template.DesiredResource, existing: Resource 
 def delete(client: OmniClient, name: str, wait: Wait) -> None:
     """Delete a cluster and its resources. Omni resets the machines and makes them available again."""
     wait(lambda: [] if client.remove(types.CLUSTER, name) else [f"Clusters {name}"])
-    sync(client, [_plan_removal(item) for item in labelled.list_managed(client, name)], wait)
+    sync(client, [_plan_removal(item) for item in machine_labels.list_managed(client, name)], wait)
 
 
 def release(
@@ -174,8 +179,8 @@ def release(
     Only the patches that `owned` accepts are deleted.
     """
     labels = client.find(types.MACHINE_LABELS, machine)
-    if labels is not None and labels.labels.get(labelled.CLUSTER) == cluster:
-        _put(client, labelled.strip_managed_labels(labels), labels)  # or its class would take it again
+    if labels is not None and labels.labels.get(machine_labels.CLUSTER) == cluster:
+        _put(client, machine_labels.strip_managed_labels(labels), labels)  # or its class would take it again
     node = client.find(types.MACHINE_SET_NODE, machine)
     member = node is not None and node.labels.get(types.LABEL_CLUSTER) == cluster
     if member and not client.remove(types.MACHINE_SET_NODE, machine):
@@ -184,7 +189,7 @@ def release(
         types.CONFIG_PATCH, {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: machine}
     )
     patches += client.resources(
-        types.CONFIG_PATCH, {labelled.CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
+        types.CONFIG_PATCH, {machine_labels.CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
     )
     patch_ids = [patch.id for patch in patches if not patch.owner and owned(patch)]
     return [

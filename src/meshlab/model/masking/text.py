@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from meshlab.model.masking.forms import find_secret_candidates
+from meshlab.model.masking.patterns import find_secret_candidates
 
 MASK = "********"
 

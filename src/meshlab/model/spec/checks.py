@@ -8,12 +8,12 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 
 from meshlab.model.errors import Problem
-from meshlab.model.spec import meant, workload_checks
+from meshlab.model.spec import value_checks, workload_checks
 from meshlab.model.spec.build import default_link_name
-from meshlab.model.spec.doubt import PlaceholderPaths
-from meshlab.model.spec.found import SpecViolation
+from meshlab.model.spec.placeholders import PlaceholderPaths
 from meshlab.model.spec.schema import ComponentSpec, LinkSpec, Spec
 from meshlab.model.spec.source_map import KeyPath
+from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
 _UNNAMED = re.compile(r"unnamed\.part\.\d+")
@@ -475,6 +475,6 @@ RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
     check_dependency_cycles,
     check_locations_linked,
     check_failure_rates,
-    *meant.RULES,
+    *value_checks.RULES,
     *workload_checks.RULES,
 )

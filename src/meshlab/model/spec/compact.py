@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.model.spec.lines import format_yaml_comment, format_yaml_scalar
+from meshlab.model.spec.block_layout import format_yaml_comment, format_yaml_scalar
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 _WIDTH = 120

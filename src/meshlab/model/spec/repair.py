@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, get_args, get_origin
 
 from meshlab.model.errors import Problem
-from meshlab.model.spec.doubt import PlaceholderPaths
+from meshlab.model.spec.placeholders import PlaceholderPaths
 from meshlab.model.spec.schema import Spec
 from meshlab.model.spec.source_map import KeyPath, YamlSourceMap
 from meshlab.model.suggestions import suggest_names

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshlab.model.constraints import TOPOLOGY_KEYS
-from meshlab.model.spec.found import SpecViolation
 from meshlab.model.spec.schema import MAX_PODS, ApplicationSpec, Spec
 from meshlab.model.spec.source_map import KeyPath
+from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from meshlab.model import components as c
 from meshlab.model.distribution import Distribution
+from meshlab.model.spec.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.compact import compact_lines
-from meshlab.model.spec.lines import NOT_READY_HINT, iter_block_lines
 from meshlab.model.topology import Topology
 from meshlab.model.units import UNITS, Dimension
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from meshlab.planning.advise.actions import RecoveryAction
 from meshlab.planning.advise.advice import Advice, advise
+from meshlab.planning.advise.escalation import Escalation, list_escalations
 from meshlab.planning.advise.exposure import Exposure
-from meshlab.planning.advise.people import Escalation, list_escalations
 from meshlab.planning.advise.prohibitions import Prohibition
-from meshlab.planning.advise.situation import CriticalComponent, GroupQuorumStatus
+from meshlab.planning.advise.quorum_status import CriticalComponent, GroupQuorumStatus
 
 __all__ = [
     "Advice",

@@ -9,8 +9,8 @@ from meshlab.model import Machine, RaftGroup, Topology
 from meshlab.model.components import Component
 from meshlab.parameters import Parameters
 from meshlab.planning.advise.exposure import Exposure, estimate_exposure
-from meshlab.planning.advise.situation import GroupQuorumStatus, assess_quorum
-from meshlab.planning.advise.words import join_names
+from meshlab.planning.advise.formatting import join_names
+from meshlab.planning.advise.quorum_status import GroupQuorumStatus, assess_quorum
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from meshlab.model import State, Topology
 from meshlab.parameters import Parameters
 from meshlab.planning.advise.actions import RecoveryAction, list_recovery_actions
 from meshlab.planning.advise.prohibitions import Prohibition, list_prohibitions
-from meshlab.planning.advise.situation import YEAR_S, GroupQuorumStatus, assess_quorum
+from meshlab.planning.advise.quorum_status import YEAR_S, GroupQuorumStatus, assess_quorum
 
 
 @dataclass(frozen=True)

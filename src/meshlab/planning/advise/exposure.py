@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.planning.advise.situation import CriticalComponent
+    from meshlab.planning.advise.quorum_status import CriticalComponent
 
 SAMPLES = 20_000
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from meshlab.planning.capacity.fits import Fit, fits
 from meshlab.planning.capacity.forecast import Resource, forecast
-from meshlab.planning.capacity.nodes import WorkloadSize, list_workload_sizes
 from meshlab.planning.capacity.recovery import Recovery, recoveries
-from meshlab.planning.capacity.said import CapacitySummary, summarise_capacity
+from meshlab.planning.capacity.summary import CapacitySummary, summarise_capacity
+from meshlab.planning.capacity.workload_sizes import WorkloadSize, list_workload_sizes
 
 __all__ = [
     "CapacitySummary",

@@ -16,10 +16,10 @@ from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
-from meshlab.planning.capacity.needs import RequirementCalculator, ResourceRequirement
+from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
 from meshlab.planning.tables import UNIT_SCALE, RangeRow, load_disk_table
+from meshlab.review.disks import find_data_disks
 from meshlab.review.interface import is_specified
-from meshlab.review.storage.disks import find_data_disks
 
 DiskPerformanceTable = Mapping[tuple[str, str], RangeRow]
 WorkloadCounts = Sequence[tuple[Workload, int]]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Estimate, Topology
 from meshlab.model.units import humanize_bytes
-from meshlab.planning.capacity.claims import DAY_S, ResourceConsumption, sample_consumption
+from meshlab.planning.capacity.consumption import DAY_S, ResourceConsumption, sample_consumption
 from meshlab.planning.capacity.fits import format_users_need
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import classify_sources, load_growth_table

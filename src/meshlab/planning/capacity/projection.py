@@ -15,7 +15,7 @@ from meshlab.model import Topology, Workload
 from meshlab.model.scope import Scope, compute_scope
 from meshlab.planning import tables
 from meshlab.planning.capacity.autoscaling import check_autoscaling_capacity
-from meshlab.planning.capacity.needs import RequirementCalculator
+from meshlab.planning.capacity.requirements import RequirementCalculator
 from meshlab.planning.clients import build_row_selector
 from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.reference_date import today

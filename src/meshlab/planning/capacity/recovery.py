@@ -8,8 +8,8 @@ from typing import Any
 
 from meshlab.model import Estimate, Topology
 from meshlab.parameters import Parameters
-from meshlab.planning.capacity.claims import WIREGUARD_RATE_BPS
-from meshlab.planning.capacity.needs import ETCD
+from meshlab.planning.capacity.consumption import WIREGUARD_RATE_BPS
+from meshlab.planning.capacity.requirements import ETCD
 from meshlab.planning.clients import build_row_selector
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import load_growth_table

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.planning.cost.bill import CostItem, compute_monthly_total, monthly_cost
-from meshlab.planning.cost.borrowed import describe_price_fallbacks, list_non_default_regions
+from meshlab.planning.cost.price_notes import describe_price_fallbacks, list_non_default_regions
 from meshlab.planning.cost.traffic import Flow
 
 __all__ = [

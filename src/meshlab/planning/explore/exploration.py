@@ -12,7 +12,6 @@ from meshlab.model.reachability import cannot_join_cluster
 from meshlab.planning.explore.data_centre import with_switches
 from meshlab.planning.explore.designs import Design, generate_designs
 from meshlab.planning.explore.dimensions import DIMENSIONS, select_dimensions
-from meshlab.planning.explore.front import compute_objectives, find_dominators
 from meshlab.planning.explore.limits import (
     MINUTES_PER_YEAR,
     ConstraintViolation,
@@ -28,6 +27,7 @@ from meshlab.planning.explore.measures import (
     TailLatency,
     apply_correction,
 )
+from meshlab.planning.explore.pareto import compute_objectives, find_dominators
 from meshlab.planning.explore.recommendation import Recommendation, recommend
 from meshlab.planning.explore.sizing import Sizing, WorkerChange, count_unbilled_capacity, size_workers
 from meshlab.planning.progress import Progress, StepCounter

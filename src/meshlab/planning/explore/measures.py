@@ -221,7 +221,7 @@ class DesignMeasurer:
         import numpy as np
 
         from meshlab.availability.exact.evaluate import evaluate_probabilities
-        from meshlab.availability.exact.exact import compile_service
+        from meshlab.availability.exact.services import compile_service
 
         point = to_unavailabilities(collect_rates(topology))
         samples = sample_unavailabilities(topology, seed=self.seed)

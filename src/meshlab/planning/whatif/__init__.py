@@ -8,8 +8,8 @@ from meshlab.planning.whatif.change import (
     get_max_inter_site_latency,
     list_inter_site_links,
 )
+from meshlab.planning.whatif.evaluator import WhatIfEvaluator, WhatIfResult
 from meshlab.planning.whatif.growth import forecast_with_growth
-from meshlab.planning.whatif.quick import WhatIfEvaluator, WhatIfResult
 
 __all__ = [
     "Change",

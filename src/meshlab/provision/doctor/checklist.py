@@ -15,11 +15,11 @@ from meshlab.provision.adopt import is_adopted
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.doctor.machines import check_bare_metal_machine, check_user_volumes
 from meshlab.provision.observed_state import observe_cluster
-from meshlab.provision.plan.draft import CannotPlan, Mode, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, Mode, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.systems.aws.preflight import run_aws_checks
-from meshlab.provision.systems.aws.reaching import require_reachable_machines
+from meshlab.provision.systems.aws.reachability import require_reachable_machines
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.images import check_images
 from meshlab.provision.systems.omni.checks import check_omni
@@ -28,7 +28,7 @@ from meshlab.provision.systems.talos.layout import check_volume_sizes
 from meshlab.provision.systems.talos.sizes import check_assumed_sizes
 from meshlab.provision.systems.vault.seal import run_seal_checks
 from meshlab.provision.unapplied import describe_unencrypted_volumes
-from meshlab.review.versions.compatibility import format_version, parse_image
+from meshlab.review.compatibility import format_version, parse_image
 
 CheckGroup = Callable[[OperationContext, PlanBuilder], Iterable[CheckResult]]
 _STATUS_ORDER = ("fail", "unknown", "pass")

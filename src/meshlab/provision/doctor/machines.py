@@ -9,7 +9,7 @@ from meshlab.live.checks import CheckResult
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Machine
 from meshlab.provision.observed_state import call_with_retries
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos import disks
@@ -19,7 +19,7 @@ from meshlab.provision.systems.talos.calls import (
     explain_unreachable,
     query_version,
 )
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.review.compatibility import parse_version
 
 CONTACT_TIMEOUT_S = 10.0
 """How long an unresponsive machine is retried."""

@@ -12,7 +12,7 @@ from meshlab.model.suggestions import suggest_names
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.approval import approve, consume, split_phrase
-from meshlab.provision.state.bound import find_missing_clients
+from meshlab.provision.state.client_requirements import find_missing_clients
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.session import open_context
 from meshlab.provision.systems.talos.disks import OccupiedDisk

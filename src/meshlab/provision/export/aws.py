@@ -15,11 +15,11 @@ from ipaddress import ip_network
 from typing import Any
 
 from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_OWNER, launch_tags
+from meshlab.live.aws.dns import TTL_S
 from meshlab.live.aws.keys import EC2_TRUST_POLICY, UNSEAL_POLICY_NAME, unseal_policy
-from meshlab.live.aws.names import TTL_S
 from meshlab.live.aws.network import sanitize_description
 from meshlab.live.aws.scaling import SUSPENDED
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.aws.access.keys import DiskKey, SealKey

@@ -6,16 +6,16 @@ import json
 
 from meshlab.importers.configs.omni_template import CLASSES
 from meshlab.live import yaml_text
-from meshlab.live.omni import install_disks, labelled
+from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.aws import build_terraform_config
-from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.builder import Mode
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.review.compatibility import parse_version
 
 TERRAFORM_FILE = "aws.tf.json"
 OMNI_TEMPLATE_FILE = "omni-template.yaml"
@@ -61,7 +61,7 @@ def _export_machine_configs(plan: Plan, omni_version: str) -> dict[str, str]:
                 resources = rendering.build_extra_resources(step.settings, class_members)
                 if not omni_version or parse_version(omni_version) >= (1, 11):
                     resources = list(install_disks.as_resources(resources))
-                files[CLASSES] = _UUID_HEADER + _APPLY_FIRST_HEADER + labelled.as_yaml(resources)
+                files[CLASSES] = _UUID_HEADER + _APPLY_FIRST_HEADER + machine_labels.as_yaml(resources)
         elif step.operation == "talos.config":
             cluster = parse_cluster_settings(step.settings)
             node = parse_node_settings(step.settings)

@@ -8,7 +8,7 @@ from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.model import Topology
-from meshlab.provision.guard import observed
+from meshlab.provision.guard import live_membership
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run import lease_backends
 from meshlab.provision.systems.aws.access.policy import build_lease_statement, split_policy
@@ -56,7 +56,7 @@ def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:
     step_permissions = {permission for step in plan for permission in create_operation(step).permissions()}
     return (
         step_permissions
-        | observed.get_guard_permissions(plan, topology)
+        | live_membership.get_guard_permissions(plan, topology)
         | lease_backends.LEASE_PERMISSIONS
         | _PLANNING_PERMISSIONS
     )

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from meshlab.model import Topology
-from meshlab.provision.guard.course import find_bootstrapped_groups, find_teardown_groups
 from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.plan_evaluation import find_bootstrapped_groups, find_teardown_groups
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

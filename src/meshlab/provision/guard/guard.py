@@ -6,9 +6,9 @@ from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
-from meshlab.provision.guard.case import QuorumImpact
-from meshlab.provision.guard.course import PlanEvaluator
 from meshlab.provision.guard.membership import RaftMembers, VoterPlacement, get_disrupted_components
+from meshlab.provision.guard.plan_evaluation import PlanEvaluator
+from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.rule import GuardVerdict, QuorumRefusal, Refused, find_refusal
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step

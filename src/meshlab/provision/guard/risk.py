@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import product
 
 from meshlab.model import Component, Topology
-from meshlab.provision.guard.case import QuorumImpact
+from meshlab.provision.guard.quorum_impact import QuorumImpact
 
 _QUANTILE_COUNT = 9
 """The number of equally likely durations that approximate a step's duration distribution."""

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from meshlab.model import MeshlabError
-from meshlab.provision.guard.case import QuorumImpact
 from meshlab.provision.guard.membership import VoterPlacement, get_disrupted_components
+from meshlab.provision.guard.quorum_impact import QuorumImpact
 from meshlab.provision.guard.risk import QuorumMargin
 
 Ruling = Literal["untouched", "not-founded", "safe", "declared", "refused"]

@@ -8,7 +8,7 @@ from meshlab.provision.maintenance.reboot import add_reboot_step
 from meshlab.provision.maintenance.rejoin_waits import add_recovery_waits, add_workload_baseline
 from meshlab.provision.maintenance.retire import CALL_DURATION
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan
 

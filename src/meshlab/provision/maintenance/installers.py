@@ -9,7 +9,7 @@ from meshlab.live.talos.extensions import read_extensions
 from meshlab.model import InputError, Machine, Topology
 from meshlab.model.sanitize import join_truncated
 from meshlab.provision.observed_state import query_each
-from meshlab.provision.plan.draft import CannotPlan, Mode
+from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.omni.upgrading import NOT_FROM_FACTORY
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors

@@ -16,7 +16,7 @@ from meshlab.provision.maintenance.rejoin_waits import (
     add_workload_wait,
 )
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan

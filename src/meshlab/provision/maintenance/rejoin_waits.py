@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from meshlab.model import Machine
 from meshlab.provision.manifests import vault
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS

@@ -8,7 +8,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan

@@ -13,6 +13,7 @@ from meshlab.provision.maintenance.installers import (
     read_installations,
     refuse_lost_extensions,
 )
+from meshlab.provision.maintenance.omni_upgrade import add_omni_kubernetes_upgrade, add_omni_talos_upgrade
 from meshlab.provision.maintenance.rejoin_waits import (
     add_control_plane_waits,
     add_machine_wait,
@@ -20,8 +21,7 @@ from meshlab.provision.maintenance.rejoin_waits import (
     add_workload_baseline,
     add_workload_wait,
 )
-from meshlab.provision.maintenance.running import RunningVersions, read_running_versions
-from meshlab.provision.maintenance.through_omni import add_omni_kubernetes_upgrade, add_omni_talos_upgrade
+from meshlab.provision.maintenance.running_versions import RunningVersions, read_running_versions
 from meshlab.provision.maintenance.upgrade_path import (
     refuse_newer_talos,
     refuse_unmanaged,
@@ -29,7 +29,7 @@ from meshlab.provision.maintenance.upgrade_path import (
     require_supported_path,
 )
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect

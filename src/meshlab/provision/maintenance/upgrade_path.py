@@ -9,8 +9,8 @@ from meshlab.live.talos.config_schema.minors import (
     explain_unmanaged_version,
     explain_version_mismatch,
 )
-from meshlab.provision.plan.draft import CannotPlan
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.review.compatibility import parse_version
 
 
 def require_supported_path(software: str, running_versions: Mapping[str, str], desired: str) -> None:

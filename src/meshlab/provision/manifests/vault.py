@@ -6,7 +6,7 @@ import copy
 import json
 from typing import Any
 
-from meshlab.provision.manifests.keeper import AUDIT_FILE, VaultMaintenance
+from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
 
 Manifest = dict[str, Any]
 

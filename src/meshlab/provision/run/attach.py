@@ -17,22 +17,22 @@ from dataclasses import dataclass, replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.provision.guard.observed import open_live_guard
+from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.run.histories import build_executed_timeline
+from meshlab.provision.run.runner_thread import RunnerThread, mark_in_process
 from meshlab.provision.run.status import RunStatus, compute_step_states
 from meshlab.provision.run.stops import StopPoints, check_stop, next_steps, update_stops
-from meshlab.provision.run.threaded import RunnerThread, mark_in_process
+from meshlab.provision.run.timelines import build_executed_timeline
 from meshlab.provision.state.approval import Approval, NotApproved, consume, format_approval_phrase
-from meshlab.provision.state.bound import require_clients
+from meshlab.provision.state.client_requirements import require_clients
 from meshlab.provision.state.durable import make_folder, sync
+from meshlab.provision.state.hung_writer import protect_this_process
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.lease import Busy, is_runner_alive, is_runner_hung
 from meshlab.provision.state.records import Outcome, Record, RecordKind
 from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
-from meshlab.provision.state.stuck import protect_this_process
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
 
 RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")

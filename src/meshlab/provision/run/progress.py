@@ -11,8 +11,8 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_seconds
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import ProgressEvent
-from meshlab.provision.run.histories import estimate_remaining_s
 from meshlab.provision.run.status import COMPLETED_STATES
+from meshlab.provision.run.timelines import estimate_remaining_s
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.operations import create_operation

@@ -17,11 +17,12 @@ from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
 from meshlab.provision.compare import has_only_checks
-from meshlab.provision.guard.observed import create_guard
+from meshlab.provision.guard.live_membership import create_guard
 from meshlab.provision.ownership import check_plan
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import BoundaryHook, StepAttempt
+from meshlab.provision.run.distributed_lease import DistributedLease
 from meshlab.provision.run.executor import Executor, ignore_boundary
 from meshlab.provision.run.lease_backends import (
     AwsLeaseBackend,
@@ -33,7 +34,6 @@ from meshlab.provision.run.lease_backends import (
 )
 from meshlab.provision.run.status import format_lease_status
 from meshlab.provision.run.stops import StopPoints
-from meshlab.provision.run.turn import DistributedLease
 from meshlab.provision.state.connections import Connections
 from meshlab.provision.state.journal import Fenced, Journal, JournalDamaged
 from meshlab.provision.state.lease import Busy, Lease

@@ -8,14 +8,14 @@ from contextlib import ExitStack, contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-from meshlab.live.access.ways import AccessRouter
+from meshlab.live.access.router import AccessRouter
 from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, describe_unbound
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import Target
-from meshlab.once import SingleFlightCache
+from meshlab.provision.state.circuit_breaker import CircuitBreaker
 from meshlab.provision.state.secret_store import SecretStore, SecretStoreError
-from meshlab.provision.state.silence import CircuitBreaker
 from meshlab.provision.state.workspace import Workspace
+from meshlab.single_flight import SingleFlightCache
 
 if TYPE_CHECKING:
     import ssl
@@ -169,8 +169,8 @@ class Connections:
     @contextmanager
     def omni(self, *, timeout_s: float | None = None) -> Iterator[OmniClient]:
         """Yield an Omni client. Raises `NoRouteError` if the endpoint or key is missing."""
+        from meshlab.live.omni.accounts import require_account
         from meshlab.live.omni.client import OmniClient
-        from meshlab.live.omni.reach import require_account
 
         if isinstance(self._bound.omni, OmniClient):
             yield self._bound.omni

@@ -19,9 +19,9 @@ from typing import Any
 
 from meshlab.model import LiveError
 from meshlab.model.formats import VERSIONS, check_format
-from meshlab.provision.state import chain
+from meshlab.provision.state import hash_chain
+from meshlab.provision.state.hung_writer import kill_hung_writer, mark_if_protected
 from meshlab.provision.state.records import SETTLED, Outcome, Record, RecordKind, checksum, dumps
-from meshlab.provision.state.stuck import kill_hung_writer, mark_if_protected
 
 BUSY_TIMEOUT_S = 10.0
 """How long to wait for another writer. A healthy write takes less than a hundredth of this."""
@@ -114,7 +114,7 @@ class Journal:
             self._open(read_only)
         else:
             self._db = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
-            self._db.executescript(_SCHEMA + chain.SCHEMA)
+            self._db.executescript(_SCHEMA + hash_chain.SCHEMA)
 
     def _open_deferred(self, *, create: bool = False) -> None:
         """Switch from the empty placeholder to the file, once it exists or is about to be written."""
@@ -147,10 +147,10 @@ class Journal:
             self._db.execute(f"PRAGMA busy_timeout={BUSY_TIMEOUT_S * 1000:.0f}")
             if not read_only:
                 path.chmod(0o600)
-                self._db.executescript(_SCHEMA + chain.SCHEMA)
+                self._db.executescript(_SCHEMA + hash_chain.SCHEMA)
                 if not self._db.execute("SELECT 1 FROM chain LIMIT 1").fetchone():
                     with self._transaction() as db:
-                        chain.initialize_chain(db)
+                        hash_chain.initialize_chain(db)
                 if version != VERSIONS["journal"]:
                     with self._transaction() as db:
                         db.execute(f"PRAGMA user_version={VERSIONS['journal']}")
@@ -259,7 +259,7 @@ class Journal:
                 (run, plan_hash, purpose, serial, str(Outcome.PENDING), self._clock()),
             )
             if cursor.rowcount == 1:
-                chain.append_link(db, "runs", run)
+                hash_chain.append_link(db, "runs", run)
 
     def set_outcome(self, run: str, outcome: Outcome, text: str = "") -> None:
         with self._transaction() as db:
@@ -268,7 +268,7 @@ class Journal:
                 "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
                 (str(outcome), text, self._clock() if outcome.final else None, run),
             )
-            chain.append_link(db, "runs", run)
+            hash_chain.append_link(db, "runs", run)
 
     def supersede(self, run: str, text: str) -> None:
         """Close an unfinished run permanently at the operator's request, and fence off its runner."""
@@ -278,7 +278,7 @@ class Journal:
                 "UPDATE runs SET outcome = ?, text = ?, finished = ? WHERE run = ?",
                 (str(Outcome.SUPERSEDED), text, self._clock(), run),
             )
-            chain.append_link(db, "runs", run)
+            hash_chain.append_link(db, "runs", run)
 
     def runs(self) -> list[JournalRun]:
         """Return all runs, oldest first."""
@@ -304,7 +304,7 @@ class Journal:
                 "INSERT INTO approvals (nonce, plan_hash, purpose, person, given, expires) VALUES (?,?,?,?,?,?)",
                 (nonce, plan_hash, purpose, person, self._clock(), expires),
             )
-            chain.append_link(db, "approvals", nonce)
+            hash_chain.append_link(db, "approvals", nonce)
 
     def use_approval(self, nonce: str, plan_hash: str, purpose: str, run: str) -> bool:
         """Consume an approval. Return False if it is for another plan, already used or expired."""
@@ -315,7 +315,7 @@ class Journal:
                 (run, nonce, plan_hash, purpose, self._clock()),
             )
             if cursor.rowcount == 1:
-                chain.append_link(db, "approvals", nonce)
+                hash_chain.append_link(db, "approvals", nonce)
             return cursor.rowcount == 1
 
     def is_approved(self, run: str) -> bool:
@@ -406,7 +406,7 @@ class Journal:
         """Return the head of the hash chain."""
         with self._lock:
             self._open_deferred()
-            return chain.read_head(self._db)
+            return hash_chain.read_head(self._db)
 
     def check(self, sealed_head: str = "") -> str:
         """Verify SQLite's integrity, every checksum and the hash chain. Return the head that was verified.
@@ -425,8 +425,8 @@ class Journal:
         if verdict != [("ok",)]:
             raise JournalDamaged(f"the journal {self.path.name} is damaged: {verdict[0][0]}")
         with self._transaction() as db:  # blocks other writers
-            broken = chain.find_first_break(db, sealed_head)
-            head = chain.read_head(db)
+            broken = hash_chain.find_first_break(db, sealed_head)
+            head = hash_chain.read_head(db)
         if broken:
             raise JournalDamaged(f"the journal {self.path.name}: {broken}")
         self.records()
@@ -503,7 +503,7 @@ class Journal:
             (name, value),
         )
         if name in ("life", "fence"):
-            chain.append_link(db, "state", name)
+            hash_chain.append_link(db, "state", name)
 
 
 def _insert(db: sqlite3.Connection, record: Record) -> int:
@@ -525,7 +525,7 @@ def _insert(db: sqlite3.Connection, record: Record) -> int:
     columns = COLUMNS.removeprefix("seq, ")
     cursor = db.execute(f"INSERT INTO records ({columns}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?)", values)
     seq = cursor.lastrowid or 0
-    chain.append_link(db, "records", seq)
+    hash_chain.append_link(db, "records", seq)
     return seq
 
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.live.target import Target
-from meshlab.once import SingleFlightCache
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import Ownership
 from meshlab.provision.state.secret_store import SecretStore
@@ -21,6 +20,7 @@ from meshlab.provision.systems.outcome import (
     Result,
     StepFailed,
 )
+from meshlab.single_flight import SingleFlightCache
 
 if TYPE_CHECKING:
     from meshlab.provision.state.connections import Connections

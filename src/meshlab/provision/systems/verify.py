@@ -8,7 +8,7 @@ from typing import Any
 
 from meshlab.model import LiveError
 from meshlab.provision.manifests import probe
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import (
@@ -18,7 +18,7 @@ from meshlab.provision.systems.interface import (
     VerificationResult,
     VerificationSubject,
 )
-from meshlab.provision.systems.kubernetes import probing
+from meshlab.provision.systems.kubernetes import probe_pods
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.table import SYSTEMS
@@ -41,7 +41,7 @@ class VerifyCluster(Operation):
             permission for system in SYSTEMS for permission in system.check_permissions(parts[system.name])
         }
         return (
-            read_permissions | probing.get_permissions(self.settings["probe"])
+            read_permissions | probe_pods.get_permissions(self.settings["probe"])
             if "probe" in self.settings
             else read_permissions
         )
@@ -53,11 +53,13 @@ class VerifyCluster(Operation):
         pods = self.settings.get("probe", {})
         skip_reason = self._get_probe_skip_reason(context)
         if not skip_reason:
-            probing.remove_probes(context, pods)
+            probe_pods.remove_probes(context, pods)
         outcomes = verify(context, VerificationSubject(self.settings["machines"], self.settings["parts"]))
         if not skip_reason and any(outcome.blocks for outcome in outcomes):
             skip_reason = "other checks must pass first"
-        outcomes += probing.skip_checks(skip_reason) if skip_reason else probing.run_probes(context, pods)
+        outcomes += (
+            probe_pods.skip_checks(skip_reason) if skip_reason else probe_pods.run_probes(context, pods)
+        )
         for outcome in outcomes:
             label = outcome.status.upper() if outcome.blocks else outcome.status
             context.say(f"{label}: {outcome.claim} ({outcome.measured})")
@@ -140,7 +142,7 @@ def _run_check(
 
 def add_verification_step(draft: PlanBuilder) -> None:
     """Add the verification step after all other steps."""
-    pods = probing.plan_placement(draft.topology) if draft.target.real else {}
+    pods = probe_pods.plan_placement(draft.topology) if draft.target.real else {}
     caution = (
         f"verification creates {', '.join(pods)} ({probe.IMAGE}) in namespace {probe.NAMESPACE} and deletes these pods"
         " again, if the plan is approved"

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.bundled import find_talos_patch_with_etcd, resolve_etcd_version
-from meshlab.review.upgrade.configured import find_settings
+from meshlab.review.compatibility import Version, format_version, parse_version
+from meshlab.review.raft_groups import find_etcd_groups
+from meshlab.review.upgrade.bundled_etcd import find_talos_patch_with_etcd, resolve_etcd_version
+from meshlab.review.upgrade.imported_settings import find_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
-from meshlab.review.versions.compatibility import Version, format_version, parse_version
-from meshlab.review.voting import find_etcd_groups
 
 _EXTRA_ARGS_PREFIX = "cluster.etcd.extraArgs."
 _UNKNOWN_FLAG_REASON = (

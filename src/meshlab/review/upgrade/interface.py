@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from meshlab.model.topology import Topology
+from meshlab.review.compatibility import Version, format_version
 from meshlab.review.interface import FieldReference, Finding, Severity
-from meshlab.review.versions.compatibility import Version, format_version
 
 
 @dataclass(frozen=True)

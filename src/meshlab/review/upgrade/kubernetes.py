@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.model.topology import Topology
-from meshlab.review.upgrade.configured import find_settings
+from meshlab.review.upgrade.imported_settings import find_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
 
 _CHANGELOG = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"

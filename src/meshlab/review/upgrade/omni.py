@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from meshlab.model.topology import Topology
+from meshlab.review.compatibility import Version, format_version, parse_version
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
-from meshlab.review.versions.compatibility import Version, format_version, parse_version
 
 _RELEASE_URL = "https://github.com/siderolabs/omni/releases/tag/v{}"
 

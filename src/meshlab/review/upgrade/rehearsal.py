@@ -7,13 +7,13 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from meshlab.model.topology import Topology
+from meshlab.review.compatibility import find_compatibility_range, format_version
 from meshlab.review.interface import SEVERITY_ORDER, is_specified, join_names
 from meshlab.review.upgrade.interface import ChangeImpact, UpgradeFinding, UpgradeStep, VendorChange
 from meshlab.review.upgrade.software import UPGRADE_POLICIES
 from meshlab.review.upgrade.table import CHANGES
-from meshlab.review.upgrade.way import apply_upgrade_step, parse_targets, plan_upgrade_steps
-from meshlab.review.versions.compatibility import find_compatibility_range, format_version
-from meshlab.review.versions.rules import check_kubernetes_talos_mismatch
+from meshlab.review.upgrade.upgrade_order import apply_upgrade_step, parse_targets, plan_upgrade_steps
+from meshlab.review.versions import check_kubernetes_talos_mismatch
 
 VERSION_MISMATCH_RULE = "kubernetes-talos-mismatch"
 

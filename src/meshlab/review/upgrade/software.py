@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from meshlab.model.topology import Topology
-from meshlab.review.versions.compatibility import Version, parse_image, parse_version
+from meshlab.review.compatibility import Version, parse_image, parse_version
 
 
 def _list_minors(first: Version, last: Version) -> frozenset[Version]:

@@ -6,11 +6,11 @@ import re
 
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_bytes
+from meshlab.review.compatibility import parse_version
 from meshlab.review.ingress import find_firewalls, format_port_range, opens_port
 from meshlab.review.interface import join_names
-from meshlab.review.upgrade.configured import find_settings
+from meshlab.review.upgrade.imported_settings import find_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
-from meshlab.review.versions.compatibility import parse_version
 
 _DOCS = "https://docs.siderolabs.com/talos/v1.14/"
 _NOTES = f"{_DOCS}getting-started/what's-new-in-talos"

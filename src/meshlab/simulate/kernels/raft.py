@@ -17,7 +17,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.simulate.kernels import raft_state as x
-from meshlab.simulate.kernels.agenda import (
+from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
+from meshlab.simulate.kernels.draws import GOLDEN, mix64, quantile, uniform
+from meshlab.simulate.kernels.event_queue import (
     LEAVES,
     clear,
     close_hole,
@@ -28,8 +30,6 @@ from meshlab.simulate.kernels.agenda import (
     push,
     rebuild_tree,
 )
-from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
-from meshlab.simulate.kernels.draws import GOLDEN, mix64, quantile, uniform
 from meshlab.simulate.kernels.raft_rules import (
     abandon_requests,
     apply_committed,

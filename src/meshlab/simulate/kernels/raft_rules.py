@@ -14,9 +14,9 @@ import math
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.kernels import raft_state as x
-from meshlab.simulate.kernels.agenda import push
 from meshlab.simulate.kernels.compiling import inlined, subroutine
 from meshlab.simulate.kernels.draws import quantile, uniform
+from meshlab.simulate.kernels.event_queue import push
 from meshlab.simulate.kernels.raft_state import GroupArrays, KernelSettings
 
 if TYPE_CHECKING:

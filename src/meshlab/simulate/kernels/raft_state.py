@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import numpy as np
 
-from meshlab.simulate.kernels.agenda import TournamentQueue, create_queue
+from meshlab.simulate.kernels.event_queue import TournamentQueue, create_queue
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

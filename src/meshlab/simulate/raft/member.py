@@ -6,7 +6,7 @@ It follows etcd-io/raft (raft.go, 2026) exactly, because tests compare its outpu
 
 from __future__ import annotations
 
-from meshlab.simulate.raft import following, leading
+from meshlab.simulate.raft import follower_rules, leader_rules
 from meshlab.simulate.raft.messages import (
     MESSAGE_NAMES,
     NOBODY,
@@ -79,11 +79,11 @@ class RaftMember(RaftMemberState):
                 self.applied_to(message.entries[-1].index, size)
                 self.uncommitted = max(0, self.uncommitted - count_payload_bytes(message.entries))
         elif self.role is RaftRole.LEADER:
-            leading.step(self, message)
+            leader_rules.step(self, message)
         elif self.role is RaftRole.FOLLOWER:
-            following.step(self, message)
+            follower_rules.step(self, message)
         else:
-            following.step_candidate(self, message)
+            follower_rules.step_candidate(self, message)
 
     def _handle_higher_term(self, message: RaftMessage) -> bool:
         """Handle a message from a higher term and return whether to continue processing it."""
@@ -195,5 +195,5 @@ class RaftMember(RaftMemberState):
         """Apply a committed configuration change and return the new membership."""
         state = self.switch_configuration(*self.create_changer().apply(change))
         if self.role is RaftRole.LEADER and self.id in self.followers and not self.learner and state.voters:
-            leading.handle_reconfiguration(self)
+            leader_rules.handle_reconfiguration(self)
         return state

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.simulate.raft_groups.processors import BatchingLoop, CpuPool, TimedCallback, do_nothing
+from meshlab.simulate.raft_groups.cpu_contention import BatchingLoop, CpuPool, TimedCallback, do_nothing
 
 if TYPE_CHECKING:
     import numpy as np

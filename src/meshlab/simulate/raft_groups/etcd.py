@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
-from meshlab.simulate.raft.timed.timed import TimedGroup
+from meshlab.simulate.raft.timed.timed_group import TimedGroup
 from meshlab.simulate.tracks import Track, union_tracks
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
-from meshlab.simulate.run.cluster import map_on_dask
+from meshlab.simulate.run.dask_jobs import map_on_dask
 from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.replicate import simulate_replicate
 from meshlab.simulate.scenario.checks import check_scenario

@@ -24,7 +24,7 @@ from meshlab.simulate.scenario.scenario import Fault, Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track
 from meshlab.validation.api.trials import ApiTrial
-from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:

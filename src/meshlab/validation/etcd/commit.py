@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.raft_groups.commit_latency import CommitCosts, SharedMachine, sample_put_latencies
-from meshlab.validation.etcd import machine as probes
-from meshlab.validation.etcd import processor_use
+from meshlab.validation.etcd import cpu_usage
+from meshlab.validation.etcd import host_measurements as probes
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.etcd.machine import PACE_S, EtcdCpuUsage, HostMeasurements
+from meshlab.validation.etcd.host_measurements import PACE_S, EtcdCpuUsage, HostMeasurements
 from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
@@ -51,9 +51,7 @@ async def measure_commit_latency(
         await group.start()
         for _ in range(ROUNDS):
             await _measure_baseline(standalone, inputs, experiment, folder / "alone")
-            cpu_samples.append(
-                await processor_use.measure_cpu_usage(standalone, experiment, folder / "alone")
-            )
+            cpu_samples.append(await cpu_usage.measure_cpu_usage(standalone, experiment, folder / "alone"))
             leader, _ = await group.wait_until_settled()
             result.latencies.extend(
                 await probes.measure_put_latency(
@@ -63,7 +61,7 @@ async def measure_commit_latency(
     finally:
         await asyncio.gather(standalone.close(), group.close())
     stride = max(1, len(result.latencies) // STORED_PUTS)
-    return replace(inputs, use=processor_use.aggregate_cpu_usage(cpu_samples)), CommitLatencies(
+    return replace(inputs, use=cpu_usage.aggregate_cpu_usage(cpu_samples)), CommitLatencies(
         result.latencies[::stride]
     )
 

@@ -18,7 +18,7 @@ from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.model.errors import LiveError
 from meshlab.validation.etcd import disk_stall
-from meshlab.validation.etcd.calls import EtcdProbeClient, EtcdProbeStatus
+from meshlab.validation.etcd.client import EtcdProbeClient, EtcdProbeStatus
 from meshlab.validation.experiment import Experiment
 
 NETWORK = "10.154"

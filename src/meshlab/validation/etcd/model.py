@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from meshlab.simulate.raft.timed.environment import ElectionEvent, RaftEnvironment
 from meshlab.simulate.raft_groups.etcd import EtcdGroup, build_stall_track
 from meshlab.simulate.tracks import Track
-from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.etcd.writers import PAUSE_S
 from meshlab.validation.experiment import Experiment
 

@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TextIO
 
-from meshlab.validation.etcd.calls import EtcdProbeClient
+from meshlab.validation.etcd.client import EtcdProbeClient
 
 PAUSE_S = 0.01
 """The pause between puts, which keeps the writers from saturating the host."""

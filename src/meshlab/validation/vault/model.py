@@ -9,7 +9,7 @@ from meshlab.parameters import Parameters
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft_groups.hashicorp import HashicorpGroup
 from meshlab.simulate.tracks import Track
-from meshlab.validation.etcd.machine import HostMeasurements
+from meshlab.validation.etcd.host_measurements import HostMeasurements
 from meshlab.validation.experiment import Experiment
 from meshlab.validation.vault.trials import FAILOVER_TIMEOUT_S, VaultTrial
 

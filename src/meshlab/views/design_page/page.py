@@ -6,7 +6,7 @@ from meshlab.model import Topology
 from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.reporting.html import render
-from meshlab.views.design_page.breaking import export_failure_model
+from meshlab.views.design_page.failure_model import export_failure_model
 from meshlab.views.design_page.grid import AXES, BASELINE, SECTION_AXES, compute_grid
 
 _SLIDER_LABELS = {

@@ -18,7 +18,7 @@ from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summarize_plan
-from meshlab.provision.run import others
+from meshlab.provision.run import remote_runs
 from meshlab.provision.run.attach import RUNNER, RunHandle, attach, start_or_attach
 from meshlab.provision.run.progress import format_step_status
 from meshlab.provision.run.status import RunStatus
@@ -28,10 +28,10 @@ from meshlab.provision.state.records import Outcome, Record
 from meshlab.provision.state.workspace import Workspace
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.destination import describe_aws_account, render_destination
+from meshlab.views.panels.components.expected_state import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.gate import NotYet, is_preapproved
-from meshlab.views.panels.components.lit import compute_expected_states, describe_expected_states
 from meshlab.views.panels.components.panel import RECONNECT_ADVICE, Panel, set_if_changed, synchronized
-from meshlab.views.panels.components.run_words import (
+from meshlab.views.panels.components.run_status import (
     COMPLETED_STATES,
     FAILURES,
     STEP_STATE_BY_RECORD,
@@ -576,8 +576,8 @@ class BringUpPanel(Panel):
         The panel calls this when its own run fails, because someone else may hold the cluster's lease.
         """
         try:
-            busy = others.describe_remote_run(self.topology, self.target)
-            for line in others.follow_remote_run(self.topology, self.target) if busy else ():
+            busy = remote_runs.describe_remote_run(self.topology, self.target)
+            for line in remote_runs.follow_remote_run(self.topology, self.target) if busy else ():
                 self._message = f"◐ {line}"
                 self._show_status()
         except MeshlabError as error:

@@ -11,8 +11,8 @@ from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import humanize_duration
 from meshlab.reporting.html import html_table
 from meshlab.views.panels.components.background import LatestRequestWorker
-from meshlab.views.panels.components.lanes import TimelineImage
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, set_if_changed, synchronized
+from meshlab.views.panels.components.timeline_image import TimelineImage
 from meshlab.views.state_badges import (
     STATE_SYMBOLS,
     make_state_cell,

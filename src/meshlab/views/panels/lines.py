@@ -11,7 +11,7 @@ from meshlab.incident.report.blocks import Page
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import EVERY_LINE, lines
 from meshlab.reporting.blocks import Section
-from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
+from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.panels.components.panel import Panel
 
 if TYPE_CHECKING:

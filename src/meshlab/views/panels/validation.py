@@ -8,7 +8,7 @@ from html import escape
 from typing import TYPE_CHECKING, Any
 
 from meshlab.reporting.html import html_table
-from meshlab.validation.stored import describe_experiment
+from meshlab.validation.results import describe_experiment
 from meshlab.validation.tables import TITLES
 from meshlab.views.panels.components.background import LatestRequestWorker
 from meshlab.views.panels.components.panel import STALE_CSS_CLASS, Panel, set_if_changed, synchronized
@@ -118,7 +118,7 @@ class ValidationPanel(Panel):
         return plot_curves(real, curves.samples[quantity], title, TITLES[quantity], ax)
 
     def _simulate(self, request: ComparisonRequest) -> ComparisonCurves:
-        from meshlab.validation.cell import simulate_samples
+        from meshlab.validation.runner import simulate_samples
 
         document = self.documents[request.cell]
         if request.cell not in self._samples:

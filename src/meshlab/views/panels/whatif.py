@@ -18,10 +18,10 @@ from meshlab.planning.whatif import (
     apply_change,
     get_max_inter_site_latency,
 )
-from meshlab.views.bar import render_progress_bar
 from meshlab.views.links import render_link
 from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.components.panel import Panel, synchronized
+from meshlab.views.progress_bar import render_progress_bar
 from meshlab.views.state_badges import render_status
 from meshlab.views.whatif_tables import render_answer, summarize_answer
 

@@ -12,7 +12,7 @@ from meshlab.incident.report.from_logs.summary import Summary
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
-from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
+from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.lanes import render_swimlanes
 
 

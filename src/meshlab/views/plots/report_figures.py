@@ -15,7 +15,7 @@ from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.incident.store.store import ENTRIES_FILE
 from meshlab.model import State, Timeline
-from meshlab.views.log_viewer.closer import load_viewer_script, render_log_viewer
+from meshlab.views.log_viewer.viewer import load_viewer_script, render_log_viewer
 from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.timeline import plot_timeline, select_default_lanes
 

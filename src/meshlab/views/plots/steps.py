@@ -6,8 +6,8 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.plan.preview import format_seconds, format_step_duration
-from meshlab.provision.run.histories import schedule
 from meshlab.provision.run.stops import is_irreversible
+from meshlab.provision.run.timelines import schedule
 from meshlab.views.plots.time_axis import get_or_create_axes
 from meshlab.views.style import FAINT, INK, MUTED
 

@@ -14,11 +14,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from archive_builders import make_special_member, make_tar, make_zip
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from made_archives import make_special_member, make_tar, make_zip
 
-from meshlab.incident.collect.files import EVIDENCE_LIMITS, open_evidence, store, unfolded
+from meshlab.incident.collect.files import EVIDENCE_LIMITS, open_evidence, store, unpacker
 from meshlab.model import InputError
 from meshlab.model.parsing import Limits
 
@@ -124,7 +124,7 @@ def test_encrypted_member_gets_a_hint(input_folder: Path, read: Callable) -> Non
 def test_decompression_bomb_is_rejected(
     kind: str, input_folder: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(unfolded, "EXPANSION_CHECK_BYTES", 1 << 20)
+    monkeypatch.setattr(unpacker, "EXPANSION_CHECK_BYTES", 1 << 20)
     content = b"a" * (64 << 20)
     compressors = {
         "gz": gzip.compress,
@@ -144,7 +144,7 @@ def test_overlapping_zip_bomb_is_rejected(
     input_folder: Path, read: Callable, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each member is small but the total is huge. See D. Fifield, "A better zip bomb" (2019)."""
-    monkeypatch.setattr(unfolded, "EXPANSION_CHECK_BYTES", 1 << 20)
+    monkeypatch.setattr(unpacker, "EXPANSION_CHECK_BYTES", 1 << 20)
     (input_folder / "bomb.zip").write_bytes(make_overlapping_zip(b"a" * 500_000, members=2_000))
     assert "1,000 times" in read(input_folder).why["bomb.zip"]
 

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.collect.files.masking import masked as module
-from meshlab.incident.collect.files.masking.masked import mask_secrets
+from meshlab.incident.collect.files.masking import stream as module
+from meshlab.incident.collect.files.masking.stream import mask_secrets
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIBxTCCAWugAwIB\n-----END CERTIFICATE-----\n"

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pyarrow
 import pytest
-from made_archives import make_tar, make_zip
+from archive_builders import make_tar, make_zip
 
 from meshlab.incident.collect.files import open_evidence, opening
 from meshlab.model import InputError

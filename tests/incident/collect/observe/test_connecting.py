@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from fakes.fake_world import make_kubeconfig
+from fakes.fake_operations import make_kubeconfig
 from meshlab.incident.collect.observe.connections import ObserverConnections, connect
 from meshlab.incident.collect.observe.live_probes import TalosProbeConnection
 from meshlab.incident.collect.observe.probes import ProbePathError

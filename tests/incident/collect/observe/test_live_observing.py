@@ -19,8 +19,8 @@ from meshlab.emulate.talos.machine import Machine
 from meshlab.incident.collect.collection import collect
 from meshlab.incident.collect.collectors.interface import LiveSources
 from meshlab.incident.collect.observe.connections import ObserverConnections
-from meshlab.incident.collect.observe.observed import find_initial_leaders, samples_to_timeline
 from meshlab.incident.collect.observe.observer import Observer
+from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders, samples_to_timeline
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.secrets_bundle import SecretsBundle

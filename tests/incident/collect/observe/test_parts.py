@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fakes.watching import (
+from fakes.probe_samples import (
     FAULT_START_S,
     IDS,
     MACHINES,
@@ -16,7 +16,7 @@ from fakes.watching import (
     record_with_overrides,
     sample_probe,
 )
-from meshlab.incident.collect.observe.observed import samples_to_timeline
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.model import State, Timeline, Topology
 
 PEERS = {"peers": {other: "down" if other == "worker-2" else "up" for other in MACHINES[1:]}}

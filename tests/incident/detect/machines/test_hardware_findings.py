@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
-from meshlab.incident.detect import outside
+from meshlab.incident.detect import connectivity
 
 
 def make_kernel_line(second: int, text: str) -> str:
@@ -94,5 +94,5 @@ def test_nfs_timeout_names_server() -> None:
     log = "".join(
         make_kernel_line(at, "nfs: server 192.0.2.9 not responding, still trying") for at in (1, 31)
     )
-    (finding,) = run_detectors(outside.detect_unreachable_destinations, {"kern.log": log})
+    (finding,) = run_detectors(connectivity.detect_unreachable_destinations, {"kern.log": log})
     assert (finding.component, finding.kind, finding.count) == ("192.0.2.9", "timeout", 2)

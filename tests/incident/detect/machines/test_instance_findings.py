@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 import pytest
-from found_in import mentions, run_detectors
+from detector_harness import mentions, run_detectors
 
 from meshlab.incident.detect.machines import instances
 from meshlab.model.states import State

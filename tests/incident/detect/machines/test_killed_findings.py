@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import build_evidence
+from detector_harness import build_evidence
 
 from meshlab.incident.detect.table import detect_findings
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from found_in import EMPTY_TOPOLOGY, make_detector, mentions, run_detectors
+from detector_harness import EMPTY_TOPOLOGY, make_detector, mentions, run_detectors
 
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.detect.kubernetes import api, nodes

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
 from meshlab.incident.detect import mesh
 from meshlab.incident.detect.machines import kills, talos

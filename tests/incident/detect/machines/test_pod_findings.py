@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import make_detector, mentions, run_detectors
+from detector_harness import make_detector, mentions, run_detectors
 
 from meshlab.model import Topology
 

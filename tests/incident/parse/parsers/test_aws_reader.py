@@ -8,7 +8,7 @@ import json
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from fakes.malformed_input import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.aws import AwsParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord

@@ -7,7 +7,7 @@ import io
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from fakes.malformed_input import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
 from meshlab.incident.parse.records import FileParser, LocatedRecord
 

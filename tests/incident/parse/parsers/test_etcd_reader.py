@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from fakes.malformed_input import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS

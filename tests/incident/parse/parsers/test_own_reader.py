@@ -9,9 +9,9 @@ from typing import Any
 
 from hypothesis import given
 
-from fakes.spoiled_lines import mistyped_objects
+from fakes.malformed_input import mistyped_objects
 from meshlab.incident.collect.observe.samples import ProbeSample, SampleLog
-from meshlab.incident.parse.parsers.own import MeshlabFileParser
+from meshlab.incident.parse.parsers.meshlab_files import MeshlabFileParser
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import FileParser, LocatedRecord
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fakes.spoiled_lines import corrupted_lines, mistyped_objects
+from fakes.malformed_input import corrupted_lines, mistyped_objects
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.prometheus import PrometheusParser, split_segments
 

@@ -13,7 +13,7 @@ from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.wire import AwsFault
 from meshlab.live.checks import CheckResult
 from meshlab.model import Topology
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws.access.policy import build_lease_statement
 from meshlab.provision.systems.aws.preflight import run_aws_checks

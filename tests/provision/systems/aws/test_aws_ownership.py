@@ -13,10 +13,10 @@ from meshlab.live.aws.network import create_vpc
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy, plan_adoption
 from meshlab.provision.ownership import NotOwned, find_unowned
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.aws import addresses
-from meshlab.provision.systems.aws.access.sealing import add_unseal_access_steps
+from meshlab.provision.systems.aws.access.auto_unseal import add_unseal_access_steps
 from meshlab.provision.systems.aws.calls import AwsOperation, build_resource_tags
 from support.provision.aws_account import EmulatedAccount, instant
 from support.provision.aws_designs import with_scaling_groups

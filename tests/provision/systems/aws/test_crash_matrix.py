@@ -15,7 +15,7 @@ from zlib import crc32
 
 import pytest
 
-from fakes import fake_world
+from fakes import fake_operations
 from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -32,7 +32,7 @@ from support.provision.aws_designs import with_kms_and_egress, with_scaling_grou
 
 __all__ = ["account"]
 
-RUNNER = (sys.executable, str(Path(fake_world.__file__).parents[1] / "fake_runner.py"))
+RUNNER = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
 BOUNDARIES = ("before-intent", "after-intent", "after-effect", "before-result", "after-result")
 
 

@@ -10,9 +10,9 @@ from meshlab.live.aws import keys
 from meshlab.live.aws.objects import KmsKey
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.run.brief import format_cautions
-from meshlab.provision.state.copies import EncryptedSnapshotStore
+from meshlab.provision.run.approval_summary import format_cautions
 from meshlab.provision.state.records import Outcome
+from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG
 from support.provision.aws_account import EmulatedAccount, account

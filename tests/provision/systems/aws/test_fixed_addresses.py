@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from meshlab.live.aws import compute, names, network
+from meshlab.live.aws import compute, dns, network
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.components import LoadBalancer
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.draft import Mode, PlanBuilder
+from meshlab.provision.plan.builder import Mode, PlanBuilder
 from meshlab.provision.plan.plan import Action
 from meshlab.provision.state.records import Outcome
 from meshlab.provision.systems.aws import preflight
@@ -33,11 +33,11 @@ MASTERS = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
 
 def get_dns_records(account: EmulatedAccount) -> dict[str, list[str]]:
     with account.connections() as connections:
-        zones = names.list_private_zones(connections.aws)
+        zones = dns.list_private_zones(connections.aws)
         return {
             record.name: sorted(record.values)
             for zone in zones
-            for record in names.list_records(connections.aws, zone.id)
+            for record in dns.list_records(connections.aws, zone.id)
         }
 
 
@@ -69,10 +69,10 @@ def test_retired_node_is_removed_from_dns(account: EmulatedAccount, cluster: Top
 def test_foreign_zone_is_left_alone(account: EmulatedAccount, cluster: Topology) -> None:
     assert account.execute(account.plan(cluster, only="aws/vpc-dns")) is Outcome.DONE
     with account.connections() as connections:
-        zone = names.create_zone(
+        zone = dns.create_zone(
             connections.aws, NAME, account.find_resources("vpc")[0].id, "mine", token="theirs"
         )
-        names.set_apex_addresses(connections.aws, zone, ["10.20.9.9"])
+        dns.set_apex_addresses(connections.aws, zone, ["10.20.9.9"])
 
     assert account.execute(account.plan(cluster, only=ENDPOINT_STEP_ID, serial=1)) is Outcome.DONE
     assert (
@@ -86,8 +86,8 @@ def test_foreign_zone_is_left_alone(account: EmulatedAccount, cluster: Topology)
 def test_foreign_records_block_zone_deletion(account: EmulatedAccount, cluster: Topology) -> None:
     assert account.execute(account.plan(cluster, only=ENDPOINT_STEP_ID)) is Outcome.DONE
     with account.connections() as connections:
-        (zone,) = names.list_private_zones(connections.aws)
-        names.set_apex_addresses(connections.aws, replace(zone, name=f"grafana.{NAME}"), ["10.20.9.9"])
+        (zone,) = dns.list_private_zones(connections.aws)
+        dns.set_apex_addresses(connections.aws, replace(zone, name=f"grafana.{NAME}"), ["10.20.9.9"])
 
     outcome = account.execute(account.plan(cluster, "destroy", only=f"remove/{ENDPOINT_STEP_ID}", serial=1))
 

@@ -11,7 +11,7 @@ from meshlab.emulate.aws.log import ACCOUNT
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace

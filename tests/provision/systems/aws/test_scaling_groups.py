@@ -15,10 +15,10 @@ from meshlab.model import Topology
 from meshlab.model.spec import dump, parse
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.export.aws import build_terraform_config
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.state.records import Outcome, RecordKind
-from meshlab.provision.systems.aws import claims
+from meshlab.provision.systems.aws import verification
 from meshlab.provision.systems.aws.scaling import AutoScalingGroup
 from meshlab.provision.systems.aws.steps import add_instance_removal_steps
 from meshlab.provision.systems.outcome import StepFailed
@@ -45,7 +45,7 @@ def passes_verification(account: EmulatedAccount, cluster: Topology) -> bool:
     zones = {machine.name: machine.zone for machine in cluster.control_plane}
     subject = SimpleNamespace(parts={"aws": list(zones)}, places=lambda _: sorted(zones.values()))
     with account.acquire_runner() as (_, context):
-        return all(claim.holds for claim in claims.check_instances(context, subject))
+        return all(claim.holds for claim in verification.check_instances(context, subject))
 
 
 def test_groups_are_opt_in(cluster: Topology, target: Target) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from fakes.awslab import BackgroundLoop
-from fakes.storm import ScriptedFaultInjector
+from fakes.scripted_faults import ScriptedFaultInjector
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.faults import AwsFaultInjector
 from meshlab.emulate.aws.moto.backend import MotoBackend
@@ -24,7 +24,7 @@ from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.aws.volumes import Volume, root_volume
 from meshlab.live.target import Patience
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import format_diff
 from meshlab.provision.plan.step import Step
@@ -32,8 +32,11 @@ from meshlab.provision.state.journal import Fenced, Journal
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
-from meshlab.provision.systems.aws.access.sealing import add_unseal_access_removal, add_unseal_access_steps
-from meshlab.provision.systems.aws.authors import describe_last_change
+from meshlab.provision.systems.aws.access.auto_unseal import (
+    add_unseal_access_removal,
+    add_unseal_access_steps,
+)
+from meshlab.provision.systems.aws.attribution import describe_last_change
 from meshlab.provision.systems.aws.calls import CLUSTER_TAG, OWNER_TAG, PART_TAG
 from meshlab.provision.systems.aws.instances import LaunchTemplate
 from meshlab.provision.systems.aws.network import VpcOperation

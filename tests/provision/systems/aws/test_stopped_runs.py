@@ -19,7 +19,7 @@ from meshlab.api.provisioning.options import build_request
 from meshlab.api.provisioning.runs import Run
 from meshlab.commands.output import print_error
 from meshlab.live import private_file
-from meshlab.live.omni.reach import KEY_FILE
+from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
 from meshlab.model import InputError, LiveError, Topology
@@ -28,12 +28,12 @@ from meshlab.provision.notices import format_destroy_notices
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attach import RunHandle
-from meshlab.provision.run.drive import watch
+from meshlab.provision.run.interactive import watch
 from meshlab.provision.state.lease import Lease
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.views.panels.components.run_words import describe_status
+from meshlab.views.panels.components.run_status import describe_status
 from support.provision.aws_account import EmulatedAccount, build_aws_steps, instant
 
 __all__ = ["instant"]

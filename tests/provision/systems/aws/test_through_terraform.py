@@ -17,12 +17,12 @@ from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.provision.bringup import plan_adoption
 from meshlab.provision.export.files import OMNI_TEMPLATE_FILE, TERRAFORM_FILE, export_files
-from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.builder import Mode
 from meshlab.provision.state.records import Outcome
 from support.opentofu import Tofu, needs_provider, needs_tofu
 from support.provision.aws_account import EmulatedAccount, account, build_aws_steps, instant
 from support.provision.aws_designs import with_scaling_groups
-from support.provision.aws_records import with_egress_rules
+from support.provision.aws_egress import with_egress_rules
 from support.provision.aws_scaling_groups import apply_changes, get_group_members, get_instances_by_group
 
 __all__ = ["account", "instant"]

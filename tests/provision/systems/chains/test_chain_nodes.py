@@ -17,10 +17,14 @@ from meshlab.live.target import Target
 from meshlab.model import State, Topology, Workload
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests.chains import CHAINS
-from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.run.histories import build_planned_timeline
-from meshlab.provision.systems.chains.claims import check_chain_nodes
-from meshlab.provision.systems.chains.following import SAMPLE_INTERVAL_S, ChainSyncStatus, measure_sync_status
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.run.timelines import build_planned_timeline
+from meshlab.provision.systems.chains.sync_status import (
+    SAMPLE_INTERVAL_S,
+    ChainSyncStatus,
+    measure_sync_status,
+)
+from meshlab.provision.systems.chains.verification import check_chain_nodes
 from meshlab.provision.systems.interface import VerificationSubject
 from meshlab.provision.systems.kubernetes.secrets import SolanaIdentity
 from meshlab.provision.systems.operations import create_operation

@@ -153,7 +153,7 @@ HISTORIES = {
 
 @pytest.mark.parametrize("case", HISTORIES)
 def test_stop_time_with_default_grace_period(case: str) -> None:
-    from meshlab.provision.systems.kubernetes.failures import FailureWatch
+    from meshlab.provision.systems.kubernetes.pod_failures import FailureWatch
 
     watch, (history, expected) = FailureWatch(Patience().retries), HISTORIES[case]
     assert (
@@ -163,7 +163,7 @@ def test_stop_time_with_default_grace_period(case: str) -> None:
 
 
 def test_a_container_that_recovered_gets_a_new_grace_period() -> None:
-    from meshlab.provision.systems.kubernetes.failures import FailureWatch
+    from meshlab.provision.systems.kubernetes.pod_failures import FailureWatch
 
     ready = make_pod("p", "", 1)
     ready["status"]["containerStatuses"][0]["ready"] = True

@@ -29,7 +29,7 @@ from meshlab.provision.state.connections import KUBECONFIG
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import RecordKind
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.kubernetes.probing import run_probes
+from meshlab.provision.systems.kubernetes.probe_pods import run_probes
 from meshlab.provision.systems.session import open_context
 from support.api_servers import ApiServerGroup
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from fakes.omni_site import OmniSite, with_machine_class
-from meshlab.live.omni import clusters, labelled
+from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniError
 from meshlab.live.omni.template import DesiredResource
@@ -51,7 +51,9 @@ def test_worker_joins_by_class_and_keeps_foreign_labels(
         create_operation(step).perform(context)
         clock.until(lambda: site.worker.ready and site.master.ready, "both to run")
         node = site.client.get(types.MACHINE_SET_NODE, site.worker.hardware.uuid)
-        assert types.LABEL_BY_CLASS in node.labels and get_worker_labels(site)[labelled.NAME] == "worker-1"
+        assert (
+            types.LABEL_BY_CLASS in node.labels and get_worker_labels(site)[machine_labels.NAME] == "worker-1"
+        )
         assert site.worker.config is not None
         assert site.worker.config.at("machine.nodeLabels") == step.settings["nodes"]["worker-1"]["labels"]
         assert create_operation(step).probe(context) == Found({"cluster": "hybrid"})
@@ -77,7 +79,7 @@ def test_worker_joins_by_class_and_keeps_foreign_labels(
             assert removal.probe(context) == Absent() and not site.client.resources(types.MACHINE_CLASS)
         clock.until(lambda: is_worker_unallocated(site), "it to be wiped")
         assert get_worker_labels(site) == {"rack": "7"}
-        assert not site.client.resources(types.CONFIG_PATCH, {labelled.CLUSTER: "hybrid"})
+        assert not site.client.resources(types.CONFIG_PATCH, {machine_labels.CLUSTER: "hybrid"})
 
     run_with_omni(tmp_path, target, scenario)
 
@@ -93,9 +95,9 @@ def test_cluster_label_resolves_duplicate_address(tmp_path: Path, target: Target
 
         with pytest.raises(StepFailed, match="set the label meshlab/cluster"):
             find_uuid()
-        set_labels(site, site.worker.hardware.uuid, {labelled.CLUSTER: "hybrid"})
+        set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER: "hybrid"})
         assert find_uuid() == site.worker.hardware.uuid
-        set_labels(site, site.worker.hardware.uuid, {labelled.CLUSTER: "another"})
+        set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER: "another"})
         assert find_uuid() == site.master.hardware.uuid
 
     run_with_omni(tmp_path, target, scenario)
@@ -105,7 +107,7 @@ def test_deleted_labels_can_be_removed_but_not_set(tmp_path: Path, target: Targe
     def scenario(site: OmniSite, _: OperationContext) -> None:
         uuid = site.worker.hardware.uuid
         kind = types.MACHINE_LABELS
-        set_labels(site, uuid, {labelled.CLUSTER: "hybrid"})
+        set_labels(site, uuid, {machine_labels.CLUSTER: "hybrid"})
         deleted = replace(site.client.get(kind, uuid), id="forgotten")
 
         def sync(desired: DesiredResource) -> None:
@@ -113,8 +115,8 @@ def test_deleted_labels_can_be_removed_but_not_set(tmp_path: Path, target: Targe
                 site.client, [clusters.TemplateChange(kind, deleted.id, desired, deleted)], lambda _: None
             )
 
-        sync(labelled.strip_managed_labels(deleted))
+        sync(machine_labels.strip_managed_labels(deleted))
         with pytest.raises(OmniError, match="NOT_FOUND"):
-            sync(labelled.build_labels("hybrid", deleted.id, "worker-1"))
+            sync(machine_labels.build_labels("hybrid", deleted.id, "worker-1"))
 
     run_with_omni(tmp_path, target, scenario)

@@ -21,15 +21,15 @@ from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.emulate.talos.machine import Machine
 from meshlab.incident.collect.collectors.omni import _fetch_audit_log
-from meshlab.live.omni import clusters, labelled
+from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.authors import read_authors
 from meshlab.live.omni.client import OmniClient
-from meshlab.live.omni.door import connect_through_omni
+from meshlab.live.omni.talos_proxy import connect_through_omni
 from meshlab.live.secret import Secret
 from meshlab.model import LiveError, Orchestrator
 from meshlab.provision.bringup import destroy
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
@@ -182,7 +182,10 @@ def test_uninspected_disk_is_never_wiped(site: BareMetalSite, hazard: str) -> No
         other = site.site.machine("other", 22, kernel_arguments=worker.hardware.kernel_arguments)
         culprit = other.hardware.uuid
         site.client.create(
-            types.MACHINE_LABELS, culprit, types.MACHINE_LABELS.spec_class(), {labelled.CLASS: "lab-pool"}
+            types.MACHINE_LABELS,
+            culprit,
+            types.MACHINE_LABELS.spec_class(),
+            {machine_labels.CLASS: "lab-pool"},
         )
         site.wait(other.power_on())
         until(lambda: other.siderolink_address, "the other machine to join")
@@ -351,7 +354,7 @@ def test_crash_at_any_point_leaves_one_cluster(
     )
     removal = destroy(site.topology, site.target, compare_live=False)
     finish(replace(removal, steps=(replace(removal["remove/omni/cluster"], needs=()),)))
-    assert not clusters.list_cluster_resources(site.client, "lab") and not labelled.list_managed(
+    assert not clusters.list_cluster_resources(site.client, "lab") and not machine_labels.list_managed(
         site.client, "lab"
     )
     if version == "v1.11.0":

@@ -17,7 +17,7 @@ from fakes.ownership_checks import make_single_step_plan
 from fakes.racks import HOSTS, BareMetalSite, start_bare_metal_site
 from meshlab.cli import app
 from meshlab.live.kubeconfig import Kubeconfig
-from meshlab.live.omni import clusters, labelled
+from meshlab.live.omni import clusters, machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniError
 from meshlab.live.secret import Secret
@@ -25,7 +25,7 @@ from meshlab.model import Orchestrator
 from meshlab.provision.bringup import destroy, detect_drift, plan_adoption, plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.ownership import NotOwned, check_plan, check_step, find_unowned
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.records import Outcome, RecordKind
@@ -138,7 +138,7 @@ def test_cluster_in_legacy_journal_is_owned(site: BareMetalSite) -> None:
 
 
 def test_second_state_keeps_other_token_and_labels(site: BareMetalSite, tmp_path: Path) -> None:
-    labels = labelled.build_labels("lab", site.boot("worker-1").hardware.uuid, "worker-1")
+    labels = machine_labels.build_labels("lab", site.boot("worker-1").hardware.uuid, "worker-1")
     site.client.update(site.client.get(labels.kind, labels.id), labels.spec, labels.labels)
     first = list_valid_token_ids(site.client, "lab")
     shutil.copytree(site.target.directory, tmp_path / "second", ignore=shutil.ignore_patterns("clusters"))
@@ -244,8 +244,8 @@ def test_a_revoked_kubeconfig_is_reissued(site: BareMetalSite) -> None:
     ],
 )
 def test_a_diff_hides_secrets_on_both_sides(text: str) -> None:
-    secret = labelled.build_patch("lab", "a", text)
-    plain = labelled.build_patch("lab", "a", "machine: {}")
+    secret = machine_labels.build_patch("lab", "a", text)
+    plain = machine_labels.build_patch("lab", "a", "machine: {}")
     for desired, live in ((secret, plain), (plain, secret), (secret, None), (None, secret)):
         edits = diff_resource(clusters.TemplateChange(types.CONFIG_PATCH, secret.id, desired, live))
         assert edits and "hunter2" not in str([(edit.to_dict(), edit.lines()) for edit in edits])

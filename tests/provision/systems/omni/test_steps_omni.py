@@ -29,7 +29,7 @@ from meshlab.model import InputError, Orchestrator, Topology
 from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.observed_state import observe_cluster
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG
@@ -246,7 +246,7 @@ def test_terminated_instance_is_stale_though_connected(
     ]
     omni = SimpleNamespace(machines=lambda: machines)
     monkeypatch.setattr(
-        "meshlab.provision.systems.omni.leaving.connect_to_omni", lambda *_: nullcontext(omni)
+        "meshlab.provision.systems.omni.machine_removal.connect_to_omni", lambda *_: nullcontext(omni)
     )
     with open_context(target, cluster.name) as context:
         context.ownership.record(["i-ours"])

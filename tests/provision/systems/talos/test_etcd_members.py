@@ -13,12 +13,12 @@ import pytest
 
 from fakes import talos_site
 from fakes.talos_site import call, shared_bundle, until
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance import members
-from meshlab.provision.maintenance.members import plan_member_repair
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.maintenance import etcd_members
+from meshlab.provision.maintenance.etcd_members import plan_member_repair
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG, Connections
 from meshlab.provision.systems.operations import create_operation
@@ -56,8 +56,8 @@ def stub_members(
     monkeypatch.setattr(calls, "list_etcd_members", lambda *_: fake_members)
     monkeypatch.setattr(cluster_operations, "list_etcd_members", lambda *_: fake_members)
     monkeypatch.setattr(Connections, "find_unreachable_machines", lambda *_: [silent] if silent else [])
-    monkeypatch.setattr(members, "require_safe_to_wipe", lambda *_: None)
-    monkeypatch.setattr(members, "query_version", lambda *_, **__: lives)
+    monkeypatch.setattr(etcd_members, "require_safe_to_wipe", lambda *_: None)
+    monkeypatch.setattr(etcd_members, "query_version", lambda *_, **__: lives)
 
 
 def test_unknown_member_is_removed_before_rejoin(

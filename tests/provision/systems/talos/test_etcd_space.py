@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from fakes.talos_site import TalosTestSite, call
-from meshlab.commands.bringup.asked import PlanRequest
+from meshlab.commands.bringup.request import PlanRequest
 from meshlab.emulate.etcd.wire import Alarm, EtcdError
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
@@ -19,12 +19,12 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance import defragment
 from meshlab.provision.maintenance.defragment import plan_defragmentation
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found
-from meshlab.provision.systems.talos.maintenance.space import EtcdDatabaseUsage, read_etcd_usage
+from meshlab.provision.systems.talos.maintenance.etcd_space import EtcdDatabaseUsage, read_etcd_usage
 from support.clock import WAIT_TIMEOUT_S, until
 from support.single_control_plane import run_on_control_plane
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from fakes import talos_site
-from fakes.fake_world import make_plan
+from fakes.fake_operations import make_plan
 from fakes.talos_site import TalosTestSite, call, shared_bundle
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
@@ -21,7 +21,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.maintenance.reboot import plan_reboot
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.state.records import RecordKind

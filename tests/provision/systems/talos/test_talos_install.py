@@ -24,7 +24,7 @@ from meshlab.model import Disk, Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attempt import StepAttempt
 from meshlab.provision.state.connections import TALOS_SECRETS, TALOSCONFIG
@@ -150,7 +150,7 @@ def test_a_larger_ephemeral_limit_does_not_displace_user_volumes(cluster, contex
 
 
 def test_the_plan_names_the_volumes_that_stay_unencrypted(cluster: Topology, target: Target) -> None:
-    from meshlab.commands.bringup.shown import format_approval_notices
+    from meshlab.commands.bringup.plan_text import format_approval_notices
 
     encrypted = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
     before, after = (

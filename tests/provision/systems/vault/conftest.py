@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from fakes.fake_world import make_fast_target
+from fakes.fake_operations import make_fast_target
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.vault import keys
 from support.provision.operation_context import make_context

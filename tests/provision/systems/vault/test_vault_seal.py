@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from fakes.fake_world import make_fast_target
+from fakes.fake_operations import make_fast_target
 from meshlab.emulate.network.ports import free_port
 from meshlab.live.secret import Secret
 from meshlab.live.target import Patience

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.availability.sampling.kernels.bits import draw_exponential
-from meshlab.availability.sampling.kernels.worlds import AND, AT_LEAST, FIRST_EVENT
+from meshlab.availability.sampling.kernels.circuits import AND, AT_LEAST, FIRST_EVENT
 from meshlab.simulate.kernels.compiling import compiled, subroutine
 from meshlab.simulate.kernels.draws import uniform
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 
-from meshlab.availability.trees.in_order import DependencyCycleError, sort_topologically
 from meshlab.availability.trees.open_psa.elements import (
     error_at,
     get_attribute,
@@ -16,6 +15,7 @@ from meshlab.availability.trees.open_psa.elements import (
 )
 from meshlab.availability.trees.open_psa.functions import FUNCTIONS
 from meshlab.availability.trees.open_psa.names import Definition, DefinitionIndex
+from meshlab.availability.trees.toposort import DependencyCycleError, sort_topologically
 from meshlab.model.parsing import Element
 
 _PAIRED_ARGUMENTS = {"histogram": ("bin", 0), "switch": ("case", -1)}

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from functools import partial
 
 from meshlab.availability.trees.fault_tree import FaultTree, GateFormula
-from meshlab.availability.trees.in_order import DependencyCycleError, sort_topologically
 from meshlab.availability.trees.open_psa.common_cause import expand_common_cause_group
 from meshlab.availability.trees.open_psa.documents import ReadDeadline
 from meshlab.availability.trees.open_psa.elements import (
@@ -21,6 +20,7 @@ from meshlab.availability.trees.open_psa.elements import (
 from meshlab.availability.trees.open_psa.expressions import ExpressionEvaluator
 from meshlab.availability.trees.open_psa.formulas import parse_gate
 from meshlab.availability.trees.open_psa.names import Definition, DefinitionIndex
+from meshlab.availability.trees.toposort import DependencyCycleError, sort_topologically
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.parsing import Element
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from meshlab.emulate.aws.faults import build_access_denied_error
-from meshlab.emulate.aws.iam.needs import HiddenPredicate, list_required_permissions
 from meshlab.emulate.aws.iam.policies import IamRequest, allows
+from meshlab.emulate.aws.iam.required_permissions import HiddenPredicate, list_required_permissions
 from meshlab.emulate.aws.log import ACCOUNT
 from meshlab.emulate.aws.rules.context import RuleContext
 from meshlab.emulate.aws.wire import AwsRequest

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.aws import paging, wire
 from meshlab.emulate.aws.images import build_catalog_json
-from meshlab.emulate.network.hidden import SocketFolder
+from meshlab.emulate.network.unix_proxy import SocketFolder
 
 if TYPE_CHECKING:
     import aiohttp

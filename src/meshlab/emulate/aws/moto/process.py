@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.aws.moto.mended import apply_patches
+from meshlab.emulate.aws.moto.patches import apply_patches
 from meshlab.gc_tuning import reduce_gc_frequency
 
 

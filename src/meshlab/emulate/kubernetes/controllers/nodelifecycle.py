@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder, log, set_condition
-from meshlab.emulate.kubernetes.controllers.scheduling import get_node_labels
+from meshlab.emulate.kubernetes.controllers.scheduler_filters import get_node_labels
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -256,7 +256,7 @@ def _get_or_create_taint(taints: list[Object], key: str, effect: str) -> Object:
 
 def _get_toleration_seconds(pod: Object, taint: Object) -> float | None:
     """Return how long a pod tolerates a NoExecute taint: None if indefinitely, 0 if not at all."""
-    from meshlab.emulate.kubernetes.controllers.scheduling import tolerates
+    from meshlab.emulate.kubernetes.controllers.scheduler_filters import tolerates
 
     matching = [
         toleration for toleration in pod["spec"].get("tolerations") or () if tolerates([toleration], taint)

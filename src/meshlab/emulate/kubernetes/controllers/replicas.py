@@ -13,7 +13,7 @@ from meshlab.emulate.kubernetes.controllers.base import (
     is_owned_by,
     set_condition,
 )
-from meshlab.emulate.kubernetes.controllers.scheduling import SchedulerSnapshot, run_filters
+from meshlab.emulate.kubernetes.controllers.scheduler_filters import SchedulerSnapshot, run_filters
 from meshlab.emulate.kubernetes.controllers.statefulset import hash_pod_template
 from meshlab.emulate.kubernetes.objects import meta, selectors
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH

@@ -7,7 +7,7 @@ import time
 from meshlab.emulate.kubernetes.client.client import STRATEGIC_MERGE_PATCH, KubeError
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
-from meshlab.emulate.kubernetes.controllers.scheduling import (
+from meshlab.emulate.kubernetes.controllers.scheduler_filters import (
     NodeFilterResult,
     SchedulerSnapshot,
     check_pod_claims,

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder
-from meshlab.emulate.kubernetes.controllers.scheduling import list_claim_keys, volume_fits, waits_for_consumer
+from meshlab.emulate.kubernetes.controllers.scheduler_filters import (
+    list_claim_keys,
+    volume_fits,
+    waits_for_consumer,
+)
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object

@@ -16,10 +16,10 @@ from meshlab.emulate.kubernetes.client.informer import Informer
 from meshlab.emulate.kubernetes.client.leader import LEASES
 from meshlab.emulate.kubernetes.controllers.base import KubeEventRecorder
 from meshlab.emulate.kubernetes.node import mirror
+from meshlab.emulate.kubernetes.node.kubelet_server import KubeletServer, KubeletTls
 from meshlab.emulate.kubernetes.node.mounts import MountResolver, PodMountError
 from meshlab.emulate.kubernetes.node.podstatus import build_pod_status
 from meshlab.emulate.kubernetes.node.runtime import PodNetworkStatus, PodRuntime, PodRuntimeState
-from meshlab.emulate.kubernetes.node.serving import KubeletServer, KubeletTls
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object

@@ -10,14 +10,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.emulate.kubernetes.objects import patches, protobuf, schemas, selectors, status
 from meshlab.emulate.kubernetes.objects.resources import get_resource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.server import discovery, podcalls, tables
-from meshlab.emulate.kubernetes.server.answers import (
-    JSON,
-    build_response,
-    encode_json,
-    get_table_include_policy,
-    serve_discovery,
-)
+from meshlab.emulate.kubernetes.server import discovery, subresources, tables
 from meshlab.emulate.kubernetes.server.identity import (
     HEALTH_PATHS,
     AccessAttributes,
@@ -28,6 +21,13 @@ from meshlab.emulate.kubernetes.server.identity import (
     impersonate,
 )
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse_request
+from meshlab.emulate.kubernetes.server.responses import (
+    JSON,
+    build_response,
+    encode_json,
+    get_table_include_policy,
+    serve_discovery,
+)
 from meshlab.emulate.kubernetes.server.reviews import ReviewHandler
 from meshlab.emulate.kubernetes.server.streams import BackendProxy
 from meshlab.emulate.kubernetes.server.watching import WatchStream
@@ -235,7 +235,7 @@ class RestHandler:
     async def _get(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         item = await self._registry.get(info.resource, info.namespace, info.name)
         if info.subresource == "scale":
-            return build_response(podcalls.build_scale(info.resource, item))
+            return build_response(subresources.build_scale(info.resource, item))
         include = get_table_include_policy(request)
         if include is not None:
             metadata = {"resourceVersion": item["metadata"]["resourceVersion"]}
@@ -309,12 +309,12 @@ class RestHandler:
         write_options = self._parse_write_options(request, info, user)
         await self._authorizer.authorize_grant(user, info.attributes, body)
         if info.subresource == "binding":
-            await podcalls.bind(self._registry, info.namespace, info.name, body, write_options)
+            await subresources.bind(self._registry, info.namespace, info.name, body, write_options)
             return build_response(
                 {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
             )
         if info.subresource == "eviction":
-            await podcalls.evict(self._registry, info.namespace, info.name, body, write_options)
+            await subresources.evict(self._registry, info.namespace, info.name, body, write_options)
             return build_response(
                 {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}, 201
             )
@@ -365,7 +365,7 @@ class RestHandler:
         resource = info.resource
         registry = self._registry
         if info.subresource == "scale":
-            return await podcalls.rescale(
+            return await subresources.rescale(
                 registry, resource, info.namespace, info.name, lambda _: body, write_options
             )
         if info.subresource == "finalize":
@@ -396,7 +396,7 @@ class RestHandler:
             item["spec"] = {**item.get("spec", {}), "finalizers": finalizers}
             return item
 
-        item = await podcalls.write_raw(self._registry, info.resource, "", info.name, set_finalizers)
+        item = await subresources.write_raw(self._registry, info.resource, "", info.name, set_finalizers)
         if (
             item["metadata"].get("deletionTimestamp")
             and not finalizers
@@ -444,7 +444,7 @@ class RestHandler:
                 + ", ".join(discovery.PATCH_CONTENT_TYPES),
             )
         if info.subresource == "scale":
-            return await podcalls.rescale(
+            return await subresources.rescale(
                 self._registry, resource, info.namespace, info.name, mutate, write_options
             )
         if write_options.validation == "Strict" and isinstance(body, dict):

@@ -13,7 +13,7 @@ from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo
 from meshlab.emulate.kubernetes.storage.registry import ObjectRegistry
 from meshlab.emulate.network.sockets import create_client_socket
-from meshlab.emulate.network.upgraded import is_websocket_request, proxy_websocket
+from meshlab.emulate.network.websocket_proxy import is_websocket_request, proxy_websocket
 
 if TYPE_CHECKING:
     import aiohttp

@@ -11,7 +11,7 @@ from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage import podsecurity
-from meshlab.emulate.kubernetes.storage.reading import RegistryReader
+from meshlab.emulate.kubernetes.storage.reader import RegistryReader
 from meshlab.emulate.kubernetes.storage.store import KeyChanged, KeyExists, StorageUnavailable
 
 _DEFAULT_CLASS_ANNOTATION = "storageclass.kubernetes.io/is-default-class"

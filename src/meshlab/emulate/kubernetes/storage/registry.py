@@ -12,7 +12,7 @@ from meshlab.emulate.kubernetes.objects.resources import ApiResource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage import deletion, noderestriction, ownership
 from meshlab.emulate.kubernetes.storage.admission import AdmissionChain
-from meshlab.emulate.kubernetes.storage.reading import RegistryReader
+from meshlab.emulate.kubernetes.storage.reader import RegistryReader
 from meshlab.emulate.kubernetes.storage.store import (
     KeyChanged,
     KeyExists,

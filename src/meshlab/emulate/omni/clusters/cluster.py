@@ -7,12 +7,12 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.omni.classes import allocate
-from meshlab.emulate.omni.clusters.authorities import CaRotationController
+from meshlab.emulate.omni.clusters.ca_rotation import CaRotationController
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
-from meshlab.emulate.omni.clusters.programs import KubernetesUpgradeController
-from meshlab.emulate.omni.clusters.rollout import TalosUpgradeController
+from meshlab.emulate.omni.clusters.kubernetes_upgrade import KubernetesUpgradeController
+from meshlab.emulate.omni.clusters.talos_upgrade import TalosUpgradeController
 from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend
+from meshlab.emulate.omni.machine_classes import allocate
 from meshlab.emulate.omni.machines import FINALIZER, MachineRegistry
 from meshlab.emulate.talos.request import LifecycleRequest
 from meshlab.live._generated import omni_specs_pb2

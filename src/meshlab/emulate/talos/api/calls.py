@@ -16,9 +16,9 @@ from meshlab.emulate.talos.api.file_calls import FileCalls
 from meshlab.emulate.talos.api.process_calls import KUBERNETES_NAMESPACE, ProcessCalls
 from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
-from meshlab.emulate.talos.facts import get_time_servers
 from meshlab.emulate.talos.log import generate_actor_id
 from meshlab.emulate.talos.request import LifecycleRequest
+from meshlab.emulate.talos.status_resources import get_time_servers
 from meshlab.emulate.talos.volumes import ROOT_IMAGE
 from meshlab.live._generated import common_pb2, machine_pb2, storage_pb2, time_pb2
 from meshlab.live.talos.resources import VOLUME_STATUS

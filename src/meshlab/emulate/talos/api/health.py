@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.kubernetes.objects.selectors import get_labels
-from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, NAMESPACE
+from meshlab.emulate.kubernetes.system_manifests import CONTROL_PLANE_PODS, NAMESPACE
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.tls import TalosCaller
 from meshlab.emulate.talos.etcd import EtcdNotRunningError
@@ -26,7 +26,7 @@ MIN_MEMORY_MIB = (1698, 874)
 """For a control-plane node and a worker, respectively (``pkg/minimal``)."""
 MIN_EPHEMERAL_BYTES = int(3.8 * 2**30)
 
-Check = Callable[[list["Host"], list["Host"]], Awaitable[str]]
+Check = Callable[[list["MachineProtocol"], list["MachineProtocol"]], Awaitable[str]]
 
 
 class ClusterCalls:

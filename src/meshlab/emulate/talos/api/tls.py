@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.emulate.network.hidden import UnixSocketProxy
+from meshlab.emulate.network.unix_proxy import UnixSocketProxy
 from meshlab.live.key_pair import load_pair
 from meshlab.live.talos import pki
 

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from meshlab.importers.diagrams.facts import find_addresses, parse_machine_fields
 from meshlab.importers.diagrams.host_lists.tables import assume_worker_roles
+from meshlab.importers.diagrams.label_fields import find_addresses, parse_machine_fields
 from meshlab.importers.diagrams.names import (
     MachineNames,
     Role,

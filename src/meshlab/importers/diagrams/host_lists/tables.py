@@ -8,8 +8,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.importers.diagrams.facts import parse_machine_fields
 from meshlab.importers.diagrams.kinds import ETCD_HOST, describe_external_etcd
+from meshlab.importers.diagrams.label_fields import parse_machine_fields
+from meshlab.importers.diagrams.locations import parse_location
 from meshlab.importers.diagrams.names import (
     Role,
     parse_hostname,
@@ -18,7 +19,6 @@ from meshlab.importers.diagrams.names import (
     role_of,
     slug,
 )
-from meshlab.importers.diagrams.where import parse_location
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, Machine, Site
 

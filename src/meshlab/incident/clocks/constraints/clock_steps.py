@@ -7,7 +7,7 @@ and Talos (``adjusting time (jump) by …``) log afterwards.
 from __future__ import annotations
 
 from meshlab.incident.clocks.constraints.interface import ConstraintExtractor
-from meshlab.incident.clocks.constraints.measured import parse_seconds
+from meshlab.incident.clocks.constraints.measured_offsets import parse_seconds
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.parse.parsers.interface import LogRecord
 

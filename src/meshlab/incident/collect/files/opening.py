@@ -14,13 +14,13 @@ from meshlab.incident.collect.files.content_types import (
     find_rejection_reason,
     normalize_line_endings,
 )
+from meshlab.incident.collect.files.layouts import NOT_EVIDENCE, infer_origin
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
-from meshlab.incident.collect.files.masking.masked import mask_secrets
+from meshlab.incident.collect.files.masking.stream import mask_secrets
 from meshlab.incident.collect.files.names import make_printable, sanitize_path
-from meshlab.incident.collect.files.places import NOT_EVIDENCE, infer_origin
 from meshlab.incident.collect.files.source import EvidenceFile, LimitExceeded, UnreadFile
 from meshlab.incident.collect.files.store import EvidenceFileStore
-from meshlab.incident.collect.files.unfolded import StreamedFile, Unpacker
+from meshlab.incident.collect.files.unpacker import StreamedFile, Unpacker
 from meshlab.incident.collect.files.walk import InputFile, walk_input
 from meshlab.model import InputError
 from meshlab.model.parsing import Limits, iter_file_chunks

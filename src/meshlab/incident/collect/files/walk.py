@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from meshlab.incident.collect.files.places import find_node_prefix
+from meshlab.incident.collect.files.layouts import find_node_prefix
 from meshlab.incident.collect.files.store import (
     LOGS_FOLDER,
     MARKER_FILES,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from meshlab.incident.collect.observe import readings
-from meshlab.incident.collect.observe.credible import FOREIGN_CLUSTER_KEY, PODS_RESPOND_KEY
+from meshlab.incident.collect.observe.cross_check import FOREIGN_CLUSTER_KEY, PODS_RESPOND_KEY
 from meshlab.incident.collect.observe.parts import collect_tunnel_reports, evaluate_disks, evaluate_mtu
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.model import Event, State, Topology

@@ -14,9 +14,9 @@ from meshlab.incident.collect.observe import live_probes as live
 from meshlab.incident.collect.observe.api_client import API_TIMEOUT_S, ApiProbeClient
 from meshlab.incident.collect.observe.live_probes import PodProxyClient, TalosProbeConnection
 from meshlab.incident.collect.observe.probes import CallProbe, NoResponseError, Probe, ProbePathError
-from meshlab.live.access.ways import AccessRouter
+from meshlab.live.access.router import AccessRouter
 from meshlab.live.kubeconfig import Kubeconfig
-from meshlab.live.omni.reach import create_omni_probe
+from meshlab.live.omni.accounts import create_omni_probe
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, Topology

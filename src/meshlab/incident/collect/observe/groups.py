@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from meshlab.incident.collect.observe.pieces import ObservedSegment
 from meshlab.incident.collect.observe.readings import NO_RESPONSE, EtcdMemberReport, VaultPodStatus
+from meshlab.incident.collect.observe.segments import ObservedSegment
 from meshlab.model import RaftGroup, State, Topology
 
 EtcdReports = Mapping[str, ObservedSegment[EtcdMemberReport] | None]

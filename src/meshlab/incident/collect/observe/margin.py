@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
-from meshlab.incident.collect.observe.observed import SPARE
+from meshlab.incident.collect.observe.timeline_builder import SPARE
 from meshlab.model import RaftGroup, State, Timeline, Topology
 
 _UNAVAILABLE_STATES = frozenset({State.DOWN, State.UNREACHABLE, State.BOOTING})

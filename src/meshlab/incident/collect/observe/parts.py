@@ -9,8 +9,8 @@ from itertools import dropwhile, groupby
 from statistics import median
 
 from meshlab.incident.collect.observe import readings
-from meshlab.incident.collect.observe.pieces import ProbeMark, build_marks
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
+from meshlab.incident.collect.observe.segments import ProbeMark, build_marks
 from meshlab.model import State, Topology
 from meshlab.simulate.run.parts import DEGRADED_LATENCY_S, ClusterPart
 

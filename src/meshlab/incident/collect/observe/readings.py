@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Literal
 
-from meshlab.incident.collect.observe.pieces import ProbeMark, build_marks
 from meshlab.incident.collect.observe.samples import ProbeSample
+from meshlab.incident.collect.observe.segments import ProbeMark, build_marks
 from meshlab.model import State
 
 SLOW_WRITE_S = 1.0

@@ -17,7 +17,7 @@ from meshlab.incident.detect.chains.nodes import (
 )
 from meshlab.incident.detect.formatting import format_time_suffix
 from meshlab.incident.detect.interface import Evidence, IncidentFinding
-from meshlab.incident.detect.values import get_int
+from meshlab.incident.detect.row_fields import get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.units import humanize_duration
 

@@ -15,7 +15,7 @@ from meshlab.incident.detect.interface import (
     get_time_bounds,
     sort_in_log_order,
 )
-from meshlab.incident.detect.values import get_float, get_int
+from meshlab.incident.detect.row_fields import get_float, get_int
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 from meshlab.model.units import humanize_duration

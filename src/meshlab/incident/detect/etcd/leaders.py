@@ -28,7 +28,7 @@ from meshlab.incident.detect.formatting import (
     summarize_names,
 )
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, get_time_bounds, measure_gap
-from meshlab.incident.detect.values import collect_values
+from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

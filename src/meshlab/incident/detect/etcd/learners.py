@@ -17,7 +17,7 @@ from meshlab.incident.detect.interface import (
     get_time_span,
     sort_in_log_order,
 )
-from meshlab.incident.detect.values import get_float
+from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 from meshlab.model.units import humanize_duration

@@ -21,7 +21,7 @@ from meshlab.incident.detect.interface import (
     get_time_span,
     sort_in_log_order,
 )
-from meshlab.incident.detect.values import collect_values
+from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 

@@ -18,7 +18,7 @@ from meshlab.incident.detect.interface import (
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.values import collect_values
+from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.store.rows import EvidenceRow, sort_rows
 from meshlab.model.states import State
 

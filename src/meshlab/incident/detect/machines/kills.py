@@ -25,7 +25,7 @@ from meshlab.incident.detect.interface import (
     get_time_span,
     measure_gap,
 )
-from meshlab.incident.detect.values import get_float
+from meshlab.incident.detect.row_fields import get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.states import State
 from meshlab.model.units import humanize_bytes, humanize_duration

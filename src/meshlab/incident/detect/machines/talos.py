@@ -14,7 +14,7 @@ from meshlab.incident.detect.interface import (
     deduplicate_rows,
     sort_in_log_order,
 )
-from meshlab.incident.detect.values import collect_values, get_float
+from meshlab.incident.detect.row_fields import collect_values, get_float
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.units import humanize_bytes, humanize_duration
 

@@ -17,7 +17,7 @@ from meshlab.incident.detect.interface import (
     get_time_bounds,
     get_time_span,
 )
-from meshlab.incident.detect.values import collect_values
+from meshlab.incident.detect.row_fields import collect_values
 from meshlab.incident.detect.vault.pods import describe_server, get_peer, select_vault_rows
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.units import humanize_bytes, humanize_duration

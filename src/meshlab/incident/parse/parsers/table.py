@@ -12,8 +12,8 @@ from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.host import HostLogParser
 from meshlab.incident.parse.parsers.interface import Reader
 from meshlab.incident.parse.parsers.kubernetes import KubernetesParser
+from meshlab.incident.parse.parsers.meshlab_files import MeshlabFileParser
 from meshlab.incident.parse.parsers.omni import OmniParser
-from meshlab.incident.parse.parsers.own import MeshlabFileParser
 from meshlab.incident.parse.parsers.prometheus import PrometheusParser
 from meshlab.incident.parse.parsers.snapshot import SnapshotParser
 from meshlab.incident.parse.parsers.talos import TalosParser

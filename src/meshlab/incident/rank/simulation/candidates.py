@@ -15,7 +15,7 @@ from meshlab.model.components import Component
 from meshlab.model.spec import data_file
 from meshlab.simulate.run.parts import ClusterPart, PartKind
 from meshlab.simulate.scenario.kinds.interface import KUBELET, format_process_name
-from meshlab.simulate.scenario.kinds.narrow import find_remote_workers
+from meshlab.simulate.scenario.kinds.network import find_remote_workers
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 _YEAR = 31557600.0

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from statistics import median
 from typing import Any
 
-from meshlab.incident.collect.observe.observed import find_initial_leaders
+from meshlab.incident.collect.observe.timeline_builder import find_initial_leaders
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.explain import Cause
 from meshlab.incident.rank.simulation.visibility import VIEWS, expected

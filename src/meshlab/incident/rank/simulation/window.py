@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
-from meshlab.incident.collect.observe.observed import UNRESPONSIVE_SYMPTOM_S
+from meshlab.incident.collect.observe.timeline_builder import UNRESPONSIVE_SYMPTOM_S
 from meshlab.incident.detect.bursts import group_overlapping
 from meshlab.incident.rank.simulation.observation_model import SERVICES
 from meshlab.model import InputError, Interval, Machine, State, Timeline, Topology

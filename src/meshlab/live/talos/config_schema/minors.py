@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from meshlab.model.errors import MeshlabError
-from meshlab.review.versions.compatibility import (
+from meshlab.review.compatibility import (
     find_compatibility_range,
     format_version,
     load_compatibility_ranges,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from meshlab.availability.exact.exact import MINUTES_PER_YEAR
+from meshlab.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.planning.capacity import Fit
-from meshlab.planning.capacity.said import find_shortfalls
+from meshlab.planning.capacity.summary import find_shortfalls
 from meshlab.planning.explore import Exploration
 from meshlab.planning.explore.phrases import describe_design
 from meshlab.planning.report import formatting

@@ -10,7 +10,7 @@ from meshlab.model.failover import failover_assumptions
 from meshlab.model.units import humanize_duration
 from meshlab.planning.capacity import Fit, Resource, list_workload_sizes
 from meshlab.planning.capacity.fits import format_resource_amount, format_resource_value
-from meshlab.planning.cost.borrowed import list_bill_notes
+from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.inputs import describe_unused_inputs
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers

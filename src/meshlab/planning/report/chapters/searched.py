@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.bounds import ConstraintSummary, summarise_constraints
-from meshlab.planning.explore.phrases import describe_design
-from meshlab.planning.explore.words import (
+from meshlab.planning.explore.constraint_summary import ConstraintSummary, summarise_constraints
+from meshlab.planning.explore.formatting import (
     MAX_ROWS,
     format_baseline_notes,
     format_design_row,
@@ -17,6 +16,7 @@ from meshlab.planning.explore.words import (
     format_rejections,
     select_displayed_designs,
 )
+from meshlab.planning.explore.phrases import describe_design
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Line, Section, Sentence, Table, numbered
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from meshlab.availability import availability_notes
-from meshlab.availability.exact.exact import MINUTES_PER_YEAR
+from meshlab.availability.exact.services import MINUTES_PER_YEAR
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
@@ -24,7 +24,7 @@ from meshlab.planning.report.document import (
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
-    from meshlab.availability.diagrams.minimal import RankedCutSet
+    from meshlab.availability.diagrams.cut_sets import RankedCutSet
 
 _SHOWN = 3
 

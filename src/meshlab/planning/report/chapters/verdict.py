@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
 from meshlab.planning.capacity import summarise_capacity
-from meshlab.planning.capacity.said import find_shortfalls
+from meshlab.planning.capacity.summary import find_shortfalls
 from meshlab.planning.explore import Exploration
+from meshlab.planning.explore.formatting import count_rejections
 from meshlab.planning.explore.phrases import describe_design
-from meshlab.planning.explore.words import count_rejections
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters import demand, money, redundancy, standing

@@ -7,12 +7,12 @@ from functools import partial
 from meshlab.live.target import Target
 from meshlab.model import State, Topology
 from meshlab.provision.observed_state import ObservedState, call_with_retries
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
-from meshlab.provision.systems.chains.engine import fingerprint_jwt, get_pod_uid
+from meshlab.provision.systems.chains.jwt_rotation import fingerprint_jwt, get_pod_uid
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS, add_chain_secret_steps
 from meshlab.provision.systems.kubernetes.secrets import JWT

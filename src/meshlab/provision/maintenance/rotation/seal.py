@@ -11,19 +11,22 @@ from meshlab.model import State, Topology, Workload
 from meshlab.provision.maintenance.snapshots import add_vault_snapshot, require_vault_access
 from meshlab.provision.manifests import vault
 from meshlab.provision.observed_state import ObservedState, call_with_retries
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import build_plan
 from meshlab.provision.run.attach import attach
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.aws.access.sealing import add_unseal_access_removal, add_unseal_access_steps
+from meshlab.provision.systems.aws.access.auto_unseal import (
+    add_unseal_access_removal,
+    add_unseal_access_steps,
+)
 from meshlab.provision.systems.kubernetes.steps import APPLY_DURATION
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import fetch_health
-from meshlab.provision.systems.vault.resealing import fetch_seal
+from meshlab.provision.systems.vault.seal_migration import fetch_seal
 from meshlab.provision.systems.vault.steps import (
     VAULT_CALL_DURATION,
     build_server_config_map,

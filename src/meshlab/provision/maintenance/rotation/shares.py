@@ -8,7 +8,7 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.maintenance.snapshots import require_vault_access
 from meshlab.provision.observed_state import ObservedState
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import build_plan

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import SETTLED, RecordKind
 from meshlab.provision.systems.aws.calls import translate_aws_errors

@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from meshlab.model import Machine
 from meshlab.model.components import LoadBalancer
 from meshlab.planning.tables import load_prices
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.plan.step import Cost
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.aws.calls import AWS_CALL_DURATION, AwsOperation, translate_aws_errors
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
-from meshlab.review.endpoint.host import find_machine_by_host, get_endpoint_host, parse_host_address
+from meshlab.review.endpoint_host import find_machine_by_host, get_endpoint_host, parse_host_address
 
 if TYPE_CHECKING:
-    from meshlab.live.aws.names import PrivateZone
+    from meshlab.live.aws.dns import PrivateZone
     from meshlab.live.aws.session import AwsSession
 
 ENDPOINT_STEP_ID = "aws/endpoint"
@@ -165,7 +165,7 @@ def format_zone_comment(cluster: str, region: str) -> str:
 
 def find_cluster_zones(context: OperationContext) -> list[PrivateZone]:
     """Return the private hosted zones created for the cluster."""
-    from meshlab.live.aws.names import list_private_zones
+    from meshlab.live.aws.dns import list_private_zones
 
     zones = list_private_zones(context.connections.aws)
     return [zone for zone in zones if zone.comment.partition(_OWNER_SEPARATOR)[0] == get_zone_marker(context)]
@@ -211,17 +211,17 @@ class EndpointZone(AwsOperation):
         return Found({"of_others": foreign_zone_id}) if foreign_zone_id else outcome
 
     def _find_foreign_zone(self, context: OperationContext) -> str:
-        from meshlab.live.aws import names
+        from meshlab.live.aws import dns
 
         aws = context.connections.aws
         vpc = context.get_result_value("aws/vpc", "id")
         same_name_ids = (
-            zone.id for zone in names.list_private_zones(aws) if zone.name == self.settings["name"]
+            zone.id for zone in dns.list_private_zones(aws) if zone.name == self.settings["name"]
         )
-        return next((zone for zone in same_name_ids if vpc in names.list_zone_vpcs(aws, zone)), "")
+        return next((zone for zone in same_name_ids if vpc in dns.list_zone_vpcs(aws, zone)), "")
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        from meshlab.live.aws import names
+        from meshlab.live.aws import dns
 
         if resource.name != self.settings["name"]:
             raise StepFailed(
@@ -231,14 +231,14 @@ class EndpointZone(AwsOperation):
             )
         aws = context.connections.aws
         vpc = context.get_result_value("aws/vpc", "id")
-        if "aws/vpc" in context.absent or (vpc and vpc not in names.list_zone_vpcs(aws, resource.id)):
+        if "aws/vpc" in context.absent or (vpc and vpc not in dns.list_zone_vpcs(aws, resource.id)):
             yield FieldDiff(
                 "VPC", None, vpc or "cluster VPC", "the DNS zone is not associated with the cluster VPC"
             )
         yield from self._diff_a_record(resource, aws)
 
     def _diff_a_record(self, zone: PrivateZone, aws: AwsSession) -> Iterator[FieldDiff]:
-        from meshlab.live.aws.names import list_records
+        from meshlab.live.aws.dns import list_records
 
         a_records = (
             record for record in list_records(aws, zone.id) if (record.name, record.type) == (zone.name, "A")
@@ -250,22 +250,22 @@ class EndpointZone(AwsOperation):
             )
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import names
+        from meshlab.live.aws import dns
 
         resource = self.find(context)
         vpc = context.require_result("aws/vpc")["id"]
         if resource is None:
             comment = get_zone_marker(context) + _OWNER_SEPARATOR + context.ownership.owner_id()
-            resource = names.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)
-        elif vpc not in names.list_zone_vpcs(aws, resource.id):
-            names.associate_zone(aws, resource.id, vpc)
-        names.set_apex_addresses(aws, resource, self.settings["addresses"])
+            resource = dns.create_zone(aws, str(self.settings["name"]), vpc, comment, token=context.token)
+        elif vpc not in dns.list_zone_vpcs(aws, resource.id):
+            dns.associate_zone(aws, resource.id, vpc)
+        dns.set_apex_addresses(aws, resource, self.settings["addresses"])
         return self.describe(resource)
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
-        from meshlab.live.aws import names
+        from meshlab.live.aws import dns
 
-        records = names.list_records(aws, resource.id)
+        records = dns.list_records(aws, resource.id)
         if foreign_records := [
             f"{record.type} {record.name}"
             for record in records
@@ -277,8 +277,8 @@ class EndpointZone(AwsOperation):
                 "needs-you",
             )
         for record in records:
-            names.delete_record(aws, resource.id, record)
-        names.delete_zone(aws, resource.id)
+            dns.delete_record(aws, resource.id, record)
+        dns.delete_zone(aws, resource.id)
 
 
 class RemoveFromEndpoint(EndpointZone):
@@ -296,10 +296,10 @@ class RemoveFromEndpoint(EndpointZone):
             return Found({}, tuple(self._diff_a_record(zone, context.connections.aws)) if zone else ())
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
-        from meshlab.live.aws import names
+        from meshlab.live.aws import dns
 
         if zone := self.find(context):
-            names.set_apex_addresses(aws, zone, self.settings["addresses"])
+            dns.set_apex_addresses(aws, zone, self.settings["addresses"])
         return {}
 
 

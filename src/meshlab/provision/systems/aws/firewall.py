@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.review.interface import is_specified
 
 _ANYWHERE = ("0.0.0.0/0", "::/0")

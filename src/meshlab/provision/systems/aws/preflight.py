@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.checks import CheckResult
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.state.records import SETTLED
 from meshlab.provision.systems.aws.access.permissions import ATTACH_POLICY, check_permissions
 from meshlab.provision.systems.aws.access.policy import build_lease_statement, build_statements
@@ -268,7 +268,7 @@ class _AccountChecks:
         return self._check_quota("rules", max(counts), 0)
 
     def _check_quota(self, name: str, needed: float, used: float) -> CheckResult:
-        from meshlab.live.aws import compute, rights
+        from meshlab.live.aws import compute, policy_simulator
 
         check = f"aws.quota.{name}"
         service, code, label = _QUOTAS[name]
@@ -277,7 +277,7 @@ class _AccountChecks:
         try:
             limit = compute.get_quota(self.aws, service, code)
         except AwsError as error:
-            if not rights.is_simulation_unavailable(error):
+            if not policy_simulator.is_simulation_unavailable(error):
                 raise
             detail = f"{label}: {needed:g} needed, {used:g} in use, quota not readable ({error.code})"
             return CheckResult(check, "unknown", detail, f"check {code} in the Service Quotas console")

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.aws import scaling
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.model import MachineGroup, Topology
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import LiveResource

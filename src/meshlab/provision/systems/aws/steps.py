@@ -10,19 +10,19 @@ from typing import Any
 from meshlab.live.aws.volumes import Volume
 from meshlab.model import Machine, Site, State, Zone
 from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Cost, Effect, Step
 from meshlab.provision.systems.aws import addresses, instances, network, preflight, scaling
-from meshlab.provision.systems.aws.access import keys, sealing
+from meshlab.provision.systems.aws.access import auto_unseal, keys
+from meshlab.provision.systems.aws.access.auto_unseal import add_auto_unseal_steps, get_unseal_resource_name
 from meshlab.provision.systems.aws.access.keys import DISK_KEY_STEP_ID, KEY_DELETION_DAYS, add_disk_key_step
 from meshlab.provision.systems.aws.access.policy import (
     build_policy_document,
     build_statements,
     collect_iam_actions,
 )
-from meshlab.provision.systems.aws.access.sealing import add_auto_unseal_steps, get_unseal_resource_name
 from meshlab.provision.systems.aws.addresses import (
     ENDPOINT_STEP_ID,
     add_elastic_ip_step,
@@ -39,7 +39,7 @@ from meshlab.provision.systems.aws.volume import (
 
 OPERATIONS = {
     operation.name: operation
-    for module in (preflight, network, keys, sealing, instances, addresses, scaling)
+    for module in (preflight, network, keys, auto_unseal, instances, addresses, scaling)
     for operation in module.OPERATIONS
 }
 INSTANCE_START_DURATION = StepDuration(25.0, 0.4, 1.0)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.plan.draft import PlanBuilder
-from meshlab.provision.systems.aws import claims
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.systems.aws import verification
 from meshlab.provision.systems.aws.steps import (
     OPERATIONS,
     add_aws_removal_steps,
@@ -25,6 +25,6 @@ SYSTEM = System(
     bring_up=add_aws_steps,
     removal=add_aws_removal_steps,
     after_removal=add_leftover_check,
-    checks=claims.CHECKS,
+    checks=verification.CHECKS,
     build_expectations=_list_ec2_machines,
 )

@@ -8,7 +8,7 @@ from typing import Any
 from meshlab.live.aws.volumes import GP3_BASELINE, Volume
 from meshlab.model import Disk, Machine
 from meshlab.planning.tables import load_prices, make_price_key
-from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.builder import CannotPlan
 
 GIB = 2**30
 MIB = 2**20

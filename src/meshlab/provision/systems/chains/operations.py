@@ -7,7 +7,7 @@ from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_p
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.failures import Pod, PodWatchingOperation
+from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.permissions import Permission
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.model import State, Workload
 from meshlab.model.profiles import PROFILES
 from meshlab.provision.manifests import chains, policies, storage
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.provision.plan.draft import PlanBuilder
-from meshlab.provision.systems.chains import claims, engine, operations
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.systems.chains import jwt_rotation, operations, verification
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import add_chain_steps
 from meshlab.provision.systems.interface import System
@@ -22,9 +22,9 @@ def _list_chain_nodes(draft: PlanBuilder) -> Any:
 
 SYSTEM = System(
     "chains",
-    operations=(*operations.OPERATIONS, *engine.OPERATIONS),
+    operations=(*operations.OPERATIONS, *jwt_rotation.OPERATIONS),
     bring_up=add_chain_steps,
-    checks=claims.CHECKS,
+    checks=verification.CHECKS,
     build_expectations=_list_chain_nodes,
-    check_permissions=claims.get_check_permissions,
+    check_permissions=verification.get_check_permissions,
 )

@@ -14,10 +14,10 @@ from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import InputError
 from meshlab.provision.manifests import chains, probe
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
-from meshlab.review.upgrade.bundled import find_bundled_etcd
-from meshlab.review.versions.compatibility import format_version, parse_version
+from meshlab.review.compatibility import format_version, parse_version
+from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
 
 OFFLINE_VARIABLE = "MESHLAB_OFFLINE"
 _ARCHITECTURE_LABEL = "kubernetes.io/arch"

@@ -15,7 +15,7 @@ from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.ownership import apply_owned, find_existing_object
-from meshlab.provision.systems.kubernetes.rolling import (
+from meshlab.provision.systems.kubernetes.statefulset_rollout import (
     find_stuck_pods,
     has_rolling_update,
     is_generation_observed,

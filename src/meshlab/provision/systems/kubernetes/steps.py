@@ -6,7 +6,7 @@ from typing import Any
 
 from meshlab.model import State, Workload
 from meshlab.provision.manifests import storage, vault
-from meshlab.provision.plan.draft import MIB, PlanBuilder
+from meshlab.provision.plan.builder import MIB, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 

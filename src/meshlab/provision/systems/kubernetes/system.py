@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.kubernetes import (
-    claims,
+    ca_rollout,
     draining,
     load_balancers,
     objects,
     readiness,
-    renewing,
     secrets,
     upgrading,
+    verification,
     waits,
 )
 from meshlab.provision.systems.kubernetes.steps import add_kubernetes_removal, add_kubernetes_steps
@@ -32,11 +32,11 @@ SYSTEM = System(
         *draining.OPERATIONS,
         *readiness.OPERATIONS,
         *upgrading.OPERATIONS,
-        *renewing.OPERATIONS,
+        *ca_rollout.OPERATIONS,
     ),
     bring_up=add_kubernetes_steps,
     removal=add_kubernetes_removal,
-    checks=claims.CHECKS,
+    checks=verification.CHECKS,
     build_expectations=_build_expectations,
-    check_permissions=lambda _: claims.get_permissions(),
+    check_permissions=lambda _: verification.get_permissions(),
 )

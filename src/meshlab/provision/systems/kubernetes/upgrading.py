@@ -16,7 +16,7 @@ from meshlab.provision.systems.kubernetes.calls import (
     is_rolled_out,
     translate_kubernetes_errors,
 )
-from meshlab.provision.systems.kubernetes.failures import Pod, PodWatchingOperation, wait_for_pods
+from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation, wait_for_pods
 from meshlab.provision.systems.kubernetes.waits import iter_static_pods, read_static_pod_log
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes

@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.model import LiveError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.kubernetes.failures import (
+from meshlab.provision.systems.kubernetes.pod_failures import (
     SYSTEM_NAMESPACE,
     ContainerState,
     Pod,

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.errors import NoRouteError
-from meshlab.live.omni.labelled import CLUSTER
+from meshlab.live.omni.machine_labels import CLUSTER
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Reaction, StepFailed

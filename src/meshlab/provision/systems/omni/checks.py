@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.checks import CheckResult, check_version
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.roles import check_role
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.state.connections import JOIN_TOKEN
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation

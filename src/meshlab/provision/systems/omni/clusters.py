@@ -77,12 +77,12 @@ class SyncOmniCluster(Operation):
     marks_resources = True
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
-        from meshlab.live.omni import labelled
+        from meshlab.live.omni import machine_labels
 
         with connect_to_omni(context, self.step.title) as omni:
             if self.step.intent != "remove":
                 return find_template_resources(context, omni, self.settings)
-            labelled_resources = labelled.list_managed(omni, context.cluster)
+            labelled_resources = machine_labels.list_managed(omni, context.cluster)
         ownership = context.ownership
         return [classify(ownership, item) for item in labelled_resources if item.type in OWNED_TYPES]
 
@@ -111,14 +111,14 @@ class SyncOmniCluster(Operation):
         return list(preserve_unmanaged(context, changes))
 
     def probe(self, context: OperationContext) -> Probe:
-        from meshlab.live.omni import clusters, labelled
+        from meshlab.live.omni import clusters, machine_labels
         from meshlab.live.omni.authors import read_authors
 
         if self.step.intent == "remove":
             with connect_to_omni(context, self.step.title) as omni:
-                remaining = clusters.list_cluster_resources(omni, context.cluster) + labelled.list_managed(
+                remaining = clusters.list_cluster_resources(
                     omni, context.cluster
-                )
+                ) + machine_labels.list_managed(omni, context.cluster)
             if not (any(item.type in OWNED_TYPES for item in remaining) or _has_written(context)):
                 return Absent()  # someone else has labelled machines for a cluster of this name
             return Found({"resources": len(remaining)}) if remaining else Absent()

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from meshlab.live.checks import CheckResult
-from meshlab.live.omni import install_disks, labelled
+from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.omni import resources as types
 from meshlab.provision.state.ownership import LiveResource
 from meshlab.provision.systems.context import OperationContext
@@ -28,7 +28,7 @@ from meshlab.provision.systems.omni.ownership import classify
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import translate_talos_errors
 from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.review.compatibility import parse_version
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -45,7 +45,7 @@ def read_machine_disks(
     context: OperationContext, omni: OmniClient, uuid: str, cluster: str = ""
 ) -> tuple[BlockDevice, ...]:
     """Read a machine's disks through Omni's proxy; ``MachineStatus`` does not have their contents."""
-    from meshlab.live.omni.door import connect_through_omni
+    from meshlab.live.omni.talos_proxy import connect_through_omni
     from meshlab.live.talos.disks import read_disks
 
     with (
@@ -172,7 +172,8 @@ def _refuse_other_disk(
         scope = patch.labels.get(types.LABEL_CLUSTER, ""), install_disks.get_patch_machine(patch)
         applies = scope in ((context.cluster, ""), (context.cluster, uuid), ("", uuid))
         is_managed = (
-            patch.id == f"000-cm-{uuid}-install-disk" or patch.labels.get(labelled.CLUSTER) == context.cluster
+            patch.id == f"000-cm-{uuid}-install-disk"
+            or patch.labels.get(machine_labels.CLUSTER) == context.cluster
         )
         if applies and not is_managed and patch.spec.compressed_data:
             raise StepFailed(
@@ -212,10 +213,14 @@ def guard_installation(
     machines = {machine.id: machine for machine in omni.machines()}
     on_disk = list_installed_machines(omni)
     for uuid, machine in machines.items():
-        if uuid not in names and not machine.spec.cluster and machine.labels.get(labelled.CLASS) in classes:
+        if (
+            uuid not in names
+            and not machine.spec.cluster
+            and machine.labels.get(machine_labels.CLASS) in classes
+        ):
             raise StepFailed(
                 f"machine {uuid} is not in the spec, but a machine class of this cluster would take and wipe it:"
-                f" remove its label {labelled.CLASS} in Omni",
+                f" remove its label {machine_labels.CLASS} in Omni",
                 "needs-you",
             )
     nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})

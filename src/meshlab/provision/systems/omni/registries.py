@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from meshlab.live.omni import labelled
+from meshlab.live.omni import machine_labels
 from meshlab.live.registry_auth import auth_documents
 from meshlab.provision.systems.context import OperationContext
 
@@ -20,6 +20,8 @@ def build_patches(context: OperationContext, machines: Iterable[str]) -> list[De
     """Return a patch with the target's registry logins for each machine UUID; none without logins."""
     documents = auth_documents(context.target.registry_auth_file)
     machine_patches = (
-        labelled.build_patch(context.cluster, uuid, documents.reveal()) for uuid in machines if documents
+        machine_labels.build_patch(context.cluster, uuid, documents.reveal())
+        for uuid in machines
+        if documents
     )
     return [replace(patch, id=patch.id + _SUFFIX) for patch in machine_patches]

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
-from meshlab.live.omni import labelled
+from meshlab.live.omni import machine_labels
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.machine_config import (
     build_kubespan_config,
@@ -105,16 +105,16 @@ def build_extra_resources(settings: Mapping[str, Any], machines: Mapping[str, st
     cluster = settings["cluster"]["name"]
     classes = settings.get("classes", {})
     resources = [
-        labelled.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))
+        machine_labels.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))
     ]
     for name, uuid in machines.items():
         if name in classes:
             node = parse_node_settings({"node": settings["nodes"][name]})
             documents = build_machine_patch(node)
             documents[0]["machine"] |= {"install": {"disk": node.install_disk}} if node.install_disk else {}
-            resources.append(labelled.build_patch(cluster, uuid, yaml_text.dump_all(documents)))
+            resources.append(machine_labels.build_patch(cluster, uuid, yaml_text.dump_all(documents)))
         resources.append(
-            labelled.build_labels(
+            machine_labels.build_labels(
                 cluster, uuid, name, f"{cluster}-{classes[name]}" if name in classes else ""
             )
         )

@@ -6,7 +6,7 @@ from typing import Any
 
 from meshlab.model import Machine, Orchestrator, State, Topology
 from meshlab.model.components import MachineGroup
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.talos.disks import build_disk_settings

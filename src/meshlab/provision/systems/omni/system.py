@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.omni import checks, clusters, inspection, joining, leaving, rotating, upgrading
+from meshlab.provision.systems.omni import (
+    ca_rotation,
+    checks,
+    clusters,
+    inspection,
+    joining,
+    machine_removal,
+    upgrading,
+)
 from meshlab.provision.systems.omni.steps import add_omni_cleanup, add_omni_removal, add_omni_steps
 
 SYSTEM = System(
@@ -13,9 +21,9 @@ SYSTEM = System(
         *joining.OPERATIONS,
         *inspection.OPERATIONS,
         *clusters.OPERATIONS,
-        *leaving.OPERATIONS,
+        *machine_removal.OPERATIONS,
         *upgrading.OPERATIONS,
-        *rotating.OPERATIONS,
+        *ca_rotation.OPERATIONS,
     ),
     bring_up=add_omni_steps,
     removal=add_omni_removal,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 
 SECRET_STORE_DURATION = StepDuration(0.5, 0.3, 0.5)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.secret_store import operations, succession
+from meshlab.provision.systems.secret_store import ca_rotation, operations
 from meshlab.provision.systems.secret_store.steps import add_archive_step, add_secret_store_steps
 
 SYSTEM = System(
     "strongbox",
-    operations=(*operations.OPERATIONS, *succession.OPERATIONS),
+    operations=(*operations.OPERATIONS, *ca_rotation.OPERATIONS),
     bring_up=add_secret_store_steps,
     after_removal=add_archive_step,
 )

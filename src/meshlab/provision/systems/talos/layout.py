@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.live.checks import CheckResult
 from meshlab.live.talos.disks import BlockDevice, Partition
 from meshlab.model import Disk, Machine, units
-from meshlab.provision.plan.draft import MIB, PlanBuilder
+from meshlab.provision.plan.builder import MIB, PlanBuilder
 
 GIB = 2**30
 BOOT_RESERVE = 5 * GIB

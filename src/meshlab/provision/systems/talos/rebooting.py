@@ -14,7 +14,7 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
 from meshlab.provision.systems.talos.installer import Installation
-from meshlab.review.versions.compatibility import parse_version
+from meshlab.review.compatibility import parse_version
 
 
 class RebootMachine(Operation):

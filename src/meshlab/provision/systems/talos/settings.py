@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.layout import build_disk_settings
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
 

@@ -12,7 +12,7 @@ from meshlab.live.checks import CheckResult
 from meshlab.model import Machine, Topology, units
 from meshlab.model.components import is_specified
 from meshlab.model.sanitize import join_truncated
-from meshlab.provision.plan.draft import MIB, CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import MIB, CannotPlan, PlanBuilder
 from meshlab.provision.systems.talos.layout import (
     DEFAULT_EBS_SIZE,
     DEFAULT_EPHEMERAL,

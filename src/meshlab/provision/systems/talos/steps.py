@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.live.talos.config_schema.minors import UnknownTalos, explain_version_mismatch, get_minor
 from meshlab.model import Machine, State, Topology
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.talos.layout import build_disk_settings, check_volume_sizes

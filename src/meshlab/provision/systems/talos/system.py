@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.talos import (
-    claims,
     cluster_operations,
     configuration,
     disks,
     images,
     rebooting,
+    verification,
 )
-from meshlab.provision.systems.talos.maintenance import node_health, recovering, space
+from meshlab.provision.systems.talos.maintenance import etcd_recovery, etcd_space, node_health
 from meshlab.provision.systems.talos.steps import add_talos_removal, add_talos_steps
 
 
@@ -28,12 +28,12 @@ SYSTEM = System(
         *cluster_operations.OPERATIONS,
         *rebooting.OPERATIONS,
         *images.OPERATIONS,
-        *recovering.OPERATIONS,
-        *space.OPERATIONS,
+        *etcd_recovery.OPERATIONS,
+        *etcd_space.OPERATIONS,
         *node_health.OPERATIONS,
     ),
     bring_up=add_talos_steps,
     removal=add_talos_removal,
-    checks=claims.CHECKS,
+    checks=verification.CHECKS,
     build_expectations=_build_expectations,
 )

@@ -14,8 +14,8 @@ from meshlab.provision.state.records import SETTLED, RecordKind, find_open_inten
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_transient_status, translate_kubernetes_errors
-from meshlab.provision.systems.kubernetes.failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.kubernetes.objects import APPLY_VERBS, ApplyManifest
+from meshlab.provision.systems.kubernetes.pod_failures import Pod, PodWatchingOperation
 from meshlab.provision.systems.outcome import (
     Absent,
     Found,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from meshlab.live.checks import CheckResult
 from meshlab.model import Workload
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.context import OperationContext
-from meshlab.review.versions.compatibility import parse_image
+from meshlab.review.compatibility import parse_image
 
 _FIX = "use a HashiCorp Vault or OpenBao 2.6 image, or set `seal: shamir`"
 

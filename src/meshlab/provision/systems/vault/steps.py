@@ -6,8 +6,8 @@ from typing import Any
 
 from meshlab.model import RaftGroup, State, Workload
 from meshlab.provision.manifests import chains, policies, storage, vault
-from meshlab.provision.manifests.keeper import AUDIT_FILE, VaultMaintenance
-from meshlab.provision.plan.draft import CannotPlan, PlanBuilder
+from meshlab.provision.manifests.vault_maintenance import AUDIT_FILE, VaultMaintenance
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.kubernetes.steps import (
@@ -22,7 +22,7 @@ from meshlab.provision.systems.kubernetes.steps import (
 from meshlab.provision.systems.talos.settings import get_volume_name
 from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 from meshlab.provision.systems.vault.seal import check_kms_support
-from meshlab.review.versions.compatibility import parse_image
+from meshlab.review.compatibility import parse_image
 
 INIT_DURATION = StepDuration(3.0, 0.4, 2.0)
 UNSEAL_DURATION = StepDuration(5.0, 0.5, 3.0)

@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.provision.manifests.vault import list_pod_names
-from meshlab.provision.plan.draft import PlanBuilder
+from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.vault import (
     certificate,
-    claims,
-    configuring,
-    copying,
-    keeping,
-    meanwhile,
+    configuration,
+    omni_upgrade,
     operations,
     rekeying,
-    resealing,
+    scheduled_snapshots,
+    seal_migration,
+    snapshots,
+    verification,
 )
 from meshlab.provision.systems.vault.steps import add_vault_steps
 
@@ -30,16 +30,16 @@ SYSTEM = System(
     "vault",
     operations=(
         *operations.OPERATIONS,
-        *configuring.OPERATIONS,
-        *meanwhile.OPERATIONS,
+        *configuration.OPERATIONS,
+        *omni_upgrade.OPERATIONS,
         *certificate.OPERATIONS,
         *rekeying.OPERATIONS,
-        *resealing.OPERATIONS,
-        *copying.OPERATIONS,
-        *keeping.OPERATIONS,
+        *seal_migration.OPERATIONS,
+        *snapshots.OPERATIONS,
+        *scheduled_snapshots.OPERATIONS,
     ),
     bring_up=add_vault_steps,
-    checks=claims.CHECKS,
+    checks=verification.CHECKS,
     build_expectations=_list_vault_pods,
-    check_permissions=claims.get_check_permissions,
+    check_permissions=verification.get_check_permissions,
 )

@@ -6,7 +6,7 @@ from meshlab.simulate.scenario.kinds.chains import Halt, Rewind
 from meshlab.simulate.scenario.kinds.interface import FaultKind
 from meshlab.simulate.scenario.kinds.kubernetes import DeleteNode, RefusePods
 from meshlab.simulate.scenario.kinds.machines import Fail, LoseDisk, Pause, Restart, StallDisk
-from meshlab.simulate.scenario.kinds.narrow import Degrade, MtuBlackHole, Partition
+from meshlab.simulate.scenario.kinds.network import Degrade, MtuBlackHole, Partition
 from meshlab.simulate.scenario.kinds.raft_members import AddVoter, BlockAudit, Fill, Remove, Seal
 
 KINDS: dict[str, FaultKind] = {

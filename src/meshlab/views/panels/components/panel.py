@@ -41,7 +41,7 @@ class Panel:
         """Return the widget to display. It is created once."""
         import ipywidgets
 
-        from meshlab.views.panels.components.pulse import PANEL_CSS_CLASS, KernelHeartbeat
+        from meshlab.views.panels.components.heartbeat import PANEL_CSS_CLASS, KernelHeartbeat
 
         with self._lock:
             if self._container is None:

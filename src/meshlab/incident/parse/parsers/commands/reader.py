@@ -5,19 +5,19 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 
-from meshlab.incident.parse.parsers.commands import disks, interfaces, reach, settings
+from meshlab.incident.parse.parsers.commands import disks, interfaces, reachability, settings
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, dispatch_by_first_character
 
 _parse_line = dispatch_by_first_character(
     (" ", disks.parse_free),
-    (" ", reach.parse_tracepath),
-    ("*c", reach.parse_curl),
-    ("-Pp", reach.parse_ping),
-    ("t", reach.parse_traceroute),
+    (" ", reachability.parse_tracepath),
+    ("*c", reachability.parse_curl),
+    ("-Pp", reachability.parse_ping),
+    ("t", reachability.parse_traceroute),
     ("lt", interfaces.parse_packet),
     (" \t#*-:Ct", interfaces.parse_firewall_rule),
-    (" ", reach.parse_curl),
-    ("HS", reach.parse_mtr_report),
+    (" ", reachability.parse_curl),
+    ("HS", reachability.parse_mtr_report),
     ("Ss", disks.parse_smart),
     ("DJRSf", disks.parse_fio),
     ("La", disks.parse_iostat_cpu),
@@ -32,8 +32,8 @@ _STARTS_WITH_NUMBER = re.compile(
 _PARSERS_BY_GROUP = {
     "link": interfaces.parse_link,
     "packet": interfaces.parse_packet,
-    "ping": reach.parse_ping,
-    "path": reach.parse_tracepath,
+    "ping": reachability.parse_ping,
+    "path": reachability.parse_tracepath,
     "rule": interfaces.parse_firewall_rule,
     "job": disks.parse_fio,
 }
@@ -59,7 +59,7 @@ class CommandOutputParser(LogParser):
         report = item.get("report")
         if not isinstance(report, dict) or not isinstance(report.get("hubs"), list):
             return None
-        record = reach.parse_mtr_hops(report["hubs"])
+        record = reachability.parse_mtr_hops(report["hubs"])
         return None if record is None else (record,)
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:

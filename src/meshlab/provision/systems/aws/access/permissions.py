@@ -98,25 +98,25 @@ def _simulate(
     aws: AwsSession, identity: CallerIdentity, needed: Sequence[IamStatement]
 ) -> dict[str, bool] | None:
     """Return the actions that the simulator can decide; None if these credentials cannot use it."""
-    from meshlab.live.aws import rights
+    from meshlab.live.aws import policy_simulator
     from meshlab.live.aws.errors import AwsError
 
     answers: dict[str, list[bool | None]] = {}
     try:
-        if not (principal := rights.resolve_principal(aws, identity)):
+        if not (principal := policy_simulator.resolve_principal(aws, identity)):
             return None
         for statement in needed:
             resources = [arn.replace(":*:", f":{identity.account}:", 1) for arn in statement.resources]
             is_global = statement.actions[0].startswith(("iam:", "route53:"))
             keys = {key: values[0] for key, values in statement.conditions.items()}
             keys["aws:RequestedRegion"] = aws.global_region if is_global else aws.region
-            simulated = rights.simulate(
+            simulated = policy_simulator.simulate(
                 aws, principal, statement.actions, resources, keys, list_condition_keys()
             )
             for action, allowed in simulated.items():
                 answers.setdefault(action, []).append(allowed)
     except AwsError as error:
-        if rights.is_simulation_unavailable(error):
+        if policy_simulator.is_simulation_unavailable(error):
             return None
         raise
     return {

@@ -1,0 +1,352 @@
+"""Exact availability of a cluster's services, with minimal cut sets, importance measures and uncertainty."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property, lru_cache
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from meshlab.availability.diagrams.bdd import SolverStopped, TooManyNodes
+from meshlab.availability.diagrams.compiler import (
+    CompiledCircuit,
+    SolverLimits,
+    compile_circuit,
+    compile_in_order,
+)
+from meshlab.availability.diagrams.cut_sets import CutSets, RankedCutSet, minimal_cut_sets
+from meshlab.availability.exact.evaluate import evaluate_probabilities
+from meshlab.availability.exact.importance import Importance, compute_importance
+from meshlab.availability.exact.mission import Mission, analyse_mission, outages_per_second
+from meshlab.availability.exact.shapes import ShapeCompiler
+from meshlab.availability.exact.structure import control_plane_formula, structure
+from meshlab.availability.trees.delays import delay_event, replacement_seconds
+from meshlab.availability.trees.formula import Formula, find_single_points, list_events, to_failure_circuit
+from meshlab.availability.trees.rates import (
+    SAMPLES,
+    SEED,
+    collect_rates,
+    sample_unavailabilities,
+    to_unavailabilities,
+)
+from meshlab.model import InputError, Link, Topology, UnknownComponent
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.serving import NO_SERVICES
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+MINUTES_PER_YEAR = 525_960.0
+_SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
+_MAX_HEURISTIC_LOCATIONS = 3
+"""With more control-plane locations than this, mesh events are ordered by location instead of heuristically."""
+_MAX_WORKLOAD_NODES = 2_000_000
+_SEARCH_SECONDS = 30.0
+_MAX_MESH_NODES = 20_000_000
+
+
+@dataclass(frozen=True)
+class ServiceAvailability:
+    """Exact steady-state unavailability of one service, with the 90 % interval that uncertain rates give it.
+
+    `unrated` names the machines, zones, sites, links and Omni that the service depends on and that have no failure
+    rate in the spec. They are treated as never failing, so the unavailability is then a lower bound.
+    `single_points_of_failure` names every component whose failure alone takes the service down.
+    """
+
+    service: str
+    unavailability: float
+    interval: tuple[float, float]
+    cut_set_count: int
+    cut_sets: tuple[RankedCutSet, ...]
+    importance: tuple[Importance, ...]
+    outages_per_year: float
+    mission: Mission | None = None
+    unrated: tuple[str, ...] = ()
+    single_points_of_failure: tuple[str, ...] = ()
+
+    @property
+    def unknown(self) -> bool:
+        """Whether the unavailability is zero only because failure rates are missing."""
+        return bool(self.unrated) and not self.unavailability
+
+    @property
+    def downtime_minutes_per_year(self) -> float:
+        return self.unavailability * MINUTES_PER_YEAR
+
+    @property
+    def nines(self) -> float:
+        """Availability in nines: 3 is 99.9 %. Infinite if the service never fails."""
+        return abs(math.log10(self.unavailability)) if self.unavailability else math.inf
+
+    def to_dict(self) -> dict[str, Any]:
+        document: dict[str, Any] = {
+            "unavailability": self.unavailability,
+            "interval": list(self.interval),
+            "downtime_min_per_year": self.downtime_minutes_per_year,
+            "minimal_cut_sets": {
+                "count": self.cut_set_count,
+                "top": [{"events": list(c.events), "probability": c.probability} for c in self.cut_sets],
+            },
+            "importance": [i.to_dict() for i in self.importance],
+            "unrated": list(self.unrated),
+            "single_points_of_failure": list(self.single_points_of_failure),
+        }
+        if self.mission:
+            document["mission"] = self.mission.to_dict()
+        return document
+
+
+def availability(
+    topology: Topology,
+    service: str | None = None,
+    top: int = 10,
+    mission_seconds: float | None = None,
+    samples: int = SAMPLES,
+    seed: int = SEED,
+) -> dict[str, ServiceAvailability]:
+    """Compute the exact availability of every service, or of one, from failure rates and repair times.
+
+    Components fail and are repaired independently; a shared dependency (zone, site, link, group, software) is a
+    component of its own. Pods are rescheduled after the eviction delay if the control plane works and there is room.
+    Other recovery times, such as elections and reboots, are excluded: use the simulator for those.
+    The interval spans the 5th to 95th percentile when each uncertain rate is sampled from its own interval.
+
+    Parameters
+    ----------
+    top
+        How many minimal cut sets to list, the most probable first; they are all counted. Unless `service` is given,
+        this also limits the `importance` of each ordinary workload.
+    mission_seconds
+        Also analyse a period of this many seconds that starts with every component healthy.
+
+    Raises
+    ------
+    UnknownComponent
+        The service is unknown.
+    """
+    if service is not None and service not in topology.service_names:
+        raise UnknownComponent(service, topology.service_names, "service")
+    solver = _ServiceSolver(topology, top, mission_seconds, samples, seed)
+    formulas = structure(topology, only=[service] if service else topology.service_names)
+    return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
+
+
+def require_services(topology: Topology) -> None:
+    """Refuse a spec that has nothing to compute the availability of.
+
+    Raises
+    ------
+    InputError
+        The spec defines no services.
+    """
+    if not topology.service_names:
+        missing = "no services" if topology.control_plane else "no control-plane machine and no services"
+        role = (
+            "" if topology.control_plane else "set `role: control-plane` on the control-plane machines, then "
+        )
+        raise InputError.single(
+            topology.origin or topology.name,
+            f"cannot compute availability: the spec has {missing}",
+            f"{role}add `raft-groups: [{{name: etcd, engine: etcd, voters: [MACHINE, ...]}}]`, "
+            "`services` or `applications`",
+        )
+
+
+def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str, ...]:
+    """Return the caveats to show with the result of `availability`: no services, missing rates, no network path.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> availability_notes(availability(reference()))
+    ()
+    """
+    if not answers:
+        return (NO_SERVICES,)
+    notes = []
+    if unrated := list(dict.fromkeys(name for result in answers.values() for name in result.unrated)):
+        affected = [name for name, result in answers.items() if result.unrated]
+        notes.append(
+            f"No failure rate for {join_truncated(unrated)}. Components without a rate are treated as never failing, so "
+            f"the downtime of {join_truncated(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
+            "for example `fails: 0.5/y` and `repair: 30m`."
+        )
+    if perfect := [
+        name for name, result in answers.items() if not result.unavailability and not result.unrated
+    ]:
+        notes.append(
+            f"No downtime for {join_truncated(perfect)}: the spec sets failure rates or repair times to zero."
+        )
+    if always_down := [name for name, result in answers.items() if result.unavailability == 1]:
+        notes.append(
+            f"Unavailable even with no failures: {join_truncated(always_down)}. Check the links, NAT and MTU between the "
+            "machines, and for Pending pods; see `meshlab review`."
+        )
+    return tuple(notes)
+
+
+@lru_cache(maxsize=256)
+def compile_service(formula: Formula) -> CompiledCircuit:
+    """Compile the service's failure condition. Cached, because rates change more often than structures."""
+    return compile_circuit(to_failure_circuit(formula), SolverLimits())
+
+
+class _ServiceSolver:
+    """Solves the services of one topology. Workloads with the same shape and rates are solved once."""
+
+    def __init__(self, topology: Topology, top: int, seconds: float | None, samples: int, seed: int) -> None:
+        self._topology = topology
+        self._top = top
+        self._seconds = seconds
+        self._rates = collect_rates(topology)
+        self._draws = sample_unavailabilities(topology, samples, seed)
+        self._zero_draws = np.zeros(samples)
+        self._down = to_unavailabilities(self._rates)
+        self._applications = {workload.name for workload in topology.applications}
+        self._unrated = {component.name for component in topology if component.reliability is None}
+        classes: dict[object, int] = {}
+        data: dict[str, object] = {
+            **self._rates,
+            **{c.name: (c.reliability, c.source) for c in topology if c.reliability},
+        }
+        self._rate_class = {
+            name: classes.setdefault(parameters, len(classes)) for name, parameters in data.items()
+        }
+        self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
+        self._solved: dict[
+            tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
+        ] = {}
+
+    @cached_property
+    def _shapes(self) -> ShapeCompiler:
+        topology = self._topology
+        shared = _order_by_location(topology, list_events(control_plane_formula(topology)))
+        first = [name for kind in ("site", "zone") for name in shared if topology[name].kind == kind]
+        last = [name for name in shared if name not in first]
+        delays = sorted({replacement_seconds(workload) for workload in topology.applications})
+        return ShapeCompiler(
+            first, last, len(topology.components), [delay_event("", d).strip() for d in delays]
+        )
+
+    def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
+        shape, names = self._shapes.canonicalize(formula) if service in self._applications else (formula, {})
+        key = shape, tuple(map(self._rate_class.get, names.values()))
+        if (solved := self._solved.get(key)) is None:
+            solved = self._solved[key] = self._evaluate(service, shape, names), list_events(shape)
+        result, used_events = solved
+
+        def restore_names(numbered: Iterable[str]) -> list[str]:
+            return [names.get(event, event) for event in numbered]
+
+        importance = (
+            Importance(**vars(measure) | {"component": names[measure.component]})
+            if measure.component in names
+            else measure
+            for measure in result.importance
+        )
+        importance_limit = self._top if service in self._applications and not detailed else None
+        fatal = restore_names(result.single_points_of_failure)
+        return replace(
+            result,
+            service=service,
+            cut_sets=tuple(
+                RankedCutSet(c.probability, tuple(sorted(restore_names(c.events)))) for c in result.cut_sets
+            ),
+            importance=tuple(
+                islice(
+                    (measure for measure in importance if measure.component in self._topology),
+                    importance_limit,
+                )
+            ),
+            unrated=tuple(name for name in restore_names(used_events) if name in self._unrated),
+            single_points_of_failure=tuple(sorted(fatal, key=lambda e: (-self._down.get(e, 0.0), e))),
+        )
+
+    def _evaluate(self, service: str, shape: Formula, names: Mapping[str, str]) -> ServiceAvailability:
+        if shape not in self._structures:
+            cuts = minimal_cut_sets(self._compile(service, shape))
+            self._structures[shape] = cuts, cuts.count(), tuple(find_single_points(shape))
+        cuts, count, fatal = self._structures[shape]
+        diagrams = cuts.compiled
+        original = {event: names.get(event, event) for event in diagrams.events}
+        known = {event: self._rates[name] for event, name in original.items() if name in self._rates}
+        down = to_unavailabilities(known)
+        total, importance = compute_importance(diagrams, down)
+        draws = np.array([self._draws.get(name, self._zero_draws) for name in original.values()])
+        return ServiceAvailability(
+            service=service,
+            unavailability=total,
+            interval=_compute_interval(diagrams, draws.reshape(-1, self._zero_draws.size), total),
+            cut_set_count=count,
+            cut_sets=tuple(islice(cuts.most_probable_first(down), self._top)),
+            importance=importance,
+            outages_per_year=outages_per_second(diagrams, known) * _SECONDS_PER_YEAR,
+            mission=None if self._seconds is None else analyse_mission(diagrams, known, self._seconds),
+            single_points_of_failure=fatal,
+        )
+
+    def _compile(self, service: str, formula: Formula) -> CompiledCircuit:
+        topology = self._topology
+        if service in self._applications:
+            with suppress(TooManyNodes):
+                return self._shapes.compile(formula)
+            try:
+                return compile_circuit(
+                    to_failure_circuit(formula),
+                    SolverLimits(_MAX_WORKLOAD_NODES, time.monotonic() + _SEARCH_SECONDS),
+                )
+            except (TooManyNodes, SolverStopped):
+                raise TooManyNodes(
+                    f"{service} is too large to solve exactly: it depends on too many pods that share nodes. "
+                    "Shorten its `needs`, select another service, or use `simulate`"
+                ) from None
+        stretched = len({machine.place for machine in topology.control_plane}) > _MAX_HEURISTIC_LOCATIONS
+        if not stretched or getattr(topology[service], "role", "") != "mesh":
+            return compile_service(formula)
+        try:
+            return compile_in_order(
+                to_failure_circuit(formula),
+                _order_by_location(topology, list_events(formula)),
+                _MAX_MESH_NODES,
+            )
+        except TooManyNodes:
+            raise TooManyNodes(
+                f"{service} is too large to solve exactly: the control plane spans too many sites or zones (up to "
+                "seven are supported). Select another service, or use `simulate`"
+            ) from None
+
+
+def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
+    """Order components: each control-plane location with its links, then the links of each other location.
+
+    The diagram then grows linearly with the number of worker sites. The general heuristics miss this order.
+    """
+    rank: dict[str, int] = {}
+    for i, machine in enumerate((*topology.control_plane, *sorted(topology.workers, key=lambda m: m.site))):
+        for name in (machine.site, machine.zone, machine.host, machine.name):
+            rank.setdefault(name, i)
+
+    def position(name: str) -> tuple[int, int, int]:
+        part = topology[name]
+        endpoints = (part.a, part.b) if isinstance(part, Link) else (name, name)
+        near, far = sorted(rank.get(endpoint, -1) for endpoint in endpoints)
+        return far if far >= len(topology.control_plane) else -1, near, far
+
+    return sorted(names, key=position)
+
+
+def _compute_interval(
+    diagrams: CompiledCircuit, draws: NDArray[np.float64], total: float
+) -> tuple[float, float]:
+    certain = (draws == draws[:, :1]).all()
+    low, high = np.quantile(
+        evaluate_probabilities(diagrams, draws[:, :1] if certain else draws), [0.05, 0.95]
+    )
+    return min(float(low), total), max(float(high), total)

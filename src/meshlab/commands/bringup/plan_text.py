@@ -1,0 +1,117 @@
+"""Format a plan and the status of its run for the terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from meshlab.commands.output import table
+from meshlab.provision.notices import describe_unreachable_steps as describe_unreachable_steps
+from meshlab.provision.notices import format_approval_notices as format_approval_notices
+from meshlab.provision.notices import format_destroy_notices as format_destroy_notices
+
+if TYPE_CHECKING:
+    from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.run.status import RunStatus
+
+UNTOUCHED = "untouched"
+COMPLETED_STATES = ("done", "adopted")
+MAX_DIFF_LINES = 12
+
+
+def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, show_reasons: bool) -> str:
+    """Return the table of a plan's steps. Completed and unchanged steps are listed only with `show_all`."""
+    from meshlab.provision.plan.preview import format_seconds
+
+    if not rows:
+        return "nothing to do"
+    changing = {step.id for step in plan.changes}
+    done = [row for row in rows if row.get("stands") in COMPLETED_STATES]
+    idle = [row for row in rows if row["step"] not in changing and row["action"] != "check"]
+    hidden = [] if show_all else [row for row in rows if row in done or row in idle]
+    if not changing and not show_all:
+        return f"all {len(rows)} steps are up to date: --all shows them"
+    columns = [
+        "description",
+        "action",
+        "time",
+        "USD/month",
+        "risk",
+        *(["why"] if show_reasons else []),
+        "step",
+    ]
+    visible = [row for row in rows if row not in hidden]
+    cells = [
+        [
+            row["title"],
+            _format_action(plan, row),
+            format_seconds(row["duration_s"]) if row["step"] in changing else "",
+            _format_cost_change(row),
+            _format_risks(row),
+            *([row["why"]] if show_reasons else []),
+            row["step"],
+        ]
+        for row in visible
+    ]
+    lines = [table("plan", columns, cells)]
+    if hidden:
+        lines.append(f"{len(hidden)} more steps are done or up to date: --all shows them")
+    return "\n".join([*lines, *_format_legend(visible)])
+
+
+def format_diffs(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool) -> list[str]:
+    """Return a unified diff for each step that changes an existing resource, truncated unless `show_all` is set."""
+    from meshlab.provision.plan.preview import format_diff
+
+    lines = []
+    for row in rows:
+        diff_lines = [] if row.get("stands") in COMPLETED_STATES else format_diff(plan, plan[row["step"]])
+        omitted = 0 if show_all else max(0, len(diff_lines) - MAX_DIFF_LINES)
+        lines += diff_lines[: len(diff_lines) - omitted]
+        lines += [f"  and {omitted} more lines: --all shows them"] if omitted else []
+    return lines
+
+
+def format_run_status(status: RunStatus | None, plan: Plan | None = None) -> list[str]:
+    """Describe the unfinished run, if one exists and it belongs to `plan`."""
+    if status is None or not status.open or (plan is not None and status.plan.run != plan.run):
+        return []
+    line = status.describe()
+    return [line[0].upper() + line[1:], *status.format_pause_notes()]
+
+
+def _format_action(plan: Plan, row: dict[str, Any]) -> str:
+    if row.get("stands") in COMPLETED_STATES:
+        return "already done"
+    return "not checked" if row["step"] in plan.unlooked else str(row["action"])
+
+
+def _format_cost_change(row: dict[str, Any]) -> str:
+    if row["usd_per_month"] is None:
+        return "unknown"
+    sign = -1 if row["action"] == "delete" else 1
+    return f"{sign * row['usd_per_month']:+,.2f}" if row["usd_per_month"] else ""
+
+
+def _format_risks(row: dict[str, Any]) -> str:
+    from meshlab.provision.guard.rule import format_ruling
+
+    ruling = format_ruling(row.get("guard", {}).get("ruling", UNTOUCHED))
+    risks = {"irreversible": row["irreversible"], f"guard: {ruling}": ruling != UNTOUCHED}
+    return ", ".join(risk for risk, applies in risks.items() if applies)
+
+
+def _format_legend(rows: Sequence[dict[str, Any]]) -> list[str]:
+    """Explain the labels that appear in the risk column."""
+    from meshlab.provision.guard.rule import format_ruling
+    from meshlab.provision.run.approval_summary import RULING_DESCRIPTIONS
+
+    rulings = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
+    lines = [
+        f"quorum guard: {format_ruling(ruling)} - the step {RULING_DESCRIPTIONS[ruling]}"
+        for ruling in RULING_DESCRIPTIONS
+        if ruling in rulings
+    ]
+    if any(row["irreversible"] for row in rows):
+        lines.insert(0, "irreversible: cannot be undone, and is never retried without checking its result")
+    return lines

@@ -1,0 +1,164 @@
+"""Interpret exec probe commands without running any program from the pod.
+
+The interpreter supports ``sh -c`` scripts of pipelines joined by ``&&``, using ``curl``, ``geth attach
+--exec``, ``grep`` and ``jq -e`` with a comparison. Anything else fails with an explanation, so the emulator
+never passes a probe that a real shell would fail.
+"""
+
+from __future__ import annotations
+
+import json
+import operator
+import re
+import shlex
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any
+from urllib.parse import urlsplit
+
+from meshlab.emulate.pods.command_validation import ImageContents, require_program
+
+HttpSender = Callable[[int, str, str, str], Awaitable[tuple[int, str]]]
+"""Takes (pod port, method, path, body) and returns (HTTP status, body). Status 0 means no response."""
+
+
+class ProbeCommandError(Exception):
+    """A probe command failed. The message is its error output."""
+
+
+async def run_exec_probe(
+    command: Sequence[str], send: HttpSender, image: ImageContents | None, variables: Mapping[str, str]
+) -> str:
+    """Return the command's error output, or an empty string on success.
+
+    If `image` is None, every program is assumed to exist. `variables` is the container's environment.
+    """
+    try:
+        for pipeline in _parse_pipelines(command, image, variables):
+            text = ""
+            for words in pipeline:
+                program = require_program(image, words[0]) if image is not None else words[0]
+                text = await _run(program, words[1:], text, send)
+    except (ProbeCommandError, ValueError, re.error) as error:  # syntax errors also fail the probe
+        return str(error)
+    return ""
+
+
+def _parse_pipelines(
+    command: Sequence[str], image: ImageContents | None, variables: Mapping[str, str]
+) -> list[list[list[str]]]:
+    """Split a command into pipelines, each a list of argument lists."""
+    if len(command) == 3 and command[1] == "-c" and command[0] in ("sh", "bash", "/bin/sh", "/bin/bash"):
+        if image is not None:
+            require_program(image, command[0])
+        text = re.sub(r"\$(\w+)|\$\{(\w+)\}", lambda m: variables.get(m[1] or m[2], ""), command[2])
+        lexer = shlex.shlex(text, posix=True, punctuation_chars="|&;<>()")
+        lexer.whitespace_split = True
+        words = list(lexer)
+    else:
+        words = list(command)
+    pipelines: list[list[list[str]]] = [[[]]]
+    for word in words:
+        if word == "&&":
+            pipelines.append([[]])
+        elif word == "|":
+            pipelines[-1].append([])
+        elif set(word) <= set("|&;<>()"):
+            raise ProbeCommandError(f"the emulator does not support {word} in a probe")
+        else:
+            pipelines[-1][-1].append(word)
+    if not all(program for pipeline in pipelines for program in pipeline):
+        raise ProbeCommandError("syntax error: a command is empty")
+    return pipelines
+
+
+async def _run(program: str, words: Sequence[str], text: str, send: HttpSender) -> str:
+    if program == "curl":
+        return await _run_curl(words, send)
+    if program == "geth" and tuple(words[:2]) == ("attach", "--exec") and len(words) in (3, 4):
+        return await _run_geth(words[2], send)
+    if program == "grep":
+        return _run_grep(words, text)
+    if program == "jq" and len(words) == 2 and words[0] == "-e":
+        return _run_jq(words[1], text)
+    raise ProbeCommandError(f"the emulator does not support {shlex.join([program, *words])[:100]} in a probe")
+
+
+async def _run_curl(words: Sequence[str], send: HttpSender) -> str:
+    body = ""
+    url = ""
+    rest = list(words)
+    while rest:
+        word = rest.pop(0)
+        if word in ("-d", "-H", "-m") and rest:
+            value = rest.pop(0)
+            body = value if word == "-d" else body
+        elif re.fullmatch(r"-[sfS]+", word) is None:
+            url = word
+    address = urlsplit(url)
+    path = address.path or "/"
+    path += f"?{address.query}" if address.query else ""
+    status, text = await send(address.port or 80, "POST" if body else "GET", path, body)
+    if not status:
+        raise ProbeCommandError(f"curl: (7) Failed to connect to {address.hostname} port {address.port}")
+    if status >= 400 and any(re.fullmatch(r"-s?f\w*", word) for word in words):
+        raise ProbeCommandError(f"curl: (22) The requested URL returned error: {status}")
+    return text
+
+
+_HEAD_AGE_PATTERN = re.compile(r'Date\.now\(\) / 1000 - eth\.getBlock\("latest"\)\.timestamp < (\d+)')
+
+
+async def _run_geth(script: str, send: HttpSender) -> str:
+    """Evaluate a check of the latest block's age, using the same RPC as geth's console."""
+    match = _HEAD_AGE_PATTERN.fullmatch(script.strip())
+    if match is None:
+        raise ProbeCommandError(f"the emulator does not support {script[:100]!r} in geth's console")
+    request = {"jsonrpc": "2.0", "id": 1, "method": "eth_getBlockByNumber", "params": ["latest", False]}
+    status, text = await send(8545, "POST", "/", json.dumps(request))
+    if not status:
+        raise ProbeCommandError("Fatal: Unable to attach to remote geth: connection refused")
+    timestamp = _get_path(json.loads(text), ["result", "timestamp"])
+    return "true" if timestamp is not None and time.time() - int(timestamp, 16) < int(match[1]) else "false"
+
+
+def _run_grep(words: Sequence[str], text: str) -> str:
+    *options, pattern = words
+    letters = "".join(options).replace("-", "")
+    match = re.fullmatch if "x" in letters else re.search
+    expression = re.escape(pattern) if "F" in letters else pattern
+    matching_lines = [line for line in text.splitlines() if match(expression, line)]
+    if not matching_lines or not set(letters) <= set("qxFE"):
+        raise ProbeCommandError(
+            f"grep: no line with {pattern}" if not matching_lines else f"grep: unknown option in {letters}"
+        )
+    return "" if "q" in letters else "\n".join(matching_lines)
+
+
+_JQ_COMPARISON_PATTERN = re.compile(r"(\.[\w.]+)(?: / (\d+))? (==|<|>) (?:(now)(?: - (\d+))?|(\S+))")
+
+
+def _run_jq(expression: str, text: str) -> str:
+    match = _JQ_COMPARISON_PATTERN.fullmatch(expression.strip())
+    if match is None:
+        raise ProbeCommandError(
+            f"the emulator does not support the jq filter {expression[:100]!r} in a probe"
+        )
+    path, divisor, comparison, now, offset_s, literal = match.groups()
+    try:
+        value = _get_path(json.loads(text), path.strip(".").split("."))
+        expected = time.time() - int(offset_s or 0) if now else json.loads(literal)
+        value = value / int(divisor) if divisor else value
+        compare = {"==": operator.eq, "<": operator.lt, ">": operator.gt}[comparison]
+        passed = compare(value, expected)
+    except (TypeError, ValueError):
+        passed = False
+    if not passed:
+        raise ProbeCommandError(f"jq: {expression} is false")
+    return "true"
+
+
+def _get_path(data: Any, path: Sequence[str]) -> Any:
+    for name in path:
+        data = data.get(name) if isinstance(data, dict) else None
+    return data

@@ -1,0 +1,53 @@
+"""Import pasted `kubectl get nodes` output: names, roles, versions and, with `-o wide`, addresses."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from meshlab.importers.configs.normalize import normalize_version
+from meshlab.importers.diagrams.label_fields import find_addresses
+from meshlab.importers.diagrams.names import Role, role_of
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+from meshlab.model.components import Machine
+
+_HEAD = re.compile(r"[\s#>|]*NAME\s+STATUS\s+ROLES\s+AGE\s+VERSION\b.*")
+_ROW = re.compile(
+    r"[\s#>|]*(?P<name>[a-z0-9][a-z0-9.-]{0,252})\s+(?P<status>(?:Not)?Ready\S*|Unknown\S*)\s+(?P<roles>\S+)\s+\S+\s+"
+    r"(?P<version>v[\d.]+)\S*(?P<wide>.{0,400})"
+)
+
+
+def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
+    """Return the nodes of every listing in the prose. Later rows replace earlier ones."""
+    versions: dict[str, None] = {}
+    parts: dict[str, PartialComponent] = {}
+    for number, row in _rows(prose):
+        role: Role = "control-plane" if role_of(row["roles"]) == "control-plane" else "worker"
+        address = {"address": find_addresses(row["wide"])[0]} if find_addresses(row["wide"]) else {}
+        parts[row["name"]] = PartialComponent(
+            Machine, row["name"], {"role": role, **address}, f"{file}:{number}"
+        )
+        versions[normalize_version(row["version"])] = None
+    first = next(filter(None, versions), "")
+    version_gap = (
+        f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
+    )
+    software = {"kubernetes": first} if first else {}
+    return PartialSpec(
+        tuple(parts.values()),
+        software,
+        places=dict.fromkeys(software, file),
+        doubts=(version_gap,) if version_gap else (),
+    )
+
+
+def _rows(prose: str) -> Iterator[tuple[int, re.Match[str]]]:
+    inside = False
+    for number, line in enumerate(prose.split("\n"), 1):
+        if _HEAD.fullmatch(line):
+            inside = True
+        elif inside and (row := _ROW.fullmatch(line)):
+            yield number, row
+        else:
+            inside = False

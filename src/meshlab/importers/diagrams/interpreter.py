@@ -1,0 +1,461 @@
+"""Interpret one parsed diagram as machines, sites, workloads and links."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from itertools import product
+from typing import Any
+
+from meshlab.importers.diagrams import kinds
+from meshlab.importers.diagrams.clusters import find_cluster_frames
+from meshlab.importers.diagrams.hosts import find_hosts
+from meshlab.importers.diagrams.label_fields import (
+    expand_short_address,
+    find_addresses,
+    parse_link_fields,
+    parse_machine_fields,
+)
+from meshlab.importers.diagrams.names import (
+    MachineNames,
+    parse_machine_names,
+    parse_unnumbered_name,
+    primary_role,
+    role_of,
+    slug,
+)
+from meshlab.importers.diagrams.prose import DesignProse
+from meshlab.importers.diagrams.roles import find_role_boxes
+from meshlab.importers.diagrams.sites import SiteResolver
+from meshlab.importers.diagrams.tree import Box, DiagramTree
+from meshlab.importers.mermaid import Edge, Flowchart, Node, Subgraph
+from meshlab.importers.partial_spec import (
+    PartialComponent,
+    PartialSpec,
+    UnclassifiedItem,
+    check_machine_limit,
+    merge_duplicates,
+)
+from meshlab.model import components as c
+
+_SCALING = re.compile(r"\bASG\b|auto ?scaling", re.IGNORECASE)
+_ENDPOINT = re.compile(r"(?:https://)?([\w-]+(?:\.[\w-]+)*\.siderolabs\.(?:io|com))")
+_LEGEND = re.compile(r"\W*(?:legend|key)\W*", re.IGNORECASE)
+_PORT = re.compile(r"(?<!\d):(\d{2,5})\b|\bport (\d{2,5})\b")
+_EXPORTED_LINK_LABEL = re.compile(r"link \d[\d.]* ms")
+"""The label that `to_mermaid` gives a link. Such an edge is not kept as an arrow to review."""
+_MAX_PAIRS = 400
+_MAX_TITLES = 5
+
+
+def interpret_diagram(
+    chart: Flowchart, prose: DesignProse, file: str, kind_overrides: Mapping[str, str]
+) -> PartialSpec:
+    """Return the partial spec of a diagram, which is empty if the diagram has no machines.
+
+    `prose` supplies details that the diagram omits. `file` is used in source locations. `kind_overrides` maps
+    box ids or labels to the user's choice from `kinds.ASSIGNABLE_KINDS`.
+    """
+    named = (
+        parse_machine_names(box.label) or parse_machine_names(box.id) for box in DiagramTree(chart).boxes
+    )
+    check_machine_limit((len(parsed.names) for parsed in named if parsed), file)
+    return _DiagramInterpreter(chart, prose, file, kind_overrides).run()
+
+
+class _DiagramInterpreter:
+    def __init__(
+        self, chart: Flowchart, prose: DesignProse, file: str, kind_overrides: Mapping[str, str]
+    ) -> None:
+        self.chart = chart
+        self.prose = prose
+        self.file = file
+        self.tree = DiagramTree(chart)
+        self.kind_overrides = {
+            box.id: kind for box in self.tree.boxes for kind in _find_override(box, kind_overrides)
+        }
+        for frame in chart.subgraphs:
+            if _LEGEND.fullmatch(frame.label):
+                self.kind_overrides.setdefault(frame.id, "nothing")
+            if self.kind_overrides.get(frame.id) == "nothing":
+                self.kind_overrides |= {box.id: "nothing" for box in self.tree.descendants(frame)}
+        self.hosts = find_hosts(self.tree, self.kind_overrides)
+        self.clusters = find_cluster_frames(self.tree, self.hosts)
+        for frame in self.clusters[1:]:
+            self.kind_overrides |= {box.id: "nothing" for box in (frame, *self.tree.descendants(frame))}
+        if self.clusters:
+            self.hosts = find_hosts(self.tree, self.kind_overrides)
+        self.roles, _ = find_role_boxes(self.tree)
+        self.sites = SiteResolver(self.tree, prose.text, file)
+        self.parts: list[PartialComponent] = []
+        self.left_out: list[str] = []
+        self.questions: list[UnclassifiedItem] = []
+        self.names: dict[str, tuple[str, ...]] = {}
+
+    def run(self) -> PartialSpec:
+        if not self.hosts:
+            return PartialSpec()
+        self._add_machines()
+        for frame in self.chart.subgraphs:
+            self._add_frame(frame)
+        for node in self.chart.nodes:
+            self._add_infrastructure(node)
+        for node in self.chart.nodes:
+            self._report_skipped_node(node)
+        for frame in self.chart.subgraphs:
+            self._report_skipped_frame(frame)
+        links, drawn = self._edges()
+        parts = (*self.sites.parts.values(), *self.sites.zones.values(), *self.parts, *links)
+        labels = [box.label for box in self.tree.boxes if self.kind_overrides.get(box.id) != "nothing"]
+        label_spec = DesignProse(
+            ";\n\n".join(label.replace("\n", "; ") for label in labels), self.file
+        ).build_spec()
+        return PartialSpec(
+            merge_duplicates(parts),
+            label_spec.versions,
+            label_spec.networks,
+            label_spec.settings,
+            drawn=drawn,
+            left_out=tuple(self.left_out),
+            questions=tuple(self.questions),
+            places=dict.fromkeys(
+                (*label_spec.versions, *label_spec.networks, *label_spec.settings), self.file
+            ),
+            doubts=(*label_spec.doubts, *self._external_etcd_gaps()),
+        )
+
+    def _external_etcd_gaps(self) -> Iterator[str]:
+        """Yield a gap if the diagram has dedicated etcd hosts with their own addresses."""
+        etcd_hosts = [
+            node
+            for node in self.chart.nodes
+            if node.id not in self.names and kinds.ETCD_HOST.match(node.label) and find_addresses(node.label)
+        ]
+        if etcd_hosts:
+            yield kinds.describe_external_etcd(
+                [node.label.split("\n")[0] for node in etcd_hosts], self._locate(etcd_hosts[0])
+            )
+
+    # -- machines
+
+    def _add_machines(self) -> None:
+        boxes = [box for box in self.tree.boxes if box.id in self.hosts]
+        boxes.sort(key=lambda box: box.line)
+        placed = [(box, *self.sites.locate(box)) for box in boxes]
+        taken: dict[str, Box] = {}
+        for box, site, zone in placed:
+            site = site or self.sites.default_site()
+            zone = zone or (self.sites.zone_from_prose(site) if site else "")
+            names = self.hosts[box.id].names
+            self.names[box.id] = names
+            for name in names:
+                if name in taken:
+                    self._skip(
+                        box,
+                        f"duplicate of machine {name} on line {taken[name].line}; merged",
+                    )
+                taken.setdefault(name, box)
+            self._add_machine(box, self.hosts[box.id], site, zone)
+
+    def _add_machine(self, box: Box, named: MachineNames, site: str, zone: str) -> None:
+        inside = self.tree.descendants(box) if isinstance(box, Subgraph) else []
+        text = "\n".join((box.label, *(other.label for other in inside)))
+        fields: dict[str, Any] = {"site": site, "zone": zone, **parse_machine_fields(box.label)}
+        if "address" not in fields:
+            fields["address"] = expand_short_address(
+                box.label, [frame.label for frame in self.tree.ancestors(box)]
+            )
+        gaps: list[str] = []
+        if named.counted:
+            gaps.append(
+                f"name: the design gives only a machine count; generated the names {named.names[0]} …"
+            )
+        if named.several:
+            gaps.append("machines: the design mentions several without a count; assuming one")
+        if len(named.names) > 1:
+            fields.pop("address", None)
+            gaps += _resolve_group_sizes(box.label, fields, len(named.names))
+        role = named.role or self._infer_role(box)
+        frame_names = (parse_unnumbered_name(frame.label) for frame in self.tree.ancestors(box))
+        frame_role = next((parsed.role for parsed in frame_names if parsed and parsed.role), role)
+        if role and frame_role != role:
+            gaps.append(
+                f"role: the name suggests {role}, the enclosing group {frame_role}; using the group's"
+            )
+            role = frame_role
+        if role:
+            fields["role"] = role
+        fields = {key: value for key, value in fields.items() if value != ""}
+        where = self._locate(box)
+        known = not named.counted and not named.several
+        self.parts += [
+            PartialComponent(c.Machine, name, fields, where, tuple(gaps), named=known) for name in named.names
+        ]
+        self._add_known_workloads(text, named.names, where)
+        for other in (o for o in inside if isinstance(o, Node)):
+            self.names[other.id] = named.names
+            self._add_application(other, named.names)
+
+    def _infer_role(self, box: Box) -> str:
+        """Infer a machine's role from its label, or from the nearest frame that mentions one."""
+        for text in (box.label, *(f"{frame.label} {frame.id}" for frame in self.tree.ancestors(box))):
+            if role := primary_role(text):
+                return role
+        return "control-plane" if re.search(r"\bserver\b", box.label, re.IGNORECASE) else ""
+
+    def _add_known_workloads(self, text: str, machines: tuple[str, ...], where: str) -> None:
+        if kinds.ETCD.search(text):
+            self.parts.append(PartialComponent(c.RaftGroup, "etcd", {"voters": machines}, where))
+        if kinds.VAULT.search(text):
+            fields = {"role": "vault", "machines": machines}
+            self.parts.append(PartialComponent(c.Workload, "vault-server", fields, where))
+        for chain in kinds.chains_in(text):
+            fields = {"role": chain, "machines": machines}
+            drawn = f"role: {chain.capitalize()} appears in the diagram but not in the text"
+            gap = f"{drawn}; following the diagram"
+            gaps = () if not self.prose.text.strip() or self.prose.affirms(chain) else (gap,)
+            self.parts.append(PartialComponent(c.Workload, chain, fields, where, gaps))
+
+    def _add_application(self, box: Node, machines: tuple[str, ...]) -> None:
+        """Import any other box inside a machine as an application."""
+        line = box.label.split("\n", 1)[0]
+        first_two = " ".join(box.label.split("\n")[:2])
+        known = (kinds.ETCD, kinds.VAULT, kinds.SYSTEM_SOFTWARE, *kinds.CHAINS.values())
+        name = slug(line)[:50]
+        if re.match(r"pods?\b", line, re.IGNORECASE):
+            self._skip(box, "a pod with no recognised workload")
+        elif name and not any(pattern.search(f"{first_two} {box.id}") for pattern in known):
+            self.parts.append(
+                PartialComponent(c.Application, name, {"machines": machines}, self._locate(box))
+            )
+
+    # -- everything else
+
+    def _add_frame(self, frame: Subgraph) -> None:
+        inside = self.tree.descendants(frame)
+        machines = tuple(name for box in inside if box.id in self.hosts for name in self.hosts[box.id].names)
+        if frame.id in self.names or any(
+            ancestor.id in self.hosts for ancestor in self.tree.ancestors(frame)
+        ):
+            return
+        if self._has_kind(frame, "overlay"):
+            self._add_overlay(frame)
+        elif not machines:
+            return
+        elif frame.id in self.sites.frames:
+            self.names[frame.id] = (self.sites.frames[frame.id],)
+            if role_of(f"{frame.label} {frame.id}") or _SCALING.search(frame.label):
+                self._add_group(frame, machines)
+        else:
+            all_machines = {name for named in self.hosts.values() for name in named.names}
+            if len(set(machines)) < len(all_machines) or self._is_inside_site(frame):
+                self._add_group(frame, machines)
+
+    def _report_skipped_frame(self, frame: Subgraph) -> None:
+        """Report a frame once if none of its contents were imported."""
+        inside = self.tree.descendants(frame)
+        if frame in self.clusters[1:]:
+            first = self.clusters[0]
+            self._skip(
+                frame,
+                f"a spec holds one cluster, and {first.label.split(chr(10))[0]!r} was imported; to import this one "
+                f"instead, pass `--as {first.id}=nothing`",
+            )
+        elif self._is_skipped(frame) and not any(map(self._is_skipped, self.tree.ancestors(frame))):
+            titles = [box.label.split("\n")[0][:30] for box in inside if isinstance(box, Node)]
+            contents = f"{', '.join(titles[:_MAX_TITLES])}{', …' * (len(titles) > _MAX_TITLES)}"
+            self._skip(frame, f"contains no machines ({contents})" if titles else "empty group")
+
+    def _is_inside_site(self, frame: Subgraph) -> bool:
+        return any(ancestor.id in self.sites.frames for ancestor in self.tree.ancestors(frame))
+
+    def _add_group(self, frame: Subgraph, machines: tuple[str, ...]) -> None:
+        """Add a machine group, named after its members' role or the frame's title."""
+        roles = {part.get("role") for part in self.parts if part.kind is c.Machine and part.name in machines}
+        plain = (
+            {"control-plane": "control-plane", "worker": "workers"}.get(*roles) if len(roles) == 1 else None
+        )
+        title = re.sub(r"\d+(?:\.\d+){3}\S*", "", frame.label.split("(")[0]).lower()
+        titled = slug(title)[:40]
+        taken = {name for names in self.names.values() for name in names}
+        name = next(
+            (n for n in (plain, titled, f"{titled}-{frame.line}") if n and n not in taken),
+            f"group-{frame.line}",
+        )
+        self.names[frame.id] = (name,)
+        technology = "autoscaling-group" if _SCALING.search(frame.label) else "pool"
+        fields = {"technology": technology, "machines": tuple(dict.fromkeys(machines))}
+        self.parts.append(PartialComponent(c.MachineGroup, name, fields, self._locate(frame)))
+
+    def _add_infrastructure(self, node: Node) -> None:
+        if node.id in self.names:
+            return
+        match self._kind(node):
+            case "omni":
+                self._add_omni(node)
+            case "discovery":
+                self.names[node.id] = ("discovery",)
+                self.parts.append(PartialComponent(c.Discovery, "discovery", {}, self._locate(node)))
+            case "overlay":
+                self._add_overlay(node)
+            case "load-balancer":
+                self._add_load_balancer(node)
+
+    def _report_skipped_node(self, node: Node) -> None:
+        """Report why a node was skipped, unless its whole frame was."""
+        if node.id in self.names or any(map(self._is_skipped, self.tree.ancestors(node))):
+            return
+        match self._kind(node):
+            case "load-balancer":
+                self._skip(node, "a load balancer without an arrow to a machine")
+            case kind if kind in kinds.SKIP_REASONS:
+                self._skip(node, kinds.SKIP_REASONS[kind])
+            case _ if node.id in self.roles:
+                self._skip(node, "used only as the role of the machines it points to")
+            case _ if kinds.ETCD.search(node.label) or kinds.SYSTEM_SOFTWARE.search(node.label):
+                self._skip(node, "a standard part of every control plane, so it needs no entry in the spec")
+            case _:
+                self.questions.append(UnclassifiedItem(node.id, node.label, node.line))
+                self._skip(node, "unrecognised box; set its type with `--as`")
+
+    def _kind(self, node: Node) -> str:
+        return self.kind_overrides.get(node.id) or kinds.classify_box(node)
+
+    def _is_skipped(self, frame: Subgraph) -> bool:
+        """Return whether neither a frame nor any of its contents was imported."""
+        return not any(box.id in self.names for box in (frame, *self.tree.descendants(frame)))
+
+    def _has_kind(self, box: Box, kind: str) -> bool:
+        if box.id in self.kind_overrides:
+            return self.kind_overrides[box.id] == kind
+        return bool(kinds.OVERLAY.search(f"{box.label} {box.id}"))
+
+    def _add_overlay(self, box: Box) -> None:
+        self.names[box.id] = ("kubespan",)
+        prefix = DesignProse(box.label).prefix()
+        fields = {"claimed_prefix": prefix} if prefix else {}
+        self.parts.append(PartialComponent(c.Overlay, "kubespan", fields, self._locate(box)))
+
+    def _add_omni(self, node: Node) -> None:
+        self.names[node.id] = ("omni",)
+        fields: dict[str, Any] = {
+            "hosted": "self" if re.search(r"self[- ]?host", node.label, re.I) else "saas"
+        }
+        if endpoint := _ENDPOINT.search(node.label):
+            fields["endpoint"] = f"https://{endpoint[1]}"
+        keys = self.prose.omni_holds_keys()
+        if keys is not None:
+            fields["disk_encryption"] = keys
+        self.parts.append(PartialComponent(c.Orchestrator, "omni", fields, self._locate(node)))
+
+    def _add_load_balancer(self, node: Node) -> None:
+        """Add a load balancer whose targets follow its arrows. A virtual IP prefers control-plane nodes."""
+        control_planes = {part.name for part in self.parts if part.get("role") == "control-plane"}
+        outgoing: list[str] = []
+        incoming: list[str] = []
+        for edge in self.chart.edges:
+            if edge.source == node.id:
+                outgoing += self._machines_at(edge.target)
+            if edge.target == node.id:
+                incoming += self._machines_at(edge.source)
+        holders = [name for name in (*outgoing, *incoming) if name in control_planes]
+        targets = outgoing
+        if kinds.classify_load_balancer(node.label) == "vip":
+            siblings = [
+                name for frame in self.tree.ancestors(node)[:1] for name in self._machines_at(frame.id)
+            ]
+            targets = holders or outgoing or [name for name in siblings if name in control_planes]
+        if not targets:
+            return
+        name = slug(node.label.split("\n")[0].split("(")[0])[:40] or node.id
+        fields: dict[str, Any] = {
+            "technology": kinds.classify_load_balancer(node.label),
+            "targets": tuple(dict.fromkeys(targets)),
+        }
+        if known := find_addresses(node.label):
+            fields["address"] = known[0]
+        ports = tuple(int(a or b) for a, b in _PORT.findall(node.label))
+        if ports or not control_planes & set(targets):
+            fields["ports"] = ports or (443,)
+        self.names[node.id] = (name,)
+        self.parts.append(PartialComponent(c.LoadBalancer, name, fields, self._locate(node)))
+
+    def _machines_at(self, id_: str) -> tuple[str, ...]:
+        """Return the machines of a box, or all machines inside a frame."""
+        if id_ in self.hosts:
+            return self.hosts[id_].names
+        frame = next((frame for frame in self.chart.subgraphs if frame.id == id_), None)
+        inside = self.tree.descendants(frame) if frame else []
+        return tuple(name for box in inside if box.id in self.hosts for name in self.hosts[box.id].names)
+
+    # -- arrows
+
+    def _edges(self) -> tuple[list[PartialComponent], tuple[c.DrawnEdge, ...]]:
+        links: list[PartialComponent] = []
+        drawn: list[c.DrawnEdge] = []
+        for edge in self.chart.edges:
+            ends = self._edge_locations(edge)
+            fields, gaps = parse_link_fields(edge.label)
+            if fields and ends:
+                a, b = ends
+                links.append(
+                    PartialComponent(
+                        c.Link, f"{a}--{b}", {"a": a, "b": b, **fields}, f"{self.file}:{edge.line}", gaps
+                    )
+                )
+            if not (fields and ends and _EXPORTED_LINK_LABEL.fullmatch(edge.label)):
+                drawn += self._expand_edge(edge)
+        return links, tuple(dict.fromkeys(drawn))
+
+    def _expand_edge(self, edge: Edge) -> Iterator[c.DrawnEdge]:
+        """Yield an arrow for each pair of distinct components that an edge connects."""
+        pairs = list(product(self.names.get(edge.source, ()), self.names.get(edge.target, ())))
+        if len(pairs) > _MAX_PAIRS:
+            self.left_out.append(
+                f"{self.file}:{edge.line}: the arrow connects {len(pairs)} pairs; only the first {_MAX_PAIRS} were "
+                "imported"
+            )
+        for source, target in pairs[:_MAX_PAIRS]:
+            if source != target:
+                yield c.DrawnEdge(source, target, " ".join(edge.label.split()), edge.both)
+
+    def _edge_locations(self, edge: Edge) -> tuple[str, str] | None:
+        """Return the sites or zones that an edge connects, if they differ."""
+        machines = {part.name: part for part in self.parts if part.kind is c.Machine}
+        places = []
+        for end in (edge.source, edge.target):
+            for name in self.names.get(end, ())[:1]:
+                part = machines.get(name)
+                places.append(part.get("site", "") if part else name)
+        known = {*self.sites.parts, *self.sites.zones}
+        return (places[0], places[1]) if len(set(places) & known) == 2 else None
+
+    # -- skipped elements
+
+    def _locate(self, box: Box) -> str:
+        return f"{self.file}:{box.line}"
+
+    def _skip(self, box: Box, reason: str) -> None:
+        first = box.label.split("\n")[0][:60]
+        description = repr(box.id[:60]) if first == box.id else f"{box.id[:60]!r} ({first})"
+        arrows = sum(box.id in (edge.source, edge.target) for edge in self.chart.edges)
+        arrow_note = (
+            f", with {arrows} arrow{'s' if arrows > 1 else ''}" if arrows and box.id not in self.names else ""
+        )
+        self.left_out.append(f"{self._locate(box)}: {description}{arrow_note}: {reason}")
+
+
+def _resolve_group_sizes(label: str, fields: dict[str, Any], machines: int) -> Iterator[str]:
+    """Remove sizes labelled as totals of several machines, and yield a gap for each ambiguous size."""
+    is_total = re.search(r"\btotal\b|\btogether\b|\bcombined\b|\bin all\b", label, re.IGNORECASE)
+    for key in [key for key in ("cores", "memory") if key in fields]:
+        if is_total:
+            del fields[key]
+        elif not re.search(r"\beach\b|\bper\b|\ba node\b", label, re.IGNORECASE):
+            yield f"{key}: the design gives one value for {machines} machines; assuming it is per machine"
+
+
+def _find_override(box: Box, kind_overrides: Mapping[str, str]) -> list[str]:
+    """Look up the user's kind for a box by its id or the first line of its label."""
+    keys = (box.id, box.label.split("\n")[0].strip())
+    return [kind_overrides[key] for key in keys if key in kind_overrides][:1]

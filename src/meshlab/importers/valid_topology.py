@@ -1,0 +1,61 @@
+"""Build a valid topology from a partial spec, replacing invalid CIDR ranges and Raft settings with defaults."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+from meshlab.importers.defaults import complete
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec
+from meshlab.model.components import RaftGroup
+from meshlab.model.errors import InputError
+from meshlab.model.spec.topology_checks import find_spec_violations
+from meshlab.model.spec.violation import SpecViolation
+from meshlab.model.topology import Topology
+
+_RAFT_SETTINGS = {"heartbeat", "election", "quota"}
+
+
+def build_valid_topology(stated: PartialSpec, name: str, origin: str) -> Topology:
+    """Complete a partial spec. Invalid cluster-wide settings become gaps; other errors raise `InputError`."""
+    topology = complete(stated, name, origin)
+    errors = find_spec_violations(topology)
+    cleaned = _drop_invalid_settings(stated, errors)
+    if cleaned != stated:
+        topology = complete(cleaned, name, origin)
+        errors = find_spec_violations(topology)
+    if errors:
+        messages = "; ".join(error.message for error in errors[:5])
+        raise InputError.single(
+            topology.origin, f"the design is inconsistent: {messages}", "correct the source file"
+        )
+    return topology
+
+
+def _drop_invalid_settings(stated: PartialSpec, errors: Iterable[SpecViolation]) -> PartialSpec:
+    """Remove the rejected ranges and Raft settings, and record each reason as a gap."""
+    for error in errors:
+        key = (
+            str(error.path[1]).replace("-", "_") if error.path[:1] == ("networks",) and error.path[1:] else ""
+        )
+        if key in stated.networks:
+            rest = {other: value for other, value in stated.networks.items() if other != key}
+            gap = _describe_invalid_value(
+                key, stated.places.get(key, "the design"), stated.networks[key], error
+            )
+            stated = replace(stated, networks=rest, doubts=(*stated.doubts, gap))
+        elif error.path[:1] == ("raft-groups",):
+            stated = replace(stated, parts=tuple(_drop_raft_settings(part, error) for part in stated.parts))
+    return stated
+
+
+def _drop_raft_settings(part: PartialComponent, error: SpecViolation) -> PartialComponent:
+    if part.kind is not RaftGroup or not _RAFT_SETTINGS & part.said.keys():
+        return part
+    rest = {key: value for key, value in part.said.items() if key not in _RAFT_SETTINGS}
+    return replace(part, said=rest, doubts=(*part.doubts, f"election: {part.where}: {error.message}"))
+
+
+def _describe_invalid_value(key: str, place: str, value: Any, error: SpecViolation) -> str:
+    return f"{key.replace('_', '-')}: {place} specifies {value}, which is invalid: {error.message}"

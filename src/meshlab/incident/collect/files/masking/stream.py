@@ -1,0 +1,126 @@
+"""Mask secrets in a byte stream without changing any offset or line number.
+
+Whitespace and line endings are preserved. The mask character has no special meaning in JSON, YAML or URLs.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from functools import cache
+from typing import Any
+
+from meshlab.model.masking.patterns import (
+    NEEDS_MORE_INPUT,
+    SECRET_LINE_PREFILTER,
+    SecretPattern,
+    Span,
+    find_secret_candidates,
+)
+from meshlab.model.parsing.streams import matching_lines
+
+MASK = b"x"
+MAX_SECRET_BYTES = 2 << 20
+"""A Kubernetes Secret holds at most 1 MiB, and base64 adds a third."""
+_LOOKAHEAD_BYTES = 1 << 16
+"""A candidate this close to the end of the buffer is checked again when more data arrives."""
+_MAX_PREFIX_BYTES = 1 << 10
+"""The maximum length of the prefix that identifies a secret."""
+_SCAN_BATCH_BYTES = 8 << 20
+_MIN_PREFILTER_BYTES = 1 << 15
+"""Shorter texts are not worth compiling the RE2 prefilter for."""
+_MASK_TABLE = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
+
+
+def mask_secrets(parts: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes]:
+    """Yield the stream with secrets masked, regardless of chunk boundaries.
+
+    Update `counts` with the number of masked secrets by type.
+    """
+    buffer, begin = b"", 0  # bytes before `begin` were already yielded and serve as line context
+    pending: list[bytes] = []
+    size = 0
+    for part in parts:
+        pending.append(part)
+        size += len(part)
+        if len(buffer) + size - begin < _SCAN_BATCH_BYTES:
+            continue
+        buffer = b"".join((buffer, *pending))
+        pending = []
+        size = 0
+        end, spans = _find_secrets(buffer, begin, counts, ended=False)
+        if end > begin:
+            yield _mask_spans(buffer, begin, end, spans)
+            keep = max(buffer.rfind(b"\n", 0, end) + 1, end - _LOOKAHEAD_BYTES)
+            buffer = buffer[keep:]
+            begin = end - keep
+    buffer = b"".join((buffer, *pending))
+    end, spans = _find_secrets(buffer, begin, counts, ended=True)
+    if end > begin:
+        yield _mask_spans(buffer, begin, end, spans)
+
+
+def _mask_spans(data: bytes, begin: int, end: int, spans: list[Span]) -> bytes:
+    if not spans:
+        return data[begin:end]
+    out = bytearray(data[begin:end])
+    for first, last in spans:
+        out[first - begin : last - begin] = data[first:last].translate(_MASK_TABLE)
+    return bytes(out)
+
+
+def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool) -> tuple[int, list[Span]]:
+    """Return the offset up to which the scan is conclusive, and the secret spans before it."""
+    size = len(data)
+    resolved_end = size if ended else max(data.rfind(b"\n", begin) + 1, begin, size - MAX_SECRET_BYTES)
+    secrets: list[tuple[int, str, list[Span]]] = []
+    open_spans: list[Span] = []  # a Secret's data can come long after its kind, past other secrets
+    for offset, form in _find_candidates(data, begin, resolved_end):
+        open_spans = [span for span in open_spans if span[1] > offset]
+        if any(first <= offset for first, _ in open_spans):
+            continue
+        may_continue = not ended and size - offset < MAX_SECRET_BYTES
+        spans = (
+            form.find_spans(data, offset, may_continue)
+            if not may_continue or size - offset > _LOOKAHEAD_BYTES
+            else NEEDS_MORE_INPUT
+        )
+        if spans is NEEDS_MORE_INPUT:
+            resolved_end = offset
+            break
+        if spans and not all(
+            any(outer_start <= span_start and span_end <= outer_end for outer_start, outer_end in open_spans)
+            for span_start, span_end in spans
+        ):
+            secrets.append((offset, form.label, spans))
+            open_spans += spans
+    for offset, _, spans in reversed(secrets):
+        if spans[-1][1] <= resolved_end or size - offset >= MAX_SECRET_BYTES:
+            resolved_end = max(resolved_end, spans[-1][1])
+        else:
+            resolved_end = offset  # rescan from here once the whole secret has arrived
+    complete = [(secret_type, spans) for offset, secret_type, spans in secrets if offset < resolved_end]
+    counts.update(secret_type for secret_type, _ in complete)
+    return resolved_end, [span for _, spans in complete for span in spans]
+
+
+def _find_candidates(data: bytes, begin: int, end: int) -> Iterator[tuple[int, SecretPattern]]:
+    """Yield the offset and form of each possible secret."""
+    text = data[begin : end + _MAX_PREFIX_BYTES]  # a prefix may extend past `end`
+    for first, last in (
+        [(0, len(text))] if len(text) < _MIN_PREFILTER_BYTES else matching_lines(_compile_prefilter(), text)
+    ):
+        for offset, form in find_secret_candidates(text[first:last].lower()):
+            if begin + first + offset < end:
+                yield begin + first + offset, form
+
+
+@cache
+def _compile_prefilter() -> Any:
+    """Compile the expression for lines that may hold a secret. RE2 is about thirty times as fast as `re` here."""
+    import re2
+
+    options = re2.Options()
+    options.encoding = re2.Options.Encoding.LATIN1
+    options.never_nl = True
+    return re2.compile(b"(?im)" + SECRET_LINE_PREFILTER, options)

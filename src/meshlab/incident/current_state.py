@@ -1,0 +1,139 @@
+"""Determine the cluster state that advice is based on, from an incident folder or by probing the live cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from meshlab.incident.advise.condition import (
+    ETCD,
+    ClusterCondition,
+    infer_condition_from_findings,
+    infer_condition_from_recording,
+    list_finding_caveats,
+)
+from meshlab.incident.collect.observe.cross_check import cross_check_samples
+from meshlab.incident.collect.observe.samples import WatchSamples, read_samples
+from meshlab.incident.collect.observe.timeline_builder import (
+    find_unresolved,
+    get_overload_notes,
+    samples_to_timeline,
+)
+from meshlab.incident.record import SAMPLES_FILE
+from meshlab.model import State, Timeline, Topology
+
+if TYPE_CHECKING:
+    from meshlab.live.target import Target
+
+TIMEOUT_FACTOR = 3
+"""Probing lasts up to this many times longer while a machine is unresponsive.
+
+On a busy host, the first responses take seconds.
+"""
+
+
+def read_final_state(folder: Path, topology: Topology) -> tuple[ClusterCondition, tuple[str, ...]]:
+    """Return the cluster state at the end of an incident's evidence, and caveats about it."""
+    from meshlab.incident.pipeline import read_incident
+
+    incident = read_incident(folder)
+    if (timeline := incident.recorded_timeline) is not None:
+        return infer_condition_from_recording(timeline, incident.topology), tuple(
+            _list_caveats(timeline, incident.topology)
+        )
+    return infer_condition_from_findings(incident.findings, topology), tuple(
+        list_finding_caveats(incident.findings, topology)
+    )
+
+
+def probe_state(
+    topology: Topology, target: Target, seconds: float, *, omni: Callable[[], object] | None = None
+) -> tuple[ClusterCondition, tuple[str, ...]]:
+    """Record the live cluster in a temporary folder, and return its state and caveats about it."""
+    from meshlab.incident.watch import watch
+
+    with TemporaryDirectory(prefix="meshlab-look-") as scratch:
+        folder = Path(scratch) / "look"
+        until = partial(is_probing_complete, topology, seconds)
+        watch(
+            topology,
+            target,
+            folder,
+            seconds=TIMEOUT_FACTOR * seconds,
+            until=until,
+            gather=False,
+            omni=omni,
+            allow_unreachable=True,
+        )
+        return infer_state_from_samples(read_samples(folder / SAMPLES_FILE), topology)
+
+
+def is_probing_complete(topology: Topology, seconds: float, timeline: Timeline) -> bool:
+    """Return whether `seconds` have passed and every machine responded to its latest probe."""
+    histories = (timeline.get_intervals(machine.name) for machine in topology.machines)
+    return timeline.horizon >= seconds and all(
+        history and history[-1].state is not State.UNREACHABLE for history in histories
+    )
+
+
+def infer_state_from_samples(
+    samples: WatchSamples, topology: Topology
+) -> tuple[ClusterCondition, tuple[str, ...]]:
+    """Return the cluster state at the end of the samples, and caveats about it."""
+    timeline = samples_to_timeline(samples, topology)
+    removed = ClusterCondition.from_states(
+        (),
+        (
+            (name, "removed")
+            for name in _find_removed_members(cross_check_samples(samples, topology), topology)
+        ),
+    )
+    return removed.merge(infer_condition_from_recording(timeline, topology)), (
+        *_list_caveats(timeline, topology),
+        *get_overload_notes(timeline),
+    )
+
+
+def _find_removed_members(samples: WatchSamples, topology: Topology) -> list[str]:
+    """Return the machines that were removed from etcd before probing began.
+
+    A removed member never reports its id, so this works only if every listed id belongs to another machine.
+    """
+    responses = [
+        sample
+        for machine_samples in samples.group_by_component("etcd").values()
+        for sample in machine_samples
+        if sample.answered
+    ]
+    names = {sample.answer.get("member_id"): sample.component for sample in responses}
+    member_lists = [
+        sample
+        for sample in responses
+        if "voters" in sample.answer and sample.answer.get("leader") == sample.answer.get("member_id")
+    ]
+    if not member_lists:
+        return []
+    latest = max(member_lists, key=lambda sample: sample.got).answer
+    members = {names.get(member_id) for member_id in (*latest["voters"], *latest.get("learners", ()))}
+    voters = (voter for group in topology.raft_groups if group.engine == ETCD for voter in group.voters)
+    return [] if None in members else [voter for voter in voters if voter not in members]
+
+
+def _list_caveats(timeline: Timeline, topology: Topology) -> Iterator[str]:
+    end = timeline.horizon - 1e-6
+    if all(
+        timeline.state_at(machine.name, end) in (None, State.UNREACHABLE) for machine in topology.machines
+    ):
+        yield "no machine responded; this advice applies only if this host's connection to the cluster works"
+    talos_unresponsive = find_unresolved(timeline, "talos-away", "talos-back")
+    unprobed = (machine.name for machine in topology.machines if timeline.state_at(machine.name, end) is None)
+    if names := ", ".join(name for name in unprobed if name not in talos_unresponsive):
+        yield f"{names} could not be probed; assumed to be up"
+    for name in talos_unresponsive:
+        yield f"the Talos API of {name} is unresponsive but its pods respond; assumed to be up, etcd not probed"
+    for group in topology.raft_groups:
+        if timeline.state_at(group.name, end) is None:
+            yield f"{group.name} could not be probed; its state is inferred from its machines"

@@ -1,0 +1,82 @@
+"""Attribute high network latency to the component that the slow paths have in common."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from meshlab.incident.detect.bursts import group_overlapping
+from meshlab.incident.detect.formatting import summarize_names
+from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows, get_covered_period
+from meshlab.incident.detect.row_fields import get_float
+from meshlab.incident.store.rows import EvidenceRow
+from meshlab.model.states import State
+from meshlab.model.units import humanize_duration
+
+Pair = tuple[str, str]
+"""A caller and a callee."""
+
+
+def detect_slow_network(evidence: Evidence) -> Iterator[IncidentFinding]:
+    """Detect components whose inbound or outbound paths are slow while other paths are normal.
+
+    Total call duration does not identify the slow component, because all its callers are slow too. The input is
+    therefore network time: the caller's wait minus the callee's processing time.
+    """
+    rows_by_pair: dict[Pair, list[EvidenceRow]] = {}
+    for row in evidence.select("slow", "sample"):
+        ends = row.keys.get("ends")
+        if row.dated and isinstance(ends, list) and len(ends) == 2:
+            rows_by_pair.setdefault(
+                (evidence.resolve_name(ends[0]), evidence.resolve_name(ends[1])), []
+            ).append(row)
+    slow_rows = [
+        (row, pair) for pair, rows in rows_by_pair.items() for row in rows if row.kind == "slow" and row.took
+    ]
+    for period in group_overlapping(slow_rows, lambda entry: (entry[0].time, entry[0].time + entry[0].took)):
+        remaining: dict[Pair, list[EvidenceRow]] = {}
+        for row, pair in period:
+            remaining.setdefault(pair, []).append(row)
+        normal = rows_by_pair.keys() - remaining.keys()
+        while remaining:
+            component, explained = _find_common_endpoint(remaining, normal)
+            yield _build_latency_finding(
+                component, {pair: remaining.pop(pair) for pair in explained}, rows_by_pair
+            )
+
+
+def _find_common_endpoint(slow: Collection[Pair], normal: Collection[Pair]) -> tuple[str, list[Pair]]:
+    """Return the component with the most slow and fewest normal paths, and its slow paths.
+
+    Return a single pair if no component stands out. Inbound and outbound paths are scored both together and
+    separately, because only one direction may be slow.
+    """
+    candidates = []
+    for component in sorted({end for pair in slow for end in pair}):
+        for order, ends in enumerate(((0, 1), (1,), (0,))):
+            pairs = [pair for pair in slow if any(pair[end] == component for end in ends)]
+            normal_count = sum(any(pair[end] == component for end in ends) for pair in normal)
+            candidates.append((len(pairs) - normal_count, -order, component, pairs))
+    score, _, component, pairs = max(candidates, key=lambda candidate: candidate[:2])
+    if score > 0:
+        return component, pairs
+    pair = min(slow)
+    return "--".join(pair), [pair]
+
+
+def _build_latency_finding(
+    component: str,
+    slow: Mapping[Pair, Sequence[EvidenceRow]],
+    rows_by_pair: Mapping[Pair, Sequence[EvidenceRow]],
+) -> IncidentFinding:
+    rows = [row for pair_rows in slow.values() for row in pair_rows]
+    peak_s = max(get_float(row, "high") for row in rows)
+    usual_s = max(
+        (get_float(row, "high") for pair in slow for row in rows_by_pair[pair] if row.kind != "slow"),
+        default=0.0,
+    )
+    between = summarize_names([f"{caller} and {callee}" for caller, callee in sorted(slow)])
+    text = f"network latency between {between} is up to {humanize_duration(round(peak_s, 3))}"
+    text += f", and normally at most {humanize_duration(round(usual_s, 3))}" if usual_s > 0 else ""
+    return IncidentFinding(
+        "slow", component, text, *get_covered_period(rows), State.DEGRADED, cite_rows(rows), "slow-way"
+    )

@@ -1,0 +1,109 @@
+"""Decide whom to page. A spec names no people, so responders are identified by role."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
+
+from meshlab.model import Topology
+from meshlab.planning.advise.advice import Advice
+from meshlab.planning.advise.formatting import join_names
+
+KEY_HOLDERS = "the holders of Vault's unseal keys"
+OPERATOR = "the control-plane operator (with an admin talosconfig)"
+DATA_OWNER = "someone authorised to accept the loss of committed data"
+
+
+@dataclass(frozen=True)
+class Escalation:
+    """A responder to page (`who`), the reason (`why`) and the affected components.
+
+    `at_once` is false if every Raft group is available and can lose another voter.
+    """
+
+    who: str
+    why: str
+    at_once: bool
+    components: tuple[str, ...]
+
+
+def list_escalations(
+    topology: Topology,
+    groups: Iterable[Advice],
+    *,
+    down: Collection[str] = (),
+    sealed: Collection[str] = (),
+    unwell: Collection[str] = (),
+) -> tuple[Escalation, ...]:
+    """Return one escalation per responder that is needed.
+
+    Parameters
+    ----------
+    sealed
+        Machines whose Vault pod is sealed.
+    unwell
+        Components that are running but unhealthy for another reason.
+    """
+    groups = tuple(groups)
+    needed = [(_find_responsible_role(topology, name), f"{name} is down", [name]) for name in down]
+    needed += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
+    for advice in groups:
+        needed += _list_group_responders(topology, advice, sealed)
+    reasons_by_role: dict[str, dict[str, None]] = {}
+    components_by_role: dict[str, dict[str, None]] = {}
+    for role, reason, names in needed:
+        reasons_by_role.setdefault(role, {})[reason] = None
+        components_by_role.setdefault(role, {}).update(dict.fromkeys(names))
+    is_urgent = any(group.full or group.now.margin <= 0 for group in groups)
+    return tuple(
+        Escalation(role, "; ".join(reasons), is_urgent, tuple(components_by_role[role]))
+        for role, reasons in reasons_by_role.items()
+    )
+
+
+def _find_responsible_role(topology: Topology, name: str) -> str:
+    component = topology[name]
+    if component.kind in ("site", "zone", "machine", "group") and (machines := topology.machines_in(name)):
+        site = machines[0].site
+        if machines[0].instance_type:
+            return f"the cloud account owner for {site}"
+        return f"on-site staff at {site}"
+    if component.kind in ("link", "overlay"):
+        return "the network operator"
+    return f"the operator of {name}" if component.kind == "workload" else OPERATOR
+
+
+def _list_group_responders(
+    topology: Topology, advice: Advice, sealed: Collection[str]
+) -> Iterator[tuple[str, str, list[str]]]:
+    status = advice.now
+    name = advice.group
+    seals = {
+        workload.seal
+        for workload in topology.workloads
+        if workload.group == name and workload.role == "vault"
+    }
+    sealed_voters = [voter for voter in status.group.voters if voter in sealed] if seals else []
+    if "shamir" in seals:
+        if sealed_voters:
+            yield (
+                KEY_HOLDERS,
+                f"the unseal keys are needed to unseal {join_names(sealed_voters)}",
+                sealed_voters,
+            )
+        if down_voters := [voter for voter in status.lost if voter not in sealed_voters]:
+            yield (
+                KEY_HOLDERS,
+                f"Vault on {join_names(down_voters)} will be sealed after a restart",
+                down_voters,
+            )
+        if name in status.down:
+            yield KEY_HOLDERS, f"the {name} pods are probably sealed", [name]
+    elif sealed_voters:
+        yield (
+            "the operator of Vault's auto-unseal KMS",
+            f"auto-unseal has not unsealed {join_names(sealed_voters)}",
+            sealed_voters,
+        )
+    if advice.actions and not any(action.keeps_data for action in advice.actions):
+        yield DATA_OWNER, f"{name} must be rebuilt to regain quorum", [name]

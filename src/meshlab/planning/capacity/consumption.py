@@ -1,0 +1,423 @@
+"""Sample the current usage and daily growth of each limited resource."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, NamedTuple
+
+from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
+from meshlab.model.inputs import Measurement
+from meshlab.planning.capacity.fits import find_data_disk, get_data_disk_bytes
+from meshlab.planning.capacity.requirements import ETCD, RequirementCalculator
+from meshlab.planning.clients import RowSelector, build_row_selector
+from meshlab.planning.sampling import GrowthSampler
+from meshlab.planning.tables import load_traffic_table
+from meshlab.planning.usage.limits import (
+    ETCD_QUOTA_BYTES,
+    SHARED_FILE_SYSTEM,
+    find_component,
+    format_resource_name,
+    get_effective_limit,
+    list_measurements,
+)
+from meshlab.planning.usage.sampling import evaluate_trend, sample_measurement
+from meshlab.review.interface import is_specified
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    from meshlab.planning.cost.price_sampling import PriceSampler
+
+    Samples = NDArray[np.float64]
+
+DAY_S = 86_400.0
+_NOSPACE = "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it"
+_VOLUME_FULL = "writes to the volume fail"
+_NODE_FULL = {
+    "cores": "pods compete for CPU",
+    "memory": "pods are evicted or OOM-killed",
+    "storage": "writes fail; on the system disk, evictions start at 90 %",
+}
+WIREGUARD_RATE_BPS = 3e9
+"""Bits per second of one kernel WireGuard tunnel on one core (estimate; range 1.5 to 5 Gbit/s)."""
+
+
+@dataclass(frozen=True)
+class ResourceConsumption:
+    """Samples of the current usage (`used`) and `daily` growth of one limited resource, in `unit`.
+
+    ``source`` cites the usage, and ``growth_sources`` cites each row that `daily` is sampled from.
+    """
+
+    subject: str
+    resource: str
+    unit: str
+    used: Samples
+    daily: Samples
+    limit: float
+    consequence: str
+    users: tuple[str, ...]
+    source: str
+    growth_sources: tuple[str, ...]
+    measured: bool = False
+
+
+class _UsageSamples(NamedTuple):
+    """Samples of an amount and its daily growth, with their sources."""
+
+    used: Samples
+    daily: Samples
+    source: str
+    growth_sources: tuple[str, ...]
+    measured: bool = False
+
+    def to_consumption(
+        self, subject: str, resource: str, limit: float, consequence: str, users: Sequence[str] = ()
+    ) -> ResourceConsumption:
+        unit = "cores" if resource == "cores" else "B"
+        user_names = tuple(users) or (subject,)
+        return ResourceConsumption(
+            subject, resource, unit, self.used, self.daily, limit, consequence, user_names, *self[2:]
+        )
+
+
+@dataclass(frozen=True)
+class ResourceConsumer:
+    """A workload's name and the selector for its table rows."""
+
+    name: str
+    kind: RowSelector
+
+
+def sample_consumption(
+    topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler
+) -> Iterator[ResourceConsumption]:
+    """Yield the consumption of every resource for which the topology or the growth table has data.
+
+    `traffic_sampler` samples control-plane traffic, with the same sample count and seed as `sampler`.
+    """
+    from meshlab.model.scheduling import place
+
+    needs = RequirementCalculator(topology, sampler.day)
+    placement = place(topology)
+    consumers_by_name = {
+        w.name: ResourceConsumer(w.name, build_row_selector(w, topology)) for w in topology.all_workloads
+    }
+    measured: dict[tuple[str, str], list[Measurement]] = {}
+    for measurement in list_measurements(topology):
+        measured.setdefault((measurement.subject, measurement.resource), []).append(measurement)
+        yield from _sample_measured_resource(topology, measurement, sampler)
+    for machine in topology.machines:
+        pods = [
+            topology.workload(name) for name, n in placement.pods_on(machine.name).items() for _ in range(n)
+        ]
+        consumers = [consumers_by_name[w.name] for w in pods if not w.group]
+        local = [consumers_by_name[w.name] for w in pods if not w.group and w.volume == "local"]
+        yield from _sample_disk_space(machine, local, sampler, measured)
+        writers = [w for w in consumers if sampler.has_rows(w.kind, "writes")]
+        disk = find_data_disk(machine)
+        if writers and disk is not None and disk.endurance:
+            yield _sample_disk_endurance(machine, disk, writers, sampler)
+        senders = [w for w in consumers if sampler.has_rows(w.kind, "traffic")]
+        if senders and machine.network_rate:
+            yield _sample_traffic(machine.name, "network", machine.network_rate, senders, sampler)
+        for resource in ("cores", "memory"):
+            if not any(
+                measurement.trend.fitted for measurement in measured.get((machine.name, resource), ())
+            ):
+                growing = [
+                    w for w in pods if not any(m.trend.fitted for m in measured.get((w.name, resource), ()))
+                ]
+                yield from _sample_requests(
+                    machine,
+                    resource,
+                    pods,
+                    {w.name: consumers_by_name[w.name] for w in growing},
+                    sampler,
+                    needs,
+                )
+    yield from _sample_uplinks(topology, sampler, consumers_by_name)
+    yield from _sample_wireguard_load(topology, sampler, traffic_sampler)
+    for claim in _sample_databases_and_volumes(topology, sampler, consumers_by_name):
+        if not any(
+            measurement.part in ("", "data") for measurement in measured.get((claim.subject, "storage"), ())
+        ):
+            yield claim
+
+
+def _sample_data_size(
+    selector: RowSelector, sampler: GrowthSampler, measurement: Measurement | None = None
+) -> _UsageSamples | None:
+    """Return a measured or tabulated data size and its growth.
+
+    A history that is too short is only extended with a growth rate that the user has stated.
+    """
+    import numpy as np
+
+    if measurement and measurement.trend.fitted:
+        return _UsageSamples(
+            *sample_measurement(measurement, sampler),
+            measurement.source,
+            (measurement.source,),
+            measured=True,
+        )
+    rows = sampler.select_rows(selector, "growth")
+    sources = sampler.list_sources(selector, "growth")
+    if measurement:
+        if measurement.resource != "storage" or not any(row.origin for _, row in rows):
+            return None
+        level = measurement.trend.level
+        return _UsageSamples(
+            np.full(sampler.count, level),
+            sampler.sample_daily_growth(selector, "growth", level),
+            measurement.source,
+            sources,
+        )
+    if not sampler.has_rows(selector, "size"):
+        return None
+    daily = sampler(selector, "growth") if rows else np.zeros(sampler.count)
+    return _UsageSamples(sampler(selector, "size"), daily, sampler.format_sources(selector, "size"), sources)
+
+
+def _sample_measured_resource(
+    topology: Topology, measurement: Measurement, sampler: GrowthSampler
+) -> Iterator[ResourceConsumption]:
+    limit = get_effective_limit(topology, measurement)
+    component = find_component(topology, measurement.subject)
+    use = _sample_data_size(RowSelector(measurement.subject), sampler, measurement) if limit else None
+    if use is None:
+        return
+    if (
+        evaluate_trend(measurement.trend, sampler.day)[0] <= limit
+    ):  # a wide interval is not a present shortage
+        use = use._replace(used=use.used.clip(max=limit))
+    effect = _NOSPACE if isinstance(component, RaftGroup) else _VOLUME_FULL
+    effect = _NODE_FULL[measurement.resource] if isinstance(component, Machine) else effect
+    yield use.to_consumption(measurement.subject, format_resource_name(topology, measurement), limit, effect)
+
+
+def _sample_disk_space(
+    machine: Machine,
+    consumers: Sequence[ResourceConsumer],
+    sampler: GrowthSampler,
+    measured: Mapping[tuple[str, str], list[Measurement]],
+) -> Iterator[ResourceConsumption]:
+    """Yield the data disk unless it is measured: from the machine's own rows, or as the sum of its local volumes."""
+    disk = find_data_disk(machine)
+    if disk is None or not disk.size or not is_specified(machine, "disks"):
+        return
+    if any(disk.system or m.part not in ("/", "/var") for m in measured.get((machine.name, "storage"), ())):
+        return
+    uses = []
+    for consumer in consumers:
+        volumes = (m for m in measured.get((consumer.name, "storage"), ()) if m.part != SHARED_FILE_SYSTEM)
+        largest = max(volumes, key=lambda m: m.trend.level, default=None)
+        if use := _sample_data_size(consumer.kind, sampler, largest):
+            uses.append((consumer.name, use))
+    if machine_use := _sample_data_size(RowSelector(machine.name, user_rows_only=True), sampler):
+        uses = [(machine.name, machine_use)]
+    if uses:
+        first, *rest = parts = [use for _, use in uses]
+        total = _UsageSamples(
+            sum((use.used for use in rest), start=first.used),
+            sum((use.daily for use in rest), start=first.daily),
+            "; ".join(use.source for use in parts),
+            tuple(dict.fromkeys(text for use in parts for text in use.growth_sources)),
+            all(use.measured for use in parts),
+        )
+        has_chain_node = any(consumer.kind.role for consumer in consumers)
+        effect = (
+            "the chain node stops and must be resynced on a larger disk"
+            if has_chain_node
+            else _NODE_FULL["storage"]
+        )
+        yield total.to_consumption(
+            machine.name, "disk space", get_data_disk_bytes(machine), effect, list(dict(uses))
+        )
+
+
+def _sample_disk_endurance(
+    machine: Machine, disk: Disk, consumers: Sequence[ResourceConsumer], sampler: GrowthSampler
+) -> ResourceConsumption:
+    import numpy as np
+
+    return ResourceConsumption(
+        machine.name,
+        f"endurance of {disk.name}",
+        "B",
+        np.zeros(sampler.count),
+        _sum_quantity(sampler, consumers, "writes"),
+        disk.endurance,
+        "the disk exceeds its rated write endurance and must be replaced",
+        tuple(consumer.name for consumer in consumers),
+        "; ".join(sampler.format_sources(consumer.kind, "writes") for consumer in consumers),
+        _collect_sources(sampler, consumers, "writes"),
+    )
+
+
+def _sample_requests(
+    machine: Machine,
+    resource: str,
+    pods: Sequence[Workload],
+    consumers_by_name: Mapping[str, ResourceConsumer],
+    sampler: GrowthSampler,
+    needs: RequirementCalculator,
+) -> Iterator[ResourceConsumption]:
+    """Yield the CPU or memory that a machine's pods request or need, if any consumer has a growth row."""
+    import numpy as np
+
+    quantity = f"{resource}-growth"
+    limit = float(getattr(machine, resource))
+    growing = [
+        consumers_by_name[w.name]
+        for w in pods
+        if w.name in consumers_by_name and sampler.has_rows(consumers_by_name[w.name].kind, quantity)
+    ]
+    if not growing or not limit or not is_specified(machine, resource):
+        return
+    requirements = {w.name: needs.for_workload(w, resource) for w in pods}
+    used = needs.for_system(machine, resource).effective + sum(requirements[w.name].effective for w in pods)
+    rates = (
+        sampler.sample_daily_growth(entry.kind, quantity, requirements[entry.name].effective)
+        for entry in growing
+    )
+    minimum_sources = [
+        text for entry in requirements.values() if entry.least > entry.asked for text in entry.sources
+    ]
+    sources = _collect_sources(sampler, growing, quantity)
+    chain_effects = {
+        "cores": "the chain node falls behind",
+        "memory": "the chain node is OOM-killed and must catch up",
+    }
+    is_chain = any(w.role and not w.group for w in pods)
+    effect = chain_effects[resource] if is_chain else "pods move to another node or stay Pending"
+    daily = sum(rates, start=np.zeros(sampler.count))
+    source = "; ".join(dict.fromkeys([*minimum_sources, *sources]))
+    yield _UsageSamples(np.full(sampler.count, used), daily, source, sources).to_consumption(
+        machine.name, resource, limit, effect, list(requirements)
+    )
+
+
+def _sample_traffic(
+    subject: str, resource: str, limit: float, consumers: Sequence[ResourceConsumer], sampler: GrowthSampler
+) -> ResourceConsumption:
+    import numpy as np
+
+    growing = [consumer for consumer in consumers if sampler.has_rows(consumer.kind, "traffic-growth")]
+    daily = np.zeros(sampler.count)
+    for consumer in growing:
+        daily = daily + sampler(consumer.kind, "traffic") * sampler(consumer.kind, "traffic-growth")
+    return ResourceConsumption(
+        subject,
+        resource,
+        "bps",
+        _sum_quantity(sampler, consumers, "traffic"),
+        daily,
+        limit,
+        "the chain nodes fall behind"
+        if any(consumer.kind.role for consumer in consumers)
+        else "the link is saturated",
+        tuple(dict.fromkeys(consumer.name for consumer in consumers)),
+        "; ".join(sampler.format_sources(consumer.kind, "traffic") for consumer in consumers),
+        # Growth is a fraction of the traffic, so the forecast depends on both rows.
+        _collect_sources(sampler, growing, "traffic", "traffic-growth"),
+    )
+
+
+def _sample_uplinks(
+    topology: Topology, sampler: GrowthSampler, consumers_by_name: Mapping[str, ResourceConsumer]
+) -> Iterator[ResourceConsumption]:
+    """Yield each data centre's uplink, assuming that its fastest external link also carries the chain traffic."""
+    for site in topology.sites:
+        if site.place != "datacentre":
+            continue
+        bandwidths = [
+            link.bandwidth for link in topology.links if site.name in (link.a, link.b) and link.a != link.b
+        ]
+        site_machines = {m.name for m in topology.machines if m.site == site.name}
+        # Count every replica at the site, since each one syncs the chain independently.
+        consumers = [
+            consumers_by_name[w.name]
+            for w in topology.workloads
+            for name in w.machines[: w.replicas]
+            if name in site_machines and sampler.has_rows(consumers_by_name[w.name].kind, "traffic")
+        ]
+        fastest = max(bandwidths, default=0.0)
+        if consumers and fastest:
+            yield _sample_traffic(site.name, "uplink", fastest, consumers, sampler)
+
+
+def _sample_wireguard_load(
+    topology: Topology, sampler: GrowthSampler, traffic_sampler: PriceSampler
+) -> Iterator[ResourceConsumption]:
+    """Yield the WireGuard load of a control-plane node that leads every Raft group and serves every watch.
+
+    Chain traffic bypasses the tunnel.
+    """
+    import numpy as np
+
+    control_plane = topology.control_plane
+    if topology.overlay is None or not control_plane or not topology.raft_groups:
+        return
+    from meshlab.planning.cost.traffic import sample_leader_rate, sample_watch_rate
+
+    groups = [g for g in topology.raft_groups if control_plane[0].name in g.voters]
+    bits = 8 * sum(
+        (sample_leader_rate(topology, g, traffic_sampler) for g in groups),
+        start=sample_watch_rate(topology, traffic_sampler),
+    )
+    yield ResourceConsumption(
+        control_plane[0].name,
+        "WireGuard, one core",
+        "bps",
+        bits,
+        np.zeros(sampler.count),
+        WIREGUARD_RATE_BPS,
+        "encryption delays Raft and watch traffic",
+        tuple(g.name for g in groups),
+        f"E.wireguard kernel_throughput_per_core [E]: 3 Gbit/s; {load_traffic_table()['etcd-entry'].source}",
+        (),
+    )
+
+
+def _sample_databases_and_volumes(
+    topology: Topology, sampler: GrowthSampler, consumers_by_name: Mapping[str, ResourceConsumer]
+) -> Iterator[ResourceConsumption]:
+    import numpy as np
+
+    for group in topology.raft_groups:
+        if group.engine == "etcd" and (use := _sample_data_size(ETCD, sampler)):
+            if size := group.database_size:
+                daily = sampler.sample_daily_growth(ETCD, "growth", size)
+                use = _UsageSamples(
+                    np.full(sampler.count, size), daily, "`database-size` [T]", use.growth_sources
+                )
+            quota = "configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"
+            use = use._replace(source=f"{use.source}; {quota}")
+            yield use.to_consumption(group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE)
+    for workload in topology.all_workloads:
+        # A chain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
+        bounded = workload.group or not workload.role or workload.volume != "local"
+        limit = workload.claims[0].size if workload.claims else 0.0
+        if bounded and limit and (use := _sample_data_size(consumers_by_name[workload.name].kind, sampler)):
+            effect = "writes fail because Raft cannot append to its log" if workload.group else _VOLUME_FULL
+            yield use.to_consumption(workload.name, "volume", limit, effect)
+
+
+def _sum_quantity(sampler: GrowthSampler, consumers: Sequence[ResourceConsumer], quantity: str) -> Samples:
+    import numpy as np
+
+    values = (sampler(w.kind, quantity) for w in consumers if sampler.has_rows(w.kind, quantity))
+    return sum(values, start=np.zeros(sampler.count))
+
+
+def _collect_sources(
+    sampler: GrowthSampler, consumers: Sequence[ResourceConsumer], *quantities: str
+) -> tuple[str, ...]:
+    """Return the distinct sources of these quantities for these workloads."""
+    sources = (
+        text for w in consumers for quantity in quantities for text in sampler.list_sources(w.kind, quantity)
+    )
+    return tuple(dict.fromkeys(sources))

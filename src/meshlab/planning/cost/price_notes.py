@@ -1,0 +1,79 @@
+"""Notes on a bill's assumptions, such as fallback prices for regions that the price table lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from meshlab.model import Topology
+from meshlab.planning.assumptions import describe_assumed_fields
+from meshlab.planning.cost.bill import compute_monthly_total
+from meshlab.planning.cost.line import EBS_TYPES, get_billing_category, get_price_region, has_explicit_price
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.cost.rack import find_colocated_machines
+from meshlab.planning.inputs import describe_unused_entries
+from meshlab.planning.tables import DEFAULT_PRICE_REGION, load_prices, make_price_key
+
+
+def list_non_default_regions(topology: Topology) -> tuple[str, ...]:
+    """Return the design's AWS regions other than the price table's default region, sorted.
+
+    `describe_price_fallbacks` reports which prices are actually missing for them.
+    """
+    regions = {site.region for site in topology.sites if site.place == "aws-region" and site.region}
+    return tuple(sorted(regions - {DEFAULT_PRICE_REGION}))
+
+
+def list_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) -> tuple[str, ...]:
+    """Return notes on the user's unused price rows and on all assumptions of the bill, including fallback prices."""
+    sampler = PriceSampler(2, 0, topology=topology)
+    compute_monthly_total(topology, sampler)
+    notes = [
+        *describe_unused_entries(topology, "prices", sampler.get_used_origins()),
+        *describe_price_fallbacks(topology, live_price_keys),
+    ]
+    if servers := find_colocated_machines(topology, sampler):
+        notes.append(
+            f"on-premises servers ({len(servers)}) are estimated at colocation prices; set their `monthly-cost`"
+        )
+    if any(get_billing_category(m, topology) == "aws" and not m.public_address for m in topology.machines):
+        notes.append("instances without a public address are assumed to use one NAT gateway per zone")
+    return tuple(notes)
+
+
+def describe_price_fallbacks(topology: Topology, live_price_keys: Iterable[str] = ()) -> tuple[str, ...]:
+    """Return notes on prices taken from another region, clouds without bundled data, and assumed sizes.
+
+    `live_price_keys` names prices that are available in addition to the table.
+    """
+    price_keys = {*load_prices(topology), *live_price_keys}
+    sampler = PriceSampler(1, 0, topology=topology)
+    missing_by_region: dict[str, set[str]] = {}
+    for machine in topology.machines:
+        region = get_price_region(machine, topology)
+        if (
+            get_billing_category(machine, topology) != "aws"
+            or not region
+            or has_explicit_price(machine, sampler)
+        ):
+            continue
+        billed_items = [machine.instance_type, *(d.medium for d in machine.disks if d.medium in EBS_TYPES)]
+        for item in billed_items:
+            if (
+                item in price_keys
+                and make_price_key(item, region) not in price_keys
+                and not sampler.has_user_price(item)
+            ):
+                missing_by_region.setdefault(region, set()).add(item)
+    notes = [
+        f"no {region} prices for {', '.join(sorted(items))}; using {DEFAULT_PRICE_REGION} list prices"
+        for region, items in sorted(missing_by_region.items())
+    ]
+    clouds = {site.provider or site.name for site in topology.sites if site.place == "cloud"}
+    if "aws" in clouds:
+        clouds.remove("aws")
+        notes.append(f"the AWS region is not stated; using {DEFAULT_PRICE_REGION} list prices")
+    notes += [
+        f"no prices or failure rates are bundled for {name}; only those you supply are used"
+        for name in sorted(clouds)
+    ]
+    return (*notes, *describe_assumed_fields(topology, "sizes", "instance-type", "cores"))

@@ -1,0 +1,146 @@
+"""Evaluate what-if changes at interactive speed, using cached results and small samples."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import date
+from functools import lru_cache
+from typing import TYPE_CHECKING
+
+from meshlab.model import Topology
+from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
+from meshlab.planning.whatif.change import Change, apply_change
+from meshlab.planning.whatif.growth import scale_forecast
+from meshlab.planning.whatif.latency_scaling import scale_latency
+
+if TYPE_CHECKING:
+    from meshlab.availability import ServiceAvailability
+    from meshlab.planning.capacity import Fit, Resource
+    from meshlab.planning.capacity.forecast import SampledForecast
+    from meshlab.planning.cost import CostItem
+    from meshlab.planning.latency import Latency
+
+COMPARISON_SAMPLES = 1_000
+"""The sample count for comparing the latencies of a changed design with the current one."""
+_CACHE_SIZE = 128
+
+
+@dataclass(frozen=True)
+class WhatIfResult:
+    """Availability, latency, capacity and cost after one change."""
+
+    change: Change
+    horizon: float
+    services: Mapping[str, ServiceAvailability]
+    requests: tuple[Latency, ...]
+    resources: tuple[Resource, ...]
+    fits: tuple[Fit, ...]
+    total: CostItem
+
+    @property
+    def first(self) -> Resource | None:
+        """The resource that runs out first."""
+        return self.resources[0] if self.resources else None
+
+
+class WhatIfEvaluator:
+    """Evaluates changes to one design, in under 0.1 s each.
+
+    Each result is cached by the inputs it depends on. Availability, fit and cost depend only on the machines.
+    Latency also depends on load and distance, and the forecast on growth and horizon.
+
+    Results are identical to the plan's, except for the latencies of a changed design (see `scale_latency`).
+
+    Parameters
+    ----------
+    samples, seed
+        The plan's sample count and seed.
+    comparison_samples
+        Sample count for estimating a change in latency.
+    day
+        Reference date (default: today).
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        *,
+        samples: int = DEFAULT_SAMPLE_COUNT,
+        comparison_samples: int = COMPARISON_SAMPLES,
+        seed: int = 0,
+        day: date | None = None,
+    ) -> None:
+        from meshlab.planning.cost.price_sampling import PriceSampler
+        from meshlab.planning.sampling import GrowthSampler
+        from meshlab.planning.tables import load_growth_table
+
+        self.topology = topology
+        self.samples = samples
+        self.comparison_samples = comparison_samples
+        self.seed = seed
+        self._growth = GrowthSampler(load_growth_table(topology), samples, seed, day)
+        self._prices = PriceSampler(samples, seed, topology=topology)
+        self.design = lru_cache(_CACHE_SIZE)(self._build_design)
+        self._cached_steady_state = lru_cache(_CACHE_SIZE)(self._evaluate_steady_state)
+        self._cached_latencies = lru_cache(_CACHE_SIZE)(self._estimate_latencies)
+        self._cached_latency_samples = lru_cache(_CACHE_SIZE)(self._sample_latencies)
+        self._cached_forecasts = lru_cache(_CACHE_SIZE)(self._sample_forecasts)
+
+    def __call__(self, change: Change, horizon: float) -> WhatIfResult:
+        """Evaluate a change for a `horizon` in seconds."""
+        services, fit, total = self._cached_steady_state(change.workers)
+        requests = self._cached_latencies(change.design, change.load)
+        scaled = (
+            scale_forecast(forecast, horizon=horizon, growth=change.growth)
+            for forecast in self._cached_forecasts(change.workers)
+        )
+        resources = tuple(
+            sorted(scaled, key=lambda forecast: (forecast.days_left.mid, forecast.subject, forecast.resource))
+        )
+        return WhatIfResult(change, horizon, services, requests, resources, fit, total)
+
+    def _build_design(self, change: Change) -> Topology:
+        return apply_change(self.topology, change)
+
+    def _evaluate_steady_state(
+        self, workers: int
+    ) -> tuple[Mapping[str, ServiceAvailability], tuple[Fit, ...], CostItem]:
+        from meshlab.availability import availability
+        from meshlab.planning.capacity import fits
+        from meshlab.planning.cost import compute_monthly_total
+
+        design = self.design(Change(workers=workers))
+        services = availability(design, top=1, seed=self.seed)
+        return services, fits(design, self._growth.day), compute_monthly_total(design, self._prices)
+
+    def _estimate_latencies(self, change: Change, load: float) -> tuple[Latency, ...]:
+        precise = self._cached_latency_samples(Change(), 0.0, self.samples)
+        if change == Change() and not load:
+            return tuple(precise.values())
+        before = self._cached_latency_samples(Change(), 0.0, self.comparison_samples)
+        after = self._cached_latency_samples(change, load, self.comparison_samples)
+        return tuple(
+            scale_latency(precise[kind], before[kind], latency) if kind in precise else latency
+            for kind, latency in after.items()
+        )
+
+    def _sample_latencies(self, change: Change, load: float, samples: int) -> Mapping[str, Latency]:
+        from meshlab.planning.latency import REQUESTS, NoSuchRequest, latency
+
+        design = self.design(change)
+        latencies = {}
+        for kind in REQUESTS:
+            try:
+                latencies[kind] = latency(design, kind, load=load, samples=samples, seed=self.seed)
+            except NoSuchRequest:
+                continue
+        return latencies
+
+    def _sample_forecasts(self, workers: int) -> tuple[SampledForecast, ...]:
+        from meshlab.planning.capacity.forecast import forecast_with_samplers
+
+        reusable = self._cached_forecasts(0) if workers else ()
+        return forecast_with_samplers(
+            self.design(Change(workers=workers)), self._growth, self._prices, reusable
+        )

@@ -1,0 +1,111 @@
+"""Plan freeing disk space on a node by wiping its full EPHEMERAL volume.
+
+Talos has no API to delete files, and EPHEMERAL cannot grow once other partitions follow it. The recreated
+volume gets the size in the current machine config.
+"""
+
+from __future__ import annotations
+
+from meshlab.live.target import Target
+from meshlab.model import Machine, State, Topology
+from meshlab.provision.maintenance.rejoin_waits import add_recovery_waits, add_workload_baseline
+from meshlab.provision.maintenance.snapshots import add_etcd_snapshot
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.talos.maintenance.node_health import EPHEMERAL_MOUNT, VOLUME_FULL_THRESHOLD
+from meshlab.provision.systems.talos.steps import REBOOT_DURATION
+
+USER_VOLUME_FULL_HINT = (
+    "the workload will crash when it cannot write. Prune its data with its own tools or use a larger disk; never"
+    " delete database files manually"
+)
+
+
+def plan_ephemeral_wipe(topology: Topology, target: Target, name: str) -> Plan:
+    """Plan wiping a machine's images, logs and any etcd data, or return the unfinished plan for this.
+
+    Raises
+    ------
+    UnknownComponent
+        The machine is not in the topology.
+    CannotPlan
+        A wipe would not help, or would destroy data that has no replica.
+    """
+    machine = topology.machine(name)
+    return build_plan(
+        topology,
+        target,
+        f"Wipe EPHEMERAL on {name}",
+        lambda draft, observed: _add_steps(draft, observed, machine),
+        matches=lambda plan: get_wiped_machine(plan) == name,
+    )
+
+
+def get_wiped_machine(plan: Plan) -> str:
+    """Return the machine whose EPHEMERAL volume a plan wipes; empty for other plans."""
+    return next((step.effects[0].component for step in plan if step.operation == "talos.empty"), "")
+
+
+def require_safe_to_wipe(observed: ObservedState, name: str) -> None:
+    """Raise `CannotPlan` if a node is unreachable or has PersistentVolumes on EPHEMERAL, as imported clusters may."""
+    if name not in observed.node_health:
+        raise CannotPlan(f"{name} is unreachable; check `meshlab status`")
+    user_mounts = tuple(
+        f"{mount}/" for mount in observed.node_health[name].volume_usage if mount != EPHEMERAL_MOUNT
+    )
+    lost = [
+        volume
+        for volume, path in observed.list_local_volumes(name).items()
+        if not f"{path}/".startswith(user_mounts)
+    ]
+    if lost:
+        raise CannotPlan(
+            f"wiping EPHEMERAL on {name} would destroy the PersistentVolumes {', '.join(lost)}: move their data to a"
+            " user volume first"
+        )
+
+
+def _add_steps(draft: PlanBuilder, observed: ObservedState, machine: Machine) -> None:
+    name = machine.name
+    require_safe_to_wipe(observed, name)
+    used = observed.node_health[name].volume_usage
+    if used.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
+        full = [mount for mount, fraction in used.items() if fraction >= VOLUME_FULL_THRESHOLD]
+        raise CannotPlan(
+            f"{', '.join(full)} is full on {name}, not EPHEMERAL: {USER_VOLUME_FULL_HINT}"
+            if full
+            else f"no wipe is needed: the fullest volume on {name} is at {max(used.values(), default=0.0):.0%}"
+        )
+    if draft.mode == "omni":
+        raise CannotPlan(
+            f"only Omni can wipe this node: use `--retire {name}`, then `meshlab apply` to rejoin it"
+        )
+    settings: dict[str, object] = {"address": machine.address}
+    before = []
+    if machine.role == "control-plane":
+        voters = observed.etcd.voters if observed.etcd else ()
+        others = [address for address in voters if address != machine.address]
+        if len(others) < 2:
+            raise CannotPlan(
+                f"cannot wipe etcd data on {name}: fewer than two other voters would remain in etcd"
+            )
+        settings |= {"machine": name, "control_plane": others}
+        before = [add_etcd_snapshot(draft, others[0])]
+    last = draft.add(
+        f"talos/empty-{name}",
+        "talos.empty",
+        f"Wipe EPHEMERAL{', including etcd data,' if before else ''} on {name} and reboot",
+        f"The volume is {used[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
+        " peers. User volumes are kept.",
+        REBOOT_DURATION,
+        add_workload_baseline(draft, [machine], *before, repair=True),
+        settings=settings,
+        natural_key=f"boot ID of {machine.address}",
+        preconditions=("etcd and Vault keep quorum without this node",),
+        effects=(Effect(name, during=State.BOOTING),),
+        caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
+    )
+    add_recovery_waits(draft, machine, last, alone=True)

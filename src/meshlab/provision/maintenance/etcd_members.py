@@ -1,0 +1,154 @@
+"""Plan an etcd membership repair: remove unknown members and rejoin non-voting control-plane nodes.
+
+Talos promotes a learner once it has caught up, and has no API to force this. A stuck learner, or a node that
+was removed while running, must rejoin with empty data (etcd.io, "Runtime reconfiguration").
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from meshlab.live.target import Target
+from meshlab.model import Machine, State, Topology
+from meshlab.provision.maintenance.disk_space import require_safe_to_wipe
+from meshlab.provision.maintenance.rejoin_waits import (
+    add_control_plane_waits,
+    add_machine_wait,
+    add_vault_and_chain_recovery,
+    add_workload_baseline,
+    add_workload_wait,
+)
+from meshlab.provision.maintenance.retire import CALL_DURATION
+from meshlab.provision.maintenance.snapshots import add_etcd_snapshot
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.talos.calls import EtcdMembership, UnknownEtcdMember, query_version
+from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION, REBOOT_DURATION
+
+_REMOVE_MEMBER_STEP_PREFIX = "etcd/stranger-"
+
+
+def plan_member_repair(topology: Topology, target: Target) -> Plan:
+    """Plan making etcd's voters match the spec's control plane, or return the unfinished plan for this.
+
+    Raises
+    ------
+    CannotPlan
+        Nothing needs repair, or a different command is needed. The message names it.
+    """
+    return build_plan(
+        topology,
+        target,
+        f"Repair etcd membership in {topology.name}",
+        _add_steps,
+        matches=is_member_repair_plan,
+    )
+
+
+def is_member_repair_plan(plan: Plan) -> bool:
+    return any(
+        step.operation == "talos.rejoin" or step.id.startswith(_REMOVE_MEMBER_STEP_PREFIX) for step in plan
+    )
+
+
+def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    membership = observed.etcd
+    if membership is None:
+        raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
+    non_voters = [node for node in draft.topology.control_plane if node.address not in membership.voters]
+    _require_repairable(draft, observed, membership, non_voters)
+    last = add_etcd_snapshot(draft, membership.source_address)
+    for member in membership.unknown_members:
+        last = _add_member_removal(draft, membership, member, last)
+    # The workloads are awaited once, at the end: the waits for etcd and Vault need all these nodes.
+    last_steps = [add_workload_baseline(draft, non_voters, last, repair=True) if non_voters else last]
+    for node in non_voters:
+        last_steps = [add_machine_wait(draft, node, _add_rejoin(draft, membership, node, last_steps))]
+    if not non_voters:
+        reason = "Confirms that the remaining etcd members agree on the member list."
+        title = f"Wait for {len(membership.voters)} etcd voters"
+        settings = {"control_plane": draft.control_plane}
+        draft.add(
+            "talos/etcd-voters",
+            "talos.etcd-voters",
+            title,
+            reason,
+            ETCD_VOTERS_DURATION,
+            last,
+            settings=settings,
+        )
+    for node in non_voters:
+        last_steps = add_vault_and_chain_recovery(
+            draft, node, add_control_plane_waits(draft, node, last_steps[0])
+        )
+    if non_voters:
+        add_workload_wait(draft, non_voters, *last_steps)
+
+
+def _require_repairable(
+    draft: PlanBuilder, observed: ObservedState, membership: EtcdMembership, non_voters: Sequence[Machine]
+) -> None:
+    if not (membership.unknown_members or non_voters):
+        raise CannotPlan(
+            f"nothing to repair: etcd's {len(membership.voters)} members match the spec and all vote"
+        )
+    if draft.mode == "omni":
+        raise CannotPlan(
+            "Omni manages etcd membership and removes unknown members within minutes. To wipe and rejoin a"
+            " non-voting control-plane node, `--retire` it, then run `meshlab apply`"
+        )
+    if unreachable := [
+        node.name for node in draft.topology.control_plane if node.name in observed.unreachable_machines
+    ]:
+        raise CannotPlan(
+            f"{', '.join(unreachable)}: unreachable. First restore or replace the node with `meshlab apply`, or remove"
+            " it with `--retire`"
+        )
+    for node in non_voters:
+        require_safe_to_wipe(observed, node.name)
+    for member in membership.unknown_members:
+        if not member.learner and query_version(observed.context, member.address, maintenance=False):
+            raise CannotPlan(
+                f"{member.name} at {member.address} is a running etcd voter that is not in the spec: add it to"
+                " the spec, then use `--retire` if you want to remove it"
+            )
+
+
+def _add_member_removal(
+    draft: PlanBuilder, membership: EtcdMembership, member: UnknownEtcdMember, before: str
+) -> str:
+    return draft.add(
+        f"{_REMOVE_MEMBER_STEP_PREFIX}{member.id}",
+        "talos.member",
+        f"Remove etcd member {member.name}",
+        "etcd allows one learner at a time, so this stale learner blocks control-plane nodes from joining."
+        if member.learner
+        else "This etcd member is unreachable and not in the spec, but still counts towards quorum.",
+        CALL_DURATION,
+        before,
+        system="talos",
+        intent="remove",
+        settings={"member": member.id, "control_plane": list(membership.voters)},
+        natural_key=f"etcd member {member.id}",
+    )
+
+
+def _add_rejoin(draft: PlanBuilder, membership: EtcdMembership, node: Machine, before: Sequence[str]) -> str:
+    return draft.add(
+        f"etcd/rejoin-{node.name}",
+        "talos.rejoin",
+        f"Wipe etcd data on {node.name} and rejoin it",
+        "Wipes EPHEMERAL (etcd data, images, logs) on this non-voting node and reboots it. User volumes are kept.",
+        REBOOT_DURATION,
+        *before,
+        system="talos",
+        settings={"machine": node.name, "address": node.address, "control_plane": list(membership.voters)},
+        preconditions=("etcd has quorum without this node",),
+        effects=(Effect(node.name, during=State.BOOTING),),
+        caution="A node that has just started joining etcd is also a learner and needs no repair."
+        if node.address in membership.members
+        else "",
+    )

@@ -1,0 +1,217 @@
+"""Plan steps for an upgrade through Omni: request it, track it, and unseal Vault as nodes reboot."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from meshlab.model import Machine, State
+from meshlab.provision.maintenance.rejoin_waits import (
+    add_workload_baseline,
+    add_workload_wait,
+    build_chain_wait_settings,
+)
+from meshlab.provision.manifests import vault
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
+from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS
+from meshlab.provision.systems.kubernetes.steps import API_DURATION, add_apply_step
+from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
+from meshlab.provision.systems.talos.steps import ETCD_VOTERS_DURATION
+from meshlab.provision.systems.vault.steps import VOTERS_DURATION
+
+CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
+NODE_UPGRADE_S, EMULATED_NODE_UPGRADE_S = 360.0, 8.0
+"""The time for one node to install, drain, reboot and become ready."""
+COMPONENT_UPGRADE_S = 30.0
+
+_ORDER_WARNING = (
+    "Omni controls the order and does not wait for workloads between nodes, so only PodDisruptionBudgets protect"
+    " them. meshlab checks them after the last node."
+)
+_SEALED_WARNING = (
+    "Vault pods restart sealed, and Omni does not unseal them. This run does so within seconds; until then Vault"
+    " cannot tolerate another failure. "
+)
+_DRAIN_BLOCKED_WARNING = (
+    "If the run is interrupted, Vault's PodDisruptionBudget stops Omni from draining the next control-plane node:"
+    " repeat the command to resume."
+)
+_DRAIN_TIMEOUT_WARNING = (
+    "Talos before 1.13 reboots after waiting 5 minutes for Vault's PodDisruptionBudget. Interrupting the run for"
+    " longer leaves two pods sealed and Vault without quorum until you unseal them."
+)
+
+
+def add_omni_talos_upgrade(
+    draft: PlanBuilder, machines: Sequence[Machine], running_versions: Mapping[str, str], desired: str
+) -> None:
+    """Add the steps of a Talos upgrade. `running_versions` has each machine's current version, if known."""
+    if not machines:
+        return
+    tracking_settings = {
+        "software": "talos",
+        "version": desired,
+        "machines": {machine.name: machine.address for machine in machines},
+    }
+    workload = draft.find_vault()
+    before = [_add_account_check(draft)]
+    if workload:
+        before += [
+            add_apply_step(
+                draft,
+                "vault-budget",
+                vault.build_disruption_budget(),
+                "Stops Omni from draining the next node while a Vault pod is sealed.",
+            ),
+            _add_vault_voters_wait(
+                draft, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
+            ),
+        ]
+    all_staged = all(supports_staged_upgrade(version) for version in (desired, *running_versions.values()))
+    count = len(machines)
+    caution = _ORDER_WARNING
+    if workload and workload.seal != "awskms":
+        caution += f" {_SEALED_WARNING}{_DRAIN_BLOCKED_WARNING if all_staged else _DRAIN_TIMEOUT_WARNING}"
+    requested = draft.add(
+        "omni/talos-version",
+        "omni.version",
+        f"Upgrade Talos to {desired} through Omni",
+        "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
+        CALL_DURATION,
+        add_workload_baseline(draft, machines, *before),
+        settings={"software": "talos", "version": desired},
+        natural_key=f"the cluster {draft.topology.name} in Omni",
+        preconditions=("etcd and Vault keep quorum with any one node down",),
+        effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in machines),
+        until="omni/talos-upgraded",
+        caution=caution,
+    )
+    last_steps = [
+        draft.add(
+            "omni/talos-upgraded",
+            "omni.upgraded",
+            f"Wait for Omni to upgrade {count} node{'' if count == 1 else 's'}",
+            "Reports a Talos version that fails to boot, which Omni would retry indefinitely.",
+            StepDuration(count * NODE_UPGRADE_S, 0.3, count * EMULATED_NODE_UPGRADE_S),
+            requested,
+            intent="check",
+            settings=tracking_settings,
+        )
+    ]
+    if workload:
+        pods = vault.list_pod_names(workload.replicas)
+        unsealed = draft.add(
+            "vault/kept-unsealed",
+            "vault.kept-unsealed",
+            "Unseal each Vault pod as it restarts",
+            "Omni reboots the next control-plane node without checking that Vault is unsealed.",
+            StepDuration(count * NODE_UPGRADE_S, 0.3, count * EMULATED_NODE_UPGRADE_S),
+            requested,
+            settings=tracking_settings | {"pods": pods},
+        )
+        reason = "Confirms that every Vault pod is a healthy voter again."
+        last_steps.append(_add_vault_voters_wait(draft, "after", reason, (*last_steps, unsealed)))
+    _add_health_waits(draft, last_steps)
+    add_workload_wait(draft, machines, *draft.leaf_steps)
+
+
+def add_omni_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], desired: str) -> None:
+    """Add the steps of a Kubernetes upgrade, which reboots no machine."""
+    if not machines:
+        return
+    addresses = {machine.name: machine.address for machine in draft.topology.machines}
+    requested = draft.add(
+        "omni/kubernetes-version",
+        "omni.version",
+        f"Upgrade Kubernetes to {desired} through Omni",
+        "Omni upgrades one component and node at a time, API servers first, when all others are ready.",
+        CALL_DURATION,
+        _add_account_check(draft),
+        settings={"software": "kubernetes", "version": desired},
+        natural_key=f"the cluster {draft.topology.name} in Omni",
+    )
+    component_count = 3 * len(draft.control_plane) + len(addresses)
+    completed = draft.add(
+        "omni/kubernetes-upgraded",
+        "omni.upgraded",
+        "Wait for Omni to upgrade all Kubernetes components",
+        "Pods keep running; each API server is down for a few seconds.",
+        StepDuration(component_count * COMPONENT_UPGRADE_S, 0.3, component_count * 3.0),
+        requested,
+        intent="check",
+        settings={"software": "kubernetes", "version": desired, "machines": addresses},
+    )
+    proxy = draft.add(
+        "kubernetes/kube-proxy",
+        "kubernetes.proxy",
+        f"Upgrade kube-proxy to {desired}",
+        "Omni updates the machine configs but not the kube-proxy DaemonSet.",
+        CALL_DURATION,
+        completed,
+        settings={"version": desired},
+        natural_key="DaemonSet kube-system/kube-proxy",
+    )
+    _add_health_waits(draft, [proxy])
+
+
+def _add_account_check(draft: PlanBuilder) -> str:
+    versions = draft.topology.versions
+    return draft.add(
+        "omni/account",
+        "omni.account",
+        "Check the Omni account",
+        "Checks that Omni is reachable and offers these versions before changing anything.",
+        CALL_DURATION,
+        settings={"talos": versions.talos, "kubernetes": versions.kubernetes},
+    )
+
+
+def _add_vault_voters_wait(draft: PlanBuilder, suffix: str, reason: str, needs: Sequence[str]) -> str:
+    workload = draft.find_vault()
+    assert workload is not None
+    return draft.add(
+        f"vault/voters-{suffix}",
+        "vault.voters",
+        f"Wait for {workload.replicas} Vault voters",
+        reason,
+        VOTERS_DURATION,
+        *needs,
+        settings={"pods": vault.list_pod_names(workload.replicas)},
+    )
+
+
+def _add_health_waits(draft: PlanBuilder, needs: Sequence[str]) -> None:
+    """Add the waits that Omni omits: for the etcd voters, every API server and the blockchain nodes."""
+    settings = {"control_plane": draft.control_plane}
+    draft.add(
+        "talos/etcd-voters",
+        "talos.etcd-voters",
+        f"Wait for {len(draft.control_plane)} etcd voters",
+        "Omni reports a node as ready without checking that it is an etcd voter.",
+        ETCD_VOTERS_DURATION,
+        *needs,
+        settings=settings,
+    )
+    draft.add(
+        "kubernetes/api",
+        "kubernetes.api",
+        "Wait for all Kubernetes API servers",
+        "Confirms that every API server is ready after the upgrade.",
+        API_DURATION,
+        *needs,
+        settings=settings,
+    )
+    for chain in draft.list_chain_workloads():
+        for chain_node, machine in get_machines_by_stateful_set(chain).items():
+            draft.add(
+                f"chains/{chain_node}",
+                "chains.serves",
+                f"Wait for {chain_node} to serve RPC again",
+                "The chain node restarts with its existing data, then catches up on missed blocks.",
+                STARTUP_DURATIONS[chain.role],
+                *needs,
+                intent="check",
+                settings=build_chain_wait_settings(draft, chain_node, machine),
+            )

@@ -1,0 +1,187 @@
+"""Plan restoring Vault from a snapshot, and list the changes that the restore would discard."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.provision.maintenance.snapshots import add_vault_snapshot, require_vault_access
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.planner import build_plan
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.steps import POD_START_DURATION
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.operations import connect_to_active, translate_vault_errors
+from meshlab.provision.systems.vault.restore_diff import find_changes_since
+from meshlab.provision.systems.vault.steps import VAULT_CALL_DURATION, VOTERS_DURATION, add_unseal_steps
+
+RESTORE_DURATION = StepDuration(20.0, 0.6, 3.0)
+
+
+@dataclass(frozen=True)
+class RestoreSource:
+    """The snapshot to restore: the step settings that identify it, and when it was taken."""
+
+    settings: Mapping[str, str]
+    taken_at: datetime
+
+
+def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
+    """Plan overwriting Vault's data with a snapshot, or return the unfinished plan for this.
+
+    If no pod has data, Vault is initialised first.
+
+    Parameters
+    ----------
+    snapshot
+        The name of a snapshot from `--snapshot vault`, or a file from ``raft snapshot save``.
+
+    Raises
+    ------
+    CannotPlan
+        The snapshot's keys are not in the secret store, or Vault has data but no leader.
+    InputError
+        The snapshot does not exist or is corrupt.
+    """
+
+    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+        if target.clients is not None and target.clients.vault is not None:
+            raise CannotPlan(
+                "restoring a snapshot can invalidate the token of the client passed as vault=: bind without it, so"
+                " that the root token in the secret store is used"
+            )
+        if target.vault_token_file:
+            raise CannotPlan(
+                "restoring a snapshot rolls back Vault's tokens and requires the root token: remove vault_token_file"
+                " from the target"
+            )
+        pods = require_vault_access(draft, observed)
+        source = _resolve_snapshot(observed.context, snapshot)
+        lost = _list_discarded_changes(observed, pods, source)
+        _add_restore_steps(draft, pods, source, initialised=lost is not None)
+        if lost:
+            draft.edits["vault/restore"] = lost
+
+    name = f"Restore Vault in {topology.name} from a snapshot"
+    return build_plan(
+        topology,
+        target,
+        name,
+        add_steps,
+        purpose="recovery",
+        matches=lambda plan: get_restored_snapshot(plan) == snapshot,
+    )
+
+
+def get_restored_snapshot(plan: Plan) -> Path | None:
+    """Return the snapshot that a plan restores, as the user specified it; None for other plans."""
+    for step in plan:
+        if step.operation == "vault.restore":
+            return Path(step.settings.get("copy") or step.settings["file"])
+    return None
+
+
+def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSource:
+    from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
+
+    store = open_snapshot_store(context)
+    is_stored = str(snapshot) in store.names()
+    if not is_stored and not snapshot.is_file():
+        available = [name for name in store.names() if name.startswith("vault-")]
+        hint = f"saved snapshots: {', '.join(available)}" if available else "take one with `--snapshot vault`"
+        raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
+    try:
+        metadata = verify_snapshot(
+            map(bytes, store.read(str(snapshot))) if is_stored else read_chunks(snapshot)
+        )
+    except NotASnapshot as error:
+        raise InputError.single(snapshot, str(error), "pass a Vault Raft snapshot") from None
+    taken_at = datetime.fromtimestamp(metadata.created_at, UTC)
+    if not is_stored:
+        with snapshot.open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+        return RestoreSource({"file": str(snapshot), "sha256": digest}, taken_at)
+    unseal_keys = keys.find_by_fingerprint(context.strongbox, snapshot.name.rpartition("-")[2])
+    if unseal_keys and not keys.is_seal_compatible(context.strongbox, unseal_keys):
+        raise CannotPlan(f"cannot restore {snapshot}: it was taken under a different Vault seal")
+    if not unseal_keys:
+        raise CannotPlan(f"cannot restore {snapshot}: its unseal keys are not in the secret store")
+    return RestoreSource({"copy": str(snapshot)}, taken_at)
+
+
+def _list_discarded_changes(
+    observed: ObservedState, pods: list[str], source: RestoreSource
+) -> tuple[FieldDiff, ...] | None:
+    """Return the changes made since the snapshot, or None if every pod is empty."""
+    states = observed.read_vault_statuses(pods)
+    if "leads" in states.values():
+        with (
+            connect_to_active(observed.context, pods) as client,
+            translate_vault_errors("listing changes since the snapshot"),
+        ):
+            return find_changes_since(client, source.taken_at)
+    if set(states.values()) == {"empty"}:
+        return None
+    summary = ", ".join(
+        f"{pod} {'unreachable' if state == 'silent' else state}" for pod, state in states.items()
+    )
+    raise CannotPlan(
+        f"Vault has no leader ({summary}); a restore needs a leader or all pods empty. Unseal them with `meshlab"
+        " apply`, or, if quorum is permanently lost, first run `--recover vault` without a snapshot"
+    )
+
+
+def _add_restore_steps(
+    draft: PlanBuilder, pods: list[str], source: RestoreSource, *, initialised: bool
+) -> None:
+    taken_at = f"{source.taken_at:%Y-%m-%d %H:%M:%S} UTC"
+    last = draft.add(
+        "vault/restore",
+        "vault.restore",
+        f"Overwrite all Vault data with the snapshot of {taken_at}",
+        "Secrets, policies and tokens written after the snapshot are lost; those deleted after it return.",
+        RESTORE_DURATION,
+        *([add_vault_snapshot(draft, pods)] if initialised else []),
+        settings={"pods": pods, **source.settings},
+    )
+    if not initialised:
+        last = draft.add(
+            f"vault/restart-{pods[0]}",
+            "vault.restart",
+            f"Restart {pods[0]}",
+            "Vault loads the snapshot's seal configuration only after a restart.",
+            POD_START_DURATION,
+            last,
+            settings={"pods": [pods[0]]},
+        )
+    unsealed = add_unseal_steps(draft, pods, "An older snapshot may need its original unseal keys.", last)
+    voters_ready = draft.add(
+        "vault/voters",
+        "vault.voters",
+        f"Wait for {len(pods)} Vault voters",
+        "Every Vault pod must replicate the restored data.",
+        VOTERS_DURATION,
+        *unsealed,
+        settings={"pods": pods},
+    )
+    if "copy" in source.settings:
+        draft.add(
+            "vault/known",
+            "vault.known",
+            "Verify that the snapshot was restored",
+            "Reads back a marker written to Vault just before the snapshot was taken.",
+            VAULT_CALL_DURATION,
+            voters_ready,
+            intent="check",
+            settings={"pods": pods, "copy": source.settings["copy"]},
+        )

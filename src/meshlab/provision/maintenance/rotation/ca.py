@@ -1,0 +1,364 @@
+"""Plan rotating the Talos or Kubernetes CA without downtime.
+
+There are three phases: trust the new CA ("accepted"), issue from it ("issuing"), and drop the old CA ("alone").
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Literal
+
+from meshlab.live import yaml_text
+from meshlab.live.secret import Secret
+from meshlab.live.talos.pki import compute_fingerprints
+from meshlab.live.talos.secrets_bundle import (
+    ROTATION_STAGES,
+    RotatableCA,
+    RotationStage,
+    SecretsBundle,
+    get_rotation_stage,
+)
+from meshlab.live.target import Target
+from meshlab.model import Machine, State, Topology
+from meshlab.provision.manifests import vault
+from meshlab.provision.observed_state import ObservedState, query_each
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.planner import build_plan
+from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.ca_rollout import read_published_ca_fingerprints
+from meshlab.provision.systems.kubernetes.steps import POD_START_DURATION
+from meshlab.provision.systems.omni.ca_rotation import read_last_request_version
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.secret_store.ca_rotation import CONFIG_SECTION_BY_CA, extract_cas
+from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
+from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
+from meshlab.provision.systems.vault.steps import (
+    VAULT_CALL_DURATION,
+    VOTERS_DURATION,
+    add_unseal_steps,
+    build_kubernetes_auth_settings,
+)
+
+CaComponent = Literal["talos", "kubernetes"]
+CA_BY_COMPONENT: Mapping[CaComponent, RotatableCA] = {"talos": "os", "kubernetes": "kubernetes"}
+
+SECRET_STORE_DURATION = StepDuration(0.5, 0.3, 0.5)
+NODE_UPDATE_DURATIONS: Mapping[CaComponent, StepDuration] = {
+    "talos": StepDuration(3.0, 0.5, 0.5),
+    "kubernetes": StepDuration(45.0, 0.5, 4.0),
+}
+ROLLOUT_DURATION = StepDuration(60.0, 0.5, 2.0)
+
+_OMNI_ROTATION_WARNING = (
+    "From Omni's switch to the new CA until this run restarts them, pods cannot verify the API server or log in to"
+    " Vault. Omni continues if the run is interrupted: repeat the command to resume."
+)
+_PHASE_DESCRIPTIONS: Mapping[RotationStage, tuple[str, str]] = {
+    "accepted": (
+        "Generate a new {name} CA alongside the current one",
+        "The new CA is saved in the secret store before it is sent to any node.",
+    ),
+    "issuing": (
+        "Start issuing certificates from the new {name} CA",
+        "Every node now trusts the new CA. meshlab's own credentials are reissued from it.",
+    ),
+    "alone": (
+        "Remove the old {name} CA",
+        "No node uses the old CA now. All credentials that it issued, including exported ones, stop working.",
+    ),
+}
+_NODE_STEP_TITLES: Mapping[RotationStage, str] = {
+    "accepted": "Trust both the old and new CA on {machine}",
+    "issuing": "Switch {machine} to certificates from the new CA",
+    "alone": "Stop trusting the old CA on {machine}",
+}
+
+
+def plan_rotation(topology: Topology, target: Target, component: CaComponent) -> Plan:
+    """Plan replacing a CA, or return the unfinished plan for this.
+
+    After an abandoned run, the new plan continues from the phase that the secret store has reached.
+
+    Raises
+    ------
+    CannotPlan
+        A machine is unreachable, or trusts a CA that is not in the secret store.
+    """
+    name = f"Rotate the {component.capitalize()} CA of {topology.name}"
+    return build_plan(
+        topology,
+        target,
+        name,
+        partial(_add_steps, component),
+        matches=lambda plan: get_rotated_component(plan) == component,
+    )
+
+
+def _add_steps(component: CaComponent, draft: PlanBuilder, observed: ObservedState) -> None:
+    topology = draft.topology
+    target = draft.target
+    context = observed.context
+    manages_vault = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
+    workload = draft.find_vault() if manages_vault and component == "kubernetes" else None
+    pods = (
+        {pod: observed.read_vault_pod(pod)[0] for pod in vault.list_pod_names(workload.replicas)}
+        if workload
+        else {}
+    )
+    if draft.mode == "omni":
+        _add_omni_rotation(draft, component, context, pods)
+        return
+    if target.clients is not None and component in target.clients.systems:
+        raise CannotPlan(
+            f"the client passed as {component}= would lose access halfway through the rotation: bind without it, so that"
+            " the credentials in the secret store are used"
+        )
+    if component == "kubernetes" and target.kubeconfig:
+        raise CannotPlan(
+            f"{target.kubeconfig} would stop working halfway through the CA rotation: remove `kubeconfig` from the"
+            " target, and regenerate the file afterwards"
+        )
+    if TALOS_SECRETS not in context.strongbox:
+        raise CannotPlan(f"{topology.name} has no CA to rotate yet: run `meshlab apply` first")
+    bundle = context.connections.talos_secrets
+    _require_known_cas(context, topology.machines, bundle, CA_BY_COMPONENT[component])
+    current_phase = get_rotation_stage(bundle, CA_BY_COMPONENT[component])
+    phases = (
+        ROTATION_STAGES
+        if current_phase == "alone"
+        else ROTATION_STAGES[ROTATION_STAGES.index(current_phase) :]
+    )
+    last: Sequence[str] = ()
+    for phase in phases:
+        last = _add_phase(draft, component, phase, last)
+        if component == "kubernetes":
+            last = _add_pod_updates(draft, phase, last, pods)
+
+
+def get_rotated_component(plan: Plan) -> CaComponent | None:
+    """Return the component whose CA a plan rotates; None for other plans."""
+    for step in plan:
+        if step.operation == "strongbox.authority":
+            return next(
+                component
+                for component, ca_name in CA_BY_COMPONENT.items()
+                if ca_name == step.settings["authority"]
+            )
+        if step.operation == "omni.authority":
+            return next(component for component in CA_BY_COMPONENT if component == step.settings["of"])
+    return None
+
+
+def _add_omni_rotation(
+    draft: PlanBuilder, component: CaComponent, context: OperationContext, pods: Mapping[str, str]
+) -> None:
+    """Add a rotation by Omni. It does not pause between phases, so pods are updated only at the end."""
+    name = component.capitalize()
+    count = len(draft.topology.machines)
+    try:
+        request_settings = {
+            "of": component,
+            "after": read_last_request_version(context, "querying Omni", component),
+        }
+        old_fingerprints = (
+            sorted(read_published_ca_fingerprints(context, "querying Kubernetes"))
+            if component == "kubernetes"
+            else []
+        )
+    except StepFailed as error:
+        raise CannotPlan(f"cannot determine the current CA: {error}") from None
+    requested = draft.add(
+        f"omni/{component}-authority",
+        "omni.authority",
+        f"Rotate the {name} CA through Omni",
+        "Credentials that connect through Omni stay valid; those that connect directly to nodes stop working.",
+        VAULT_CALL_DURATION,
+        settings=request_settings,
+        natural_key=f"the {name} CA of {draft.topology.name} in Omni",
+        caution=_OMNI_ROTATION_WARNING if component == "kubernetes" else "",
+    )
+    per_node = NODE_UPDATE_DURATIONS[component]
+    done = draft.add(
+        f"omni/{component}-rotated",
+        "omni.rotated",
+        f"Wait for Omni to rotate the CA on {count} nodes",
+        "In three passes, each node trusts the new CA, gets new certificates and drops the old CA.",
+        replace(per_node, median=3 * count * per_node.median, embedded=3 * count * per_node.embedded),
+        requested,
+        intent="check",
+        settings=request_settings | {"machines": count},
+    )
+    if component == "kubernetes":
+        published = draft.add(
+            "kubernetes/authority-told",
+            "kubernetes.authority-told",
+            "Wait for kube-root-ca.crt to contain only the new CA",
+            "Pods get the CA from kube-controller-manager, which Omni updates last.",
+            ROLLOUT_DURATION,
+            done,
+            intent="check",
+            settings={"former": old_fingerprints},
+        )
+        vault_updated = _add_pod_updates(draft, "alone", [published], pods)
+        _add_pod_updates(draft, "issuing", vault_updated, pods)
+
+
+def _require_known_cas(
+    context: OperationContext, machines: Sequence[Machine], bundle: SecretsBundle, ca_name: RotatableCA
+) -> None:
+    """Raise `CannotPlan` unless every machine is reachable and trusts only CAs from the secret store."""
+
+    def read_config(machine: Machine) -> Secret[str]:
+        with (
+            translate_talos_errors(f"querying {machine.name}"),
+            context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
+        ):
+            return client.machine_configuration()
+
+    configs = dict(
+        zip((machine.name for machine in machines), query_each(read_config, machines), strict=True)
+    )
+    unreachable = [name for name, config in configs.items() if config is None]
+    if unreachable:
+        raise CannotPlan(
+            f"{', '.join(unreachable)}: Talos API unreachable. A node that misses the CA rotation is locked out: first"
+            " restore it (`meshlab apply`) or remove it (`--retire`, `--lost`)"
+        )
+    trusted = compute_fingerprints(bundle.get_trusted_cas(ca_name))
+    with_unknown_ca = [
+        name
+        for name, config in configs.items()
+        if config is not None and _extract_ca_fingerprints(config, ca_name) - trusted
+    ]
+    if with_unknown_ca:
+        raise CannotPlan(
+            f"{', '.join(with_unknown_ca)}: found a CA that is not in the secret store. Let any other rotation"
+            " (`talosctl rotate-ca`) finish, then import the current CAs with `meshlab import --live`"
+        )
+
+
+def _extract_ca_fingerprints(config: Secret[str], ca_name: RotatableCA) -> set[str]:
+    """Return the fingerprints of the issuing and accepted CAs in a machine config."""
+    documents = [document for document in yaml_text.load_all(config.reveal()) if document]
+    main = next(document for document in documents if "machine" in document)
+    issuing, _, accepted = extract_cas(main[CONFIG_SECTION_BY_CA[ca_name]])
+    return {
+        fingerprint
+        for text in (issuing, *accepted)
+        for fingerprint in compute_fingerprints(base64.b64decode(text).decode())
+    }
+
+
+def _add_phase(
+    draft: PlanBuilder, component: CaComponent, phase: RotationStage, before: Sequence[str]
+) -> list[str]:
+    """Add one phase: update the secret store, then one machine at a time."""
+    title, reason = _PHASE_DESCRIPTIONS[phase]
+    last = draft.add(
+        f"strongbox/{component}-{phase}",
+        "strongbox.authority",
+        title.format(name=component.capitalize()),
+        reason,
+        SECRET_STORE_DURATION,
+        *before,
+        settings={"authority": CA_BY_COMPONENT[component], "turn": phase},
+        natural_key="secret store",
+    )
+    machines = [*draft.topology.control_plane, *draft.topology.workers]
+    if phase == "alone":  # workers first: a kubelet may use a certificate from the old CA until it is updated
+        machines = [*draft.topology.workers, *draft.topology.control_plane]
+    reason = (
+        "Changes the certificates that the node presents and trusts, without downtime."
+        if component == "talos"
+        else "Restarts the node's kubelet and any API server. Pods keep running; clients use another API server."
+    )
+    for machine in machines:
+        last = draft.add(
+            f"talos/{component}-{phase}-{machine.name}",
+            "strongbox.followed",
+            _NODE_STEP_TITLES[phase].format(machine=machine.name),
+            reason,
+            NODE_UPDATE_DURATIONS[component],
+            last,
+            settings={
+                "authority": CA_BY_COMPONENT[component],
+                "address": machine.address,
+                "node": machine.name,
+                "master": machine.role == "control-plane",
+            },
+            natural_key=f"machine config of {machine.address}",
+        )
+    return [last]
+
+
+def _add_pod_updates(
+    draft: PlanBuilder, phase: RotationStage, last: Sequence[str], machines: Mapping[str, str]
+) -> list[str]:
+    """Add a phase's steps for pods that use the Kubernetes API, which load its CA only at startup.
+
+    `machines` maps each Vault pod to its machine. It is empty unless meshlab manages Vault.
+    """
+    last_steps = list(last)
+    pods = list(machines)
+    if pods and phase != "issuing":  # the issuing phase does not change the set of trusted CAs
+        last_steps = [
+            draft.add(
+                f"vault/sign-in-{phase}",
+                "vault.kubernetes-auth",
+                "Update the Kubernetes CAs that Vault trusts",
+                "Vault must trust the API server's certificate to validate pod logins.",
+                VAULT_CALL_DURATION,
+                *last_steps,
+                settings=build_kubernetes_auth_settings(pods),
+            )
+        ]
+    if phase != "issuing":
+        return last_steps
+    last_steps = [
+        draft.add(
+            "kubernetes/system-pods",
+            "kubernetes.system-pods",
+            "Restart the kube-system pods",
+            "CNI, kube-proxy and DNS pods load the CA only at startup. Restart your own pods that use the Kubernetes"
+            " API with `kubectl rollout restart`.",
+            ROLLOUT_DURATION,
+            *last_steps,
+        )
+    ]
+    if pods:
+        last_steps = [_add_vault_voters_wait(draft, pods, "before", last_steps)]
+    for pod in pods:
+        restarted = draft.add(
+            f"vault/restart-{pod}",
+            "vault.restart",
+            f"Restart {pod}",
+            "Vault loads the Kubernetes CA only at startup and needs it to label the active pod.",
+            POD_START_DURATION,
+            *last_steps,
+            settings={"pods": [pod]},
+            # With fewer than three pods an outage is unavoidable, so the quorum guard must not block it.
+            effects=(Effect(machines[pod], during=State.SEALED),) if len(pods) > 2 else (),
+            only="hashicorp",
+        )
+        unsealed = add_unseal_steps(draft, [pod], "Vault is sealed after a restart.", restarted)
+        last_steps = [_add_vault_voters_wait(draft, pods, f"after-{pod}", unsealed)]
+    return last_steps
+
+
+def _add_vault_voters_wait(draft: PlanBuilder, pods: list[str], suffix: str, needs: Sequence[str]) -> str:
+    return draft.add(
+        f"vault/voters-{suffix}",
+        "vault.voters",
+        f"Wait for {len(pods)} Vault voters",
+        "A Vault pod is restarted only when all others are healthy voters.",
+        VOTERS_DURATION,
+        *needs,
+        settings={"pods": pods},
+    )

@@ -1,0 +1,111 @@
+"""The short summary of a plan that is shown before the approval prompt."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+
+from meshlab.provision.guard.rule import GuardVerdict, format_ruling
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.plan.preview import format_monthly_cost, format_seconds
+from meshlab.provision.plan.step import Step
+from meshlab.provision.run.timelines import estimate_remaining_s
+
+MAX_LISTED_CHANGES = 20
+"""Plans with more changes are summarized by system only."""
+RULING_DESCRIPTIONS = {
+    "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
+    "safe": "takes a voter out of service, but keeps quorum",
+    "declared": "removes voters of a Raft group that this plan destroys",
+    "refused": "must not run now: it would endanger a quorum",
+}
+"""The meaning of each guard ruling, except for steps that affect no voter."""
+
+
+def format_approval_summary(plan: Plan, verdicts: Mapping[str, GuardVerdict] | None = None) -> str:
+    """Summarize a plan's changes by system, irreversible steps, cost and guard verdicts."""
+    lines = [
+        f"{plan.name} on {plan.target}: {format_change_count(plan)}; about {format_seconds(estimate_remaining_s(plan, ()))}{_format_plan_cost(plan)}"
+    ]
+    by_system: dict[str, list[Step]] = {}
+    for step in plan.changes:
+        by_system.setdefault(step.system, []).append(step)
+    width = max(map(len, by_system), default=0)
+    for system, steps in by_system.items():
+        lines.append(f"  {system:{width}}  {_format_action_counts(plan, steps)}{_format_steps_cost(steps)}")
+        if len(plan.changes) <= MAX_LISTED_CHANGES or steps[0].operation == "strongbox.adopt":
+            lines += [f"  {'':{width}}    {step.title}" for step in steps]
+    irreversible = [step for step in plan.changes if step.irreversible]
+    if irreversible:
+        lines.append("irreversible, run only once per cluster:")
+        lines += [f"  {step.title} ({step.id})" for step in irreversible]
+    if plan.purpose == "destroy":
+        lines.append("irreversible: deleted resources and their data cannot be recovered")
+    return "\n".join([*lines, *format_verdicts(verdicts or {}), *format_cautions(plan)])
+
+
+def format_cautions(plan: Plan) -> list[str]:
+    """Return the caution of each change or check that has one."""
+    steps = [*plan.changes, *(step for step in plan if step.intent == "check")]
+    return [f"caution: {step.caution}" for step in steps if step.caution]
+
+
+def format_change_count(plan: Plan) -> str:
+    """Describe the number of known changes and of steps that could not be checked."""
+    unchecked = [*plan.unreachable_steps, *(step for step in plan.changes if step.id in plan.unlooked)]
+    confirmed = len(plan.changes) - len(unchecked)
+    changes = f"{confirmed} change{'' if confirmed == 1 else 's'} in {len(plan)} steps"
+    return changes + (f", {len(unchecked)} more that cannot be checked yet" if unchecked else "")
+
+
+def format_verdicts(verdicts: Mapping[str, GuardVerdict]) -> list[str]:
+    """Count the guard's rulings on steps that affect a voter, and list each refusal."""
+    rulings = Counter(
+        verdict.ruling for verdict in verdicts.values() if verdict.ruling in RULING_DESCRIPTIONS
+    )
+    lines = [
+        f"the quorum guard rates {count} step{'' if count == 1 else 's'} {format_ruling(ruling)}:"
+        f" each {RULING_DESCRIPTIONS[ruling]}"
+        for ruling, count in sorted(rulings.items())
+    ]
+    refused = [verdict for verdict in verdicts.values() if verdict.ruling == "refused"]
+    return [
+        *lines,
+        *(f"  {verdict.step}: {verdict.text}" for verdict in refused),
+        *format_riskiest_steps(verdicts),
+    ]
+
+
+def format_riskiest_steps(verdicts: Mapping[str, GuardVerdict]) -> list[str]:
+    """Describe, for each Raft group, the allowed step with the highest risk of quorum loss."""
+    worst: dict[str, tuple[float, str, str]] = {}
+    for verdict in verdicts.values():
+        for margin in verdict.margins if verdict.ruling == "safe" else ():
+            candidate = (margin.risk, verdict.step, str(margin))
+            worst[margin.group] = max(worst.get(margin.group, candidate), candidate)
+    return [f"  {step}: {text}" for _, step, text in worst.values()]
+
+
+def _format_action_counts(plan: Plan, steps: list[Step]) -> str:
+    if not plan.actions:
+        return f"{len(steps)} not compared yet"
+    counts = Counter(_label_action(plan, step) for step in steps)
+    return ", ".join(f"{count} {label}" for label, count in sorted(counts.items()))
+
+
+def _label_action(plan: Plan, step: Step) -> str:
+    action = plan.actions[step.id]
+    if step.id in plan.unlooked or action is Action.UNREACHABLE:
+        return "not checked"
+    return str(action)
+
+
+def _format_steps_cost(steps: list[Step]) -> str:
+    cost = sum(-step.cost.monthly if step.intent == "remove" else step.cost.monthly for step in steps)
+    unpriced = dict.fromkeys(step.cost.missing for step in steps if step.cost.missing)
+    return f", {format_monthly_cost(cost, unpriced)}" if cost or unpriced else ""
+
+
+def _format_plan_cost(plan: Plan) -> str:
+    priced = plan.monthly_cost or plan.unpriced
+    return f"; {format_monthly_cost(plan.monthly_cost, plan.unpriced)}" if priced else ""

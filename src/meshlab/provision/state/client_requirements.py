@@ -1,0 +1,116 @@
+"""Check that a target with user-supplied clients has every client that a plan needs."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from meshlab.live.clients import describe_unbound
+from meshlab.live.target import Target
+from meshlab.model import LiveError
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.state.connections import Connections
+
+_REQUIRED_CLIENTS = {
+    "aws": ("aws",),
+    "omni": ("omni",),
+    "talos": ("talos",),
+    "kubernetes": ("kubernetes",),
+    "chains": ("kubernetes",),
+    "vault": ("kubernetes", "vault"),
+}
+"""The clients that the operations of each system use. Individual Vault pods are reached through Kubernetes."""
+_CREDENTIAL_ISSUERS = {
+    "strongbox.talosconfig": "talos",
+    "omni.talosconfig": "talos",
+    "talos.kubeconfig": "kubernetes",
+    "omni.kubeconfig": "kubernetes",
+    "vault.init": "vault",
+}
+"""Operations that issue the credentials of a system for the steps after them."""
+
+
+def get_required_systems(step: Step) -> tuple[str, ...]:
+    """Return the systems that a step calls."""
+    return _REQUIRED_CLIENTS.get(step.operation.partition(".")[0], ())
+
+
+def find_missing_clients(
+    plan: Plan, target: Target, steps: Collection[str] | None = None
+) -> dict[str, list[str]]:
+    """Return the ids of the steps that cannot run, by the unbound system they need. Makes no call.
+
+    Parameters
+    ----------
+    steps
+        The ids of the steps that are about to run. Default: the whole plan.
+    """
+    if target.clients is None:
+        return {}
+    with Connections.read_only(target, plan.cluster) as connections:
+        available = {*connections.systems, *(_CREDENTIAL_ISSUERS.get(step.operation) for step in plan)}
+        proxied = connections.through_omni
+    if plan.purpose == "destroy":  # what a partial bring-up never created needs no credentials to remove
+        available |= {"talos", "kubernetes", "vault"}
+    missing: dict[str, list[str]] = {}
+    for step in plan:
+        if steps is None or step.id in steps:
+            needed = get_required_systems(step)
+            if proxied and "talos" in needed:
+                needed = (*needed, "omni")
+            for system in needed:
+                if system not in available:
+                    missing.setdefault(system, []).append(step.id)
+    return missing
+
+
+def require_clients(plan: Plan, target: Target, steps: Collection[str] | None = None) -> None:
+    """Refuse to start steps that the bound clients cannot carry out.
+
+    Raises
+    ------
+    CannotPlan
+        A system is not bound, the Omni role is too weak, or a machine to drain has no Node of its name.
+    """
+    if missing := find_missing_clients(plan, target, steps):
+        raise CannotPlan(
+            "; ".join(
+                f"{describe_unbound(system)} (needed by {ids[0]}{f' and {len(ids) - 1} more' if ids[1:] else ''})"
+                for system, ids in missing.items()
+            )
+        )
+    if target.clients is not None and target.clients.kubernetes is not None:
+        _require_node_names(plan, target, steps)
+    if plan.mode == "omni" and plan.purpose != "bring-up":  # a bring-up checks the role in its first step
+        _require_omni_role(plan, target)
+
+
+def _require_omni_role(plan: Plan, target: Target) -> None:
+    """Refuse a read-only account before a node is drained or a workload deleted, instead of halfway through."""
+    from meshlab.live.omni.roles import check_role
+
+    if not any({"omni", "talos"} & set(get_required_systems(step)) for step in plan.changes):
+        return
+    try:
+        with Connections.read_only(target, plan.cluster) as connections, connections.omni() as omni:
+            role = check_role(omni, "Operator")
+    except LiveError:  # the steps that need Omni retry and report this
+        return
+    if role.status == "fail":
+        raise CannotPlan(str(role))
+
+
+def _require_node_names(plan: Plan, target: Target, steps: Collection[str] | None) -> None:
+    """A drain treats a missing Node as drained, so an upgrade would reboot a Node of another name with its pods."""
+    uncordoned = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
+    drains = [
+        step for step in plan if step.operation == "kubernetes.drain" and (steps is None or step.id in steps)
+    ]
+    with Connections.read_only(target, plan.cluster) as connections:
+        for name in (str(step.settings["node"]) for step in drains):
+            if name in uncordoned and connections.kubernetes.find("v1", "Node", name) is None:
+                raise CannotPlan(
+                    f"cannot drain {name}: the cluster has no Node of that name. Name the machines in the spec after"
+                    " their Nodes; status() shows both names"
+                )

@@ -1,0 +1,253 @@
+"""The AWS resources for Vault auto-unseal: a KMS key, and an instance role that may only use that key."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any
+
+from meshlab.provision.plan.builder import PlanBuilder
+from meshlab.provision.plan.field_diff import FieldDiff
+from meshlab.provision.state.ownership import LiveResource
+from meshlab.provision.systems.aws.access.keys import KEY_DELETION_DAYS, format_key_alias, get_key_cost
+from meshlab.provision.systems.aws.calls import (
+    AWS_CALL_DURATION,
+    CLUSTER_TAG,
+    OWNER_TAG,
+    REMOVE_PREFIX,
+    AwsOperation,
+    translate_aws_errors,
+)
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.outcome import Result, StepFailed
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.keys import IamEntity
+    from meshlab.live.aws.session import AwsSession
+
+_REMOVAL_TEXTS = {
+    "aws.seal-access": ("Detach Vault's IAM role from {part}", ""),
+    "aws.seal-role": ("Delete Vault's IAM role", ""),
+    "aws.seal-key": (
+        "Delete Vault's auto-unseal KMS key",
+        f"Vault snapshots taken under this key become unreadable in {KEY_DELETION_DAYS} days, unless you run `aws kms"
+        " cancel-key-deletion`",
+    ),
+}
+
+
+def get_unseal_resource_name(draft: PlanBuilder) -> str:
+    """Return the name shared by the role, the instance profile and (after ``alias/``) the key."""
+    return f"{draft.topology.name}-vault"
+
+
+def add_auto_unseal_steps(draft: PlanBuilder, *needs: str) -> list[str]:
+    """Add the key and the role if Vault uses the KMS seal. Return the step ids that instances must depend on."""
+    vault = draft.find_vault()
+    return [_add_key_and_role(draft, *needs)] if vault is not None and vault.seal == "awskms" else []
+
+
+def add_unseal_access_steps(draft: PlanBuilder, *needs: str) -> list[str]:
+    """Add the key and the role for running instances. Return the ids of the steps that attach the role."""
+    role = _add_key_and_role(draft, *needs)
+    return [
+        draft.add(
+            f"aws/vault-access-{machine.name}",
+            "aws.seal-access",
+            f"Attach Vault's IAM role to {machine.name}",
+            "Lets the node's pods use the KMS key through the instance metadata service. Nothing restarts.",
+            AWS_CALL_DURATION,
+            role,
+            settings={"part": machine.name, "name": get_unseal_resource_name(draft)},
+            natural_key=f"instance profile of {machine.name}",
+        )
+        for machine in draft.cloud_machines
+    ]
+
+
+def add_unseal_access_removal(draft: PlanBuilder, *needs: str) -> str:
+    """Add the steps that undo `add_unseal_access_steps`, in reverse order. Return the last step's id."""
+    creation = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_unseal_access_steps(creation)
+    for step in reversed(creation.steps):
+        title, caution = _REMOVAL_TEXTS[step.operation]
+        removal = replace(
+            step,
+            id=REMOVE_PREFIX + step.id,
+            title=title.format(**step.settings),
+            why="Vault no longer uses KMS auto-unseal.",
+            intent="remove",
+            needs=needs,
+            reads=(),
+            caution=caution,
+        )
+        draft.steps.append(removal)
+        needs = (removal.id,)
+    return needs[0]
+
+
+def _add_key_and_role(draft: PlanBuilder, *needs: str) -> str:
+    name = get_unseal_resource_name(draft)
+    key = draft.add(
+        "aws/vault-key",
+        "aws.seal-key",
+        "Create Vault's auto-unseal KMS key",
+        f"Vault pods unseal themselves after a restart. The key is deleted {KEY_DELETION_DAYS} days after a destroy, making"
+        " Vault's snapshots unreadable, unless you run `aws kms cancel-key-deletion`.",
+        AWS_CALL_DURATION,
+        *needs,
+        settings={"part": "vault-key", "alias": format_key_alias(draft.topology.name, "vault")},
+        natural_key=f"alias/{name}; tag meshlab:part=vault-key",
+        cost=get_key_cost(),
+    )
+    return draft.add(
+        "aws/vault-role",
+        "aws.seal-role",
+        "Create the IAM role for Vault auto-unseal",
+        "Allows only Encrypt, Decrypt and DescribeKey on Vault's KMS key.",
+        AWS_CALL_DURATION,
+        key,
+        reads=(key,),
+        settings={"part": "vault-role", "name": name},
+        natural_key=f"role and instance profile {name}",
+    )
+
+
+class SealRole(AwsOperation):
+    """The auto-unseal role, its policy and an instance profile of the same name. They are found by name."""
+
+    name = "aws.seal-role"
+    repeatable = True
+    read_actions = ("iam:GetRole", "iam:GetInstanceProfile")
+    create_actions = (
+        "iam:CreateRole",
+        "iam:TagRole",
+        "iam:PutRolePolicy",
+        "iam:CreateInstanceProfile",
+        "iam:TagInstanceProfile",
+        "iam:AddRoleToInstanceProfile",
+        "iam:PassRole",
+    )
+    delete_actions = (
+        "iam:DeleteRolePolicy",
+        "iam:RemoveRoleFromInstanceProfile",
+        "iam:DeleteInstanceProfile",
+        "iam:DeleteRole",
+    )
+
+    def find_resources(self, context: OperationContext) -> list[LiveResource]:
+        with translate_aws_errors(self.step.title):
+            return [self.classify(resource, context) for resource in self._find_role_and_profile(context)]
+
+    def find_all(self, context: OperationContext) -> list[Any]:
+        return [resource for resource in self._find_role_and_profile(context) if resource.kind == "role"]
+
+    def _find_role_and_profile(self, context: OperationContext) -> list[IamEntity]:
+        from meshlab.live.aws import keys
+
+        return keys.role_and_profile(context.connections.aws, str(self.settings["name"]))
+
+    def classify(self, resource: Any, context: OperationContext) -> LiveResource:
+        ownership = context.ownership
+        tagged = resource.tags.get(CLUSTER_TAG) == context.cluster
+        legacy = tagged and ownership.created_by_legacy_step("aws/vault-role", resource.created)
+        description = f"AWS IAM {resource.kind} {resource.id}"
+        return ownership.classify(
+            description, resource.unique_id, resource.tags.get(OWNER_TAG, ""), legacy=legacy
+        )
+
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        from meshlab.live.aws import keys
+
+        if not keys.roles_in_profile(context.connections.aws, resource.id):
+            yield FieldDiff("instance profile", None, resource.id)
+
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
+        from meshlab.live.aws import keys
+
+        name = str(self.settings["name"])
+        tags = self.build_tags(context)
+        if self.find(context) is None:
+            keys.create_role(aws, name, tags)
+        keys.allow_unseal(aws, name, context.require_result("aws/vault-key")["arn"])
+        profile_roles = keys.roles_in_profile(aws, name)
+        if profile_roles is None:
+            keys.create_instance_profile(aws, name, tags)
+        if not profile_roles:  # also if an earlier attempt was interrupted between these two calls
+            keys.put_role_in_profile(aws, name, name)
+        return {"id": name}
+
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
+        from meshlab.live.aws import keys
+        from meshlab.provision.systems.aws.calls import ignore_not_found
+
+        ignore_not_found(lambda: keys.remove_role_from_profile(aws, resource.id, resource.id))
+        ignore_not_found(lambda: keys.delete_instance_profile(aws, resource.id))
+        keys.delete_role(aws, resource.id)
+
+
+class SealAccess(AwsOperation):
+    """Let a running instance's pods use the role: attach the instance profile and raise the metadata hop limit."""
+
+    name = "aws.seal-access"
+    kind = "instance"
+    repeatable = True
+    read_actions = ("ec2:DescribeInstances", "ec2:DescribeIamInstanceProfileAssociations")
+    create_actions = ("ec2:AssociateIamInstanceProfile", "ec2:ModifyInstanceMetadataOptions", "iam:PassRole")
+    delete_actions = ("ec2:DisassociateIamInstanceProfile", "ec2:ModifyInstanceMetadataOptions")
+
+    def find_all(self, context: OperationContext) -> list[Any]:
+        from meshlab.live.aws import keys
+
+        running = [instance for instance in super().find_all(context) if instance.state != "shutting-down"]
+        instances = [
+            SimpleNamespace(
+                id=instance.id,
+                tags=instance.tags,
+                access=keys.get_role_access(context.connections.aws, instance.id),
+            )
+            for instance in running
+        ]
+        profile_name = self.settings["name"]
+        return [
+            instance
+            for instance in instances
+            if self.step.intent != "remove" or instance.access.profile == profile_name
+        ]
+
+    def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
+        if resource.access.profile != self.settings["name"]:
+            yield FieldDiff("instance profile", resource.access.profile or None, self.settings["name"])
+        if resource.access.hops < 2:
+            yield FieldDiff("metadata hop limit", resource.access.hops, 2)
+
+    def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
+        from meshlab.live.aws import keys
+
+        resource = self.find(context)
+        name = str(self.settings["name"])
+        if resource is None:
+            raise StepFailed(f"{self.step.title}: instance not found; run `meshlab apply` first")
+        if resource.access.profile not in ("", name):
+            raise StepFailed(
+                f"{self.step.title}: {resource.id} already has instance profile {resource.access.profile} (limit: one)",
+                "needs-you",
+            )
+        keys.set_hop_limit(aws, resource.id, 2)
+        if not resource.access.profile:
+            keys.associate_profile(aws, resource.id, name)
+        return self.describe(resource)
+
+    def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
+        from meshlab.live.aws import keys
+
+        # first, because an attached profile is what marks the removal as unfinished
+        keys.set_hop_limit(aws, resource.id, 1)
+        keys.disassociate_profile(aws, resource.access.association)
+
+
+OPERATIONS = (
+    SealAccess,
+    SealRole,
+)

@@ -1,0 +1,55 @@
+"""Check, before creating anything, that this host will be able to reach a plan's EC2 machines."""
+
+from __future__ import annotations
+
+import ipaddress
+
+from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.systems.aws.firewall import PRIVATE_API_PORTS, build_ingress_rules
+
+
+def require_reachable_machines(draft: PlanBuilder, plan: Plan) -> None:
+    """Reject a plan for a real account if its machines could not be reached to configure them.
+
+    Raises
+    ------
+    CannotPlan
+        The plan creates a VPC for which the target has no `reach` rule, or the target uses public IPs
+        and the firewall allows no public source.
+    """
+    if not draft.target.real or plan.actions.get("aws/vpc") is not Action.CREATE:
+        return
+    reach_rules = [
+        rule
+        for rule in draft.target.reach
+        if any(rule.matches(machine.address) for machine in draft.cloud_machines)
+    ]
+    names = ", ".join(machine.name for machine in draft.cloud_machines)
+    network = next(site.network for site in draft.topology.sites if site.name == draft.cloud_machines[0].site)
+    if not reach_rules:
+        raise CannotPlan(
+            f"the {len(draft.cloud_machines)} machines on AWS ({names}) would be unreachable from here: they get private"
+            f' addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
+            + network
+            + '", "by": "public"}; or use "jump" for an SSH bastion, "private" for a VPN (docs/bring-up.md)'
+        )
+    if any(rule.by == "public" for rule in reach_rules):
+        _require_public_source(draft)
+
+
+def _require_public_source(draft: PlanBuilder) -> None:
+    for port, api_name in PRIVATE_API_PORTS.items():
+        peers = [
+            peer
+            for rule in build_ingress_rules(draft)
+            if rule["protocol"] == "tcp" and rule["first"] <= port <= rule["last"]
+            for peer in rule["peers"]
+            if peer != "self"
+        ]
+        if all(ipaddress.ip_network(peer).is_private for peer in peers):
+            raise CannotPlan(
+                f"the target connects over public IPs, but the firewall allows {api_name} (tcp {port}) only from"
+                f" {', '.join(peers) or 'nowhere'}: add your public IP (such as 198.51.100.7/32) to that rule's"
+                " sources"
+            )

@@ -1,0 +1,80 @@
+"""Verification checks for the chain nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from meshlab.model.profiles import PROFILES
+from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
+from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
+from meshlab.provision.systems.chains.sync_status import get_proxy_name, measure_sync_status
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import VerificationResult, VerificationSubject
+from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes
+
+
+def check_chain_nodes(
+    context: OperationContext, subject: VerificationSubject
+) -> Iterator[VerificationResult]:
+    """Each chain node is serving on its worker, with its data on a local disk."""
+    if not subject.parts["chains"]:
+        return
+    kube = context.connections.kubernetes
+    with translate_kubernetes_errors("reading the chain nodes"):
+        problems = find_pod_problems(
+            kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]}
+        )
+        claims = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolumeClaim", CHAINS)}
+        volumes = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolume")}
+    sync_status = measure_sync_status(
+        kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]}
+    )
+    for chain in subject.parts["chains"]:
+        pod = chain["pod"]
+        yield VerificationResult(
+            f"{chain['role']} is serving on {chain['machine']}",
+            problems[pod] or f"{pod} {sync_status[pod].describe()}",
+            not problems[pod],
+        )
+        claim = claims.get(f"data-{pod}", {})
+        volume = volumes.get(claim.get("spec", {}).get("volumeName", ""), {})
+        path = volume.get("spec", {}).get("local", {}).get("path", "")
+        yield VerificationResult(
+            f"{chain['role']} stores its data on a local disk of {chain['machine']}",
+            f"{path or 'no local volume'} on {', '.join(_get_pinned_hosts(volume)) or '?'}",
+            bool(path) and _get_pinned_hosts(volume) == [chain["machine"]],
+        )
+
+
+def _get_pinned_hosts(volume: dict[str, Any]) -> list[str]:
+    terms = volume.get("spec", {}).get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ()
+    hosts: list[str] = []
+    for term in terms:
+        for expression in term.get("matchExpressions", ()):
+            hosts.extend(map(str, expression.get("values", ())))
+    return hosts
+
+
+def get_check_permissions(nodes: list[dict[str, str]]) -> set[Permission]:
+    """Return the permissions that the checks need."""
+    if not nodes:
+        return set()
+    proxy_access = (
+        allow_kubernetes(
+            "get" if PROFILES[node["role"]].rpc_method == "GET" else "create",
+            "pods/proxy",
+            CHAINS,
+            get_proxy_name(node["pod"], node["role"]),
+        )
+        for node in nodes
+    )
+    volumes = allow_kubernetes("list", "persistentvolumeclaims", CHAINS) | allow_kubernetes(
+        "list", "persistentvolumes"
+    )
+    vault_login = allow_kubernetes("create", "serviceaccounts/token", CHAINS, "default")
+    return volumes.union(POD_STATUS_PERMISSIONS, vault_login, *proxy_access)
+
+
+CHECKS = (check_chain_nodes,)

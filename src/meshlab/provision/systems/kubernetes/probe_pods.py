@@ -1,0 +1,234 @@
+"""Verify with short-lived pods that workloads are scheduled, resolve names and reach each other across sites."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import permutations
+from typing import Any
+
+from meshlab.model import LiveError, Topology
+from meshlab.provision.manifests import probe
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import VerificationResult
+from meshlab.provision.systems.kubernetes.calls import (
+    is_condition_true,
+    is_transient_status,
+    translate_kubernetes_errors,
+)
+from meshlab.provision.systems.kubernetes.pod_failures import Pod, get_pod_read_permissions, wait_for_pods
+from meshlab.provision.systems.kubernetes.redaction import redact
+from meshlab.provision.systems.kubernetes.waits import describe_scheduling_failure, get_pod_phase
+from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.permissions import Permission, allow_kubernetes, allow_pod_streams
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+
+SCHEDULING_CHECK = "a probe pod is scheduled in every site"
+DNS_CHECK = "probe pods resolve a Service name"
+CONNECTIVITY_CHECK = "probe pods reach each other"
+_NOT_EXECUTABLE = (126, 127)
+
+Placement = Mapping[str, Sequence[str]]
+"""By pod name, the nodes that it may run on."""
+
+
+def plan_placement(topology: Topology) -> dict[str, list[str]]:
+    """Plan one pod per site; in a cluster with one site, two pods on different nodes."""
+    sites: dict[str, list[str]] = {}
+    for machine in topology.machines:
+        sites.setdefault(machine.site, []).append(machine.name)
+    groups = list(sites.values())
+    if len(groups) == 1:
+        groups = [groups[0][:1], groups[0][1:]]
+    return {f"meshlab-probe-{number}": nodes for number, nodes in enumerate(groups) if nodes}
+
+
+def get_permissions(pods: Placement) -> set[Permission]:
+    """Return the permissions needed to run these probe pods."""
+    return allow_kubernetes("create patch delete", "pods", probe.NAMESPACE, *pods).union(
+        get_pod_read_permissions(probe.NAMESPACE),
+        allow_pod_streams("exec", probe.NAMESPACE, pods),
+        allow_kubernetes("list", "networkpolicies.networking.k8s.io", probe.NAMESPACE),
+    )
+
+
+def skip_checks(reason: str) -> list[VerificationResult]:
+    """Return a skipped result for each probe check."""
+    return [
+        VerificationResult.skipped(check, reason)
+        for check in (SCHEDULING_CHECK, DNS_CHECK, CONNECTIVITY_CHECK)
+    ]
+
+
+def run_probes(context: OperationContext, pods: Placement) -> list[VerificationResult]:
+    """Create the probe pods, run their checks, and delete them whatever the outcome."""
+    try:
+        return list(_run_checks(context, pods))
+    finally:
+        remove_probes(context, pods)
+
+
+def remove_probes(context: OperationContext, pods: Placement) -> None:
+    """Delete the probe pods. Their names are fixed, so this also finds those of a runner that crashed."""
+    from meshlab.live.kubernetes import KubernetesError
+
+    def delete_pods() -> Probe:
+        with translate_kubernetes_errors("deleting the probe pods"):
+            try:
+                remaining = _list_probe_pods(context, pods)
+            except KubernetesError as error:
+                if error.status != 403:
+                    raise
+                remaining = {}  # Without this permission, none was created.
+            for name in remaining:
+                # They hold no state, and a graceful deletion would hang on an unreachable node.
+                context.connections.kubernetes.delete("v1", "Pod", name, probe.NAMESPACE, grace_s=0)
+        return Found()
+
+    context.wait_until(
+        lambda: tolerate_transient_errors(delete_pods),
+        context.target.patience.retries,
+        "deleting the probe pods",
+    )
+
+
+def _list_probe_pods(context: OperationContext, pods: Placement) -> dict[str, Pod]:
+    labelled = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, labels=probe.LABEL)
+    return {pod["metadata"]["name"]: pod for pod in labelled if pod["metadata"]["name"] in pods}
+
+
+def _run_checks(context: OperationContext, pods: Placement) -> Iterator[VerificationResult]:
+    from meshlab.live.kubernetes import KubernetesError
+
+    try:
+        running = _start_pods(context, pods)
+    except KubernetesError as error:
+        yield from skip_checks(f"the cluster does not allow the probe pods: {error}")
+        return
+    except StepFailed as error:
+        if context.stop.is_set():
+            raise
+        yield VerificationResult(SCHEDULING_CHECK, str(error), False)
+        yield from skip_checks("the probe pods did not start")[1:]
+        return
+    node_by_pod = {name: str(pod["spec"]["nodeName"]) for name, pod in running.items()}
+    yield VerificationResult(SCHEDULING_CHECK, f"running on {', '.join(node_by_pod.values())}", True)
+    yield _run_commands(
+        context, DNS_CHECK, {f"from {node_by_pod[name]}": (name, probe.RESOLVE_COMMAND) for name in running}
+    )
+    paths = {
+        f"{node_by_pod[source]} to {node_by_pod[destination]}": (
+            source,
+            probe.build_download_command(running[destination]["status"]["podIP"]),
+        )
+        for source, destination in permutations(running, 2)
+    }
+    yield (
+        _run_commands(context, CONNECTIVITY_CHECK, paths)
+        if paths
+        else VerificationResult.skipped(CONNECTIVITY_CHECK, "the cluster has one node")
+    )
+
+
+def _start_pods(context: OperationContext, pods: Placement) -> dict[str, Pod]:
+    """Return the pods once they run. A `KubernetesError` means that RBAC or admission control refused them."""
+    from meshlab.live.kubernetes import KubernetesError
+
+    def ensure_running() -> Probe:
+        try:
+            existing = _list_probe_pods(context, pods)
+            for name in sorted(pods.keys() - existing.keys()):
+                _require_unused(context, name)
+                context.connections.kubernetes.apply(
+                    probe.build_pod(name, _filter_schedulable(context, pods[name]))
+                )
+        except KubernetesError as error:
+            if is_transient_status(error.status):
+                return Absent(str(error))
+            raise
+        unready = [name for name in pods if not is_condition_true(existing.get(name, {}), "Ready")]
+        states = (
+            f"{name} is {get_pod_phase(existing[name])}{describe_scheduling_failure(existing[name])}"
+            for name in unready
+            if name in existing
+        )
+        return Absent("; ".join(states)) if unready else Found(existing)
+
+    deadline_s = context.target.patience.pods_running
+    return wait_for_pods(
+        context, ensure_running, deadline_s, "probe pods", lambda: _list_probe_pods(context, pods).values()
+    )
+
+
+def _require_unused(context: OperationContext, name: str) -> None:
+    """Applying a probe over another pod of its name would label that pod, and the cleanup would delete it."""
+    pods = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, fields=f"metadata.name={name}")
+    if any(probe.LABEL not in pod["metadata"].get("labels", {}) for pod in pods):
+        raise StepFailed(f"pod {probe.NAMESPACE}/{name} was not created by meshlab: rename or delete it")
+
+
+def _filter_schedulable(context: OperationContext, nodes: Sequence[str]) -> list[str]:
+    """Drop cordoned nodes, which the pod's toleration would otherwise accept."""
+    listed = context.connections.kubernetes.list("v1", "Node")
+    cordoned = {node["metadata"]["name"] for node in listed if node.get("spec", {}).get("unschedulable")}
+    if cordoned >= set(nodes):
+        raise StepFailed(f"cordoned: {', '.join(nodes)}; run `kubectl uncordon`")
+    return [node for node in nodes if node not in cordoned]
+
+
+def _run_commands(
+    context: OperationContext, check: str, commands: Mapping[str, tuple[str, Sequence[str]]]
+) -> VerificationResult:
+    """Run each (pod, command) until it succeeds or the time for retries is over."""
+    from meshlab.live.kubernetes import KubernetesError
+    from meshlab.live.kubernetes_streams import CommandFailed, run
+
+    patience = context.target.patience
+    deadline = time.monotonic() + patience.retries
+    for label, (pod, command) in commands.items():
+        while True:
+            try:
+                run(context.connections.kubernetes, probe.NAMESPACE, pod, probe.CONTAINER, command)
+                break
+            except KubernetesError as error:
+                problem = f"{label}: {redact(context, str(error))}"
+                code = error.exit_status if isinstance(error, CommandFailed) else None
+                if error.status == 403 or code in _NOT_EXECUTABLE:
+                    return VerificationResult.skipped(check, problem)
+            if time.monotonic() >= deadline or context.stop.wait(patience.poll):
+                if code is not None and (policies := _describe_blocking_policies(context, check)):
+                    return VerificationResult.skipped(
+                        check, f"{problem}; NetworkPolicy {policies} may isolate the probe pods"
+                    )
+                return VerificationResult(check, problem, False, ran=code is not None)
+    return VerificationResult(check, ", ".join(commands), True)
+
+
+def _describe_blocking_policies(context: OperationContext, check: str) -> str:
+    """Return the names of the policies that may block a check's traffic."""
+    try:
+        policies = context.connections.kubernetes.list(
+            "networking.k8s.io/v1", "NetworkPolicy", probe.NAMESPACE
+        )
+    except LiveError:
+        return ""
+    return ", ".join(find_isolating_policies(policies, check))
+
+
+def find_isolating_policies(policies: Sequence[Mapping[str, Any]], check: str) -> list[str]:
+    """Name the namespace-wide policies that restrict a check. One empty rule in any of them allows all traffic."""
+    specs = {
+        policy["metadata"]["name"]: policy["spec"]
+        for policy in policies
+        if not policy["spec"].get("podSelector")
+    }
+    names: set[str] = set()
+    for direction in ("Egress",) if check == DNS_CHECK else ("Egress", "Ingress"):
+        rules = {
+            name: spec.get(direction.lower()) or ()
+            for name, spec in specs.items()
+            if direction in spec.get("policyTypes", ("Ingress",))
+        }
+        if all(any(rule.values()) for listed in rules.values() for rule in listed):
+            names.update(rules)
+    return sorted(names)

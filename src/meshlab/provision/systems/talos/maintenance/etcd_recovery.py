@@ -1,0 +1,179 @@
+"""Disaster recovery of etcd: save a snapshot, wipe the remaining members, and bootstrap from the snapshot.
+
+Source: siderolabs/talos v1.14.0-rc.1, ``pkg/system/services/etcd.go`` of machined.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any
+
+from meshlab.live.talos.etcd_database import EtcdBackupStream, InvalidEtcdBackupError
+from meshlab.provision.state.snapshot_store import EncryptedSnapshotStore
+from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.talos.calls import list_etcd_members, read_etcd_state, translate_talos_errors
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+
+DATABASE_PATH = "/var/lib/etcd/member/snap/db"
+EMPTY_STATE = "Preparing"
+"""The state of the etcd service while it has no data and is waiting to bootstrap or join."""
+CHUNK_BYTES = 1 << 16
+FLUSH_WAIT_S = 1.0
+"""Long enough for etcd to flush the applied entries (``--backend-batch-interval`` is 100 ms)."""
+
+
+class SaveEtcdSnapshot(Operation):
+    """Save one node's etcd data, encrypted, in the state directory. Works without quorum. Settings: `address`."""
+
+    name = "talos.save-etcd"
+    repeatable = True
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()  # always take a new snapshot
+
+    def perform(self, context: OperationContext) -> Result:
+        address = str(self.settings["address"])
+        name = f"etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
+        with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
+            snapshot = EtcdBackupStream(_stream_etcd_data(client, context))
+            size_bytes = open_snapshot_store(context).save(name, snapshot)
+        try:
+            kind = snapshot.kind
+        except InvalidEtcdBackupError as error:
+            raise StepFailed(f"{self.step.title}: {error}", "retry") from None
+        return {
+            "copy": name,
+            "bytes": size_bytes,
+            "kind": kind,
+            "said": f"saved encrypted snapshot {name} ({size_bytes / 1000000.0:.1f} MB)",
+        }
+
+
+class WipeEtcdData(Operation):
+    """Wipe EPHEMERAL, which contains etcd's data. The node's config, identity and user volumes are preserved.
+
+    Settings: `address`.
+    """
+
+    name = "talos.empty-etcd"
+
+    def probe(self, context: OperationContext) -> Probe:
+        state = read_etcd_state(context, str(self.settings["address"]))
+        return Found({"etcd": state}) if state == EMPTY_STATE else Absent(f"etcd is {state}")
+
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        address = str(self.settings["address"])
+        # Listing members requires quorum. Try three times, so that one lost response does not cause a wipe.
+        if any(list_etcd_members(context, address) for _ in range(3)):
+            return (f"etcd on {address} has regained quorum; no recovery is needed",)
+        return ()
+
+    def perform(self, context: OperationContext) -> Result:
+        address = str(self.settings["address"])
+        with (
+            translate_talos_errors(self.step.title, changing=True),
+            context.connections.talos(address) as client,
+        ):
+            client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
+        timeout_s = context.target.patience.machine_running
+        return context.wait_until(
+            lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
+        )
+
+
+class RestoreEtcd(Operation):
+    """Bootstrap etcd on one node from a snapshot, once every remaining control-plane node is wiped.
+
+    Settings: `address`; `control_plane`, the remaining nodes; and the snapshot, as `saved_by` (a step ID),
+    `copy` (the name of a saved snapshot), or `file` and `sha256`.
+    """
+
+    name = "talos.recover-etcd"
+
+    def probe(self, context: OperationContext) -> Probe:
+        address = str(self.settings["address"])
+        if members := list_etcd_members(context, address):
+            return Found({"members": len(members)})
+        state = read_etcd_state(context, address)
+        if state != EMPTY_STATE:  # etcd is starting after the bootstrap, or the member list response was lost
+            raise StepFailed(f"etcd on {address} is {state} but lists no members yet", "retry")
+        return Absent("no etcd member is listed yet")
+
+    def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
+        states = {address: read_etcd_state(context, address) for address in self.settings["control_plane"]}
+        return tuple(
+            f"etcd on {address} is {state}, not wiped: the restore needs empty etcd data"
+            for address, state in states.items()
+            if state != EMPTY_STATE
+        )
+
+    def perform(self, context: OperationContext) -> Result:
+        address = str(self.settings["address"])
+        timeouts = context.target.patience
+        with (
+            translate_talos_errors(self.step.title, changing=True),
+            context.connections.talos(address) as client,
+        ):
+            snapshot = EtcdBackupStream(self._read_snapshot(context))
+            client.etcd_recover(snapshot, timeout_s=timeouts.machine_running)
+            client.bootstrap(recover_etcd=True, recover_skip_hash_check=snapshot.kind == "database")
+        return context.wait_until(
+            lambda: tolerate_transient_errors(lambda: self.probe(context)),
+            timeouts.etcd_voters,
+            self.step.title,
+        )
+
+    def _read_snapshot(self, context: OperationContext) -> Iterable[bytes]:
+        if "file" in self.settings:
+            path = Path(str(self.settings["file"]))
+            with path.open("rb") as file:
+                if hashlib.file_digest(file, "sha256").hexdigest() != self.settings["sha256"]:
+                    raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
+            return read_chunks(path)
+        name = str(
+            self.settings.get("copy") or context.require_result(str(self.settings["saved_by"]))["copy"]
+        )
+        return (part for chunk in open_snapshot_store(context).read(name) for part in _split_chunk(chunk))
+
+
+def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]:
+    """Yield an etcd snapshot, or the raw database file if that fails.
+
+    A stopped or leaderless etcd may not serve a snapshot. It accepts no writes either, so its file is consistent.
+    """
+    from meshlab.live.talos.errors import TalosError
+
+    chunks = client.etcd_snapshot()
+    try:
+        first = next(chunks)
+    except TalosError:
+        context.stop.wait(FLUSH_WAIT_S)
+        yield client.read(DATABASE_PATH, timeout_s=600.0)
+        return
+    yield first
+    yield from chunks
+
+
+def open_snapshot_store(context: OperationContext) -> EncryptedSnapshotStore:
+    """Return the store of the cluster's encrypted snapshots."""
+    return EncryptedSnapshotStore(Workspace.locate(context.target, context.cluster), context.strongbox)
+
+
+def read_chunks(path: Path) -> Iterator[bytes]:
+    """Yield a file in chunks that fit in a gRPC message."""
+    with path.open("rb") as file:
+        while chunk := file.read(CHUNK_BYTES):
+            yield chunk
+
+
+def _split_chunk(chunk: Any) -> Iterator[bytes]:
+    return (chunk[start : start + CHUNK_BYTES] for start in range(0, len(chunk), CHUNK_BYTES))
+
+
+OPERATIONS = (SaveEtcdSnapshot, WipeEtcdData, RestoreEtcd)

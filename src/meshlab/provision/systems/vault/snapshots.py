@@ -1,0 +1,184 @@
+"""Save and restore Vault Raft snapshots.
+
+A snapshot is encrypted by Vault, and again with the secret store's key. Its name contains its time and the
+fingerprint of the key set that unseals it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import time
+from collections.abc import Iterable
+from pathlib import Path
+
+from meshlab.live.secret import Secret
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.permissions import Permission, allow_vault
+from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store, read_chunks
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.operations import (
+    VaultOperation,
+    connect_to_active,
+    fetch_health,
+    translate_vault_errors,
+)
+
+MARKER_PATH = "sys/policy/meshlab-copy"
+"""A snapshot's name is written here before it is taken, so reading it back verifies a restore.
+
+The name is a comment in an empty policy, because every Vault has policies and a cubbyhole belongs to one token.
+"""
+LEGACY_MARKER_PATH = "cubbyhole/meshlab"
+"""The marker's location in snapshots from earlier releases: the root token's cubbyhole."""
+TEMPORARY_KEYS = "vault keys for a moment"
+"""The secret store entry for the keys of an empty Vault, until a snapshot is restored into it."""
+
+
+class SaveVaultSnapshot(VaultOperation):
+    """Save a snapshot in the cluster's workspace."""
+
+    name = "vault.save"
+    repeatable = True
+
+    def permissions(self) -> set[Permission]:
+        return (
+            super().permissions()
+            | allow_vault("update", MARKER_PATH)
+            | allow_vault("read", "sys/storage/raft/snapshot")
+        )
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()  # always take a new snapshot
+
+    def perform(self, context: OperationContext) -> Result:
+        from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
+
+        timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+        name = f"vault-{timestamp}-{keys.fingerprint_keys(keys.get_current_keys(context.strongbox))}"
+        with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
+            client.write(MARKER_PATH, {"policy": f"# {name}"})
+            size = open_snapshot_store(context).save(name, client.snapshot())
+        try:
+            verify_snapshot(open_snapshot_store(context).read(name))
+        except NotASnapshot as error:
+            raise StepFailed(f"{self.step.title}: {error}", "retry") from None
+        return {
+            "copy": name,
+            "bytes": size,
+            "said": f"saved encrypted snapshot {name} ({size / 1000000.0:.1f} MB)",
+        }
+
+
+class RestoreVaultSnapshot(VaultOperation):
+    """Replace all of Vault's data with a snapshot, initialising Vault first if it is empty.
+
+    Settings: `pods`, and either `copy` (the name of a saved snapshot) or `file` and its `sha256`. It needs the
+    root token, because the snapshot may predate every other token.
+    """
+
+    name = "vault.restore"
+    repeatable = True
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()
+
+    def perform(self, context: OperationContext) -> Result:
+        store = context.strongbox
+        key_set_name = (
+            keys.find_by_fingerprint(store, str(self.settings["copy"]).rpartition("-")[2])
+            if "copy" in self.settings
+            else ""
+        )
+        if self._is_uninitialized(context):
+            self._initialize_and_restore(context)
+        elif TEMPORARY_KEYS in store:
+            self._restore_with_temporary_keys(context)
+        else:
+            with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
+                client.restore(
+                    self._read_snapshot_chunks(context), other_keys=key_set_name not in ("", keys.INIT_REPLY)
+                )
+        if key_set_name:
+            keys.revert_to_key_set(store, key_set_name)
+        return {}
+
+    def _is_uninitialized(self, context: OperationContext) -> bool:
+        return not any(fetch_health(context, pod).initialized for pod in self.pods)
+
+    def _initialize_and_restore(self, context: OperationContext) -> None:
+        """Initialise the first pod with temporary keys, then restore the snapshot."""
+        store = context.strongbox
+        store.verify_writable()
+
+        def store_keys(reply: Secret[bytes]) -> None:
+            store.update({TEMPORARY_KEYS: reply})
+
+        auto_unseal = bool(keys.get_current_keys(store).recovery_keys)
+        with translate_vault_errors(self.step.title), context.connections.vault(self.pods[0]) as client:
+            client.initialize(store_keys, shares=1, threshold=1, auto_unseal=auto_unseal)
+        self._restore_with_temporary_keys(context)
+
+    def _restore_with_temporary_keys(self, context: OperationContext) -> None:
+        """Restore into the newly initialised Vault. If it rejects the temporary keys, the restore already happened."""
+        from meshlab.live.vault import InitKeys, VaultError
+
+        pod = self.pods[0]
+        temporary_keys = InitKeys.parse(context.strongbox.require(TEMPORARY_KEYS))
+
+        def unseal_and_check_leader() -> Probe:
+            with translate_vault_errors(self.step.title), context.connections.vault(pod) as client:
+                try:
+                    if client.health().sealed and temporary_keys.unseal_keys:
+                        client.unseal(temporary_keys.unseal_keys)
+                except VaultError as error:
+                    if error.kind == "invalid":
+                        return Found()
+                    raise
+                return Found() if client.health().active else Absent(f"{pod} is not the leader yet")
+
+        context.wait_until(
+            lambda: tolerate_transient_errors(unseal_and_check_leader),
+            context.target.patience.vault_voters,
+            self.step.title,
+        )
+        with (
+            translate_vault_errors(self.step.title),
+            context.connections.vault(pod, temporary_keys.root_token) as client,
+        ):
+            try:
+                client.restore(self._read_snapshot_chunks(context), other_keys=True)
+            except VaultError as error:
+                if error.kind not in ("denied", "sealed"):
+                    raise
+        context.strongbox.update({TEMPORARY_KEYS: None})
+
+    def _read_snapshot_chunks(self, context: OperationContext) -> Iterable[bytes]:
+        if "copy" in self.settings:
+            return (bytes(chunk) for chunk in open_snapshot_store(context).read(str(self.settings["copy"])))
+        path = Path(str(self.settings["file"]))
+        with path.open("rb") as file:
+            if hashlib.file_digest(file, "sha256").hexdigest() != self.settings["sha256"]:
+                raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
+        return read_chunks(path)
+
+
+class VerifyVaultRestore(VaultOperation):
+    """Verify a restore by reading back the name that was written before the snapshot was taken."""
+
+    name = "vault.known"
+
+    def probe(self, context: OperationContext) -> Probe:
+        return Absent()
+
+    def perform(self, context: OperationContext) -> Result:
+        expected = str(self.settings["copy"])
+        with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
+            marker = str(client.find(MARKER_PATH).get("rules", "")).removeprefix("# ")
+            marker = marker or str(client.find(LEGACY_MARKER_PATH).get("copy", ""))
+        message = f"snapshot name recorded in the restored Vault: {marker or 'none'}"
+        return {"holds": marker == expected, "said": message}
+
+
+OPERATIONS = (SaveVaultSnapshot, RestoreVaultSnapshot, VerifyVaultRestore)

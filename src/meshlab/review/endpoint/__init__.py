@@ -1,1 +1,0 @@
-"""Review of the Kubernetes API endpoint. Start with `rules`."""

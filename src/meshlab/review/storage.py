@@ -1,0 +1,313 @@
+"""Review rules for disks, volumes and etcd storage."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.model.profiles import PROFILES
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.topology import Topology
+from meshlab.model.units import humanize_bytes, humanize_duration
+from meshlab.review.disks import find_data_disks
+from meshlab.review.interface import Finding, Severity, is_specified, join_names, review_rule
+from meshlab.review.raft_groups import find_etcd_groups
+
+ETCD_IOPS = 500
+"""Sequential IOPS that the etcd documentation recommends for a heavily loaded cluster."""
+VAULT_IOPS = 3000
+"""IOPS for a small Vault with integrated storage, from HashiCorp's validated design."""
+GIB = 2.0**30
+MAX_ETCD_QUOTA_BYTES = 8 * GIB
+"""The maximum that the etcd documentation suggests. etcd warns at startup about a larger quota."""
+DEFRAG_S_PER_GIB = 3.5
+"""How long defragmentation blocks a member. Users report 2 s for 0.95 GB, and 30 to 40 s for 8 GB."""
+
+
+@review_rule("disk-endurance-unknown", sources=["https://docs.anza.xyz/operations/requirements"])
+def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
+    """Flag disks of unspecified write endurance under blockchain nodes, which write continuously."""
+    for workload in topology.workloads:
+        if not workload.is_blockchain or workload.volume != "local":
+            continue
+        for name in (m for m in workload.machines if m in topology):
+            machine = topology.machine(name)
+            unrated = [d.name for d in find_data_disks(machine) if d.medium != "gp3" and not d.endurance]
+            if unrated or not is_specified(machine, "disks"):
+                yield Finding(
+                    "disk-endurance-unknown",
+                    "warning",
+                    (workload.name, name),
+                    f"disk write endurance is not specified for {name}, where {workload.name} writes continuously",
+                    "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
+                    f"machines {name}: disks {join_names(unrated) or 'are assumed'}: endurance",
+                    "Set the disk's `endurance` to the terabytes written (TBW) in its data sheet, "
+                    "and monitor the NVMe wear level.",
+                )
+
+
+@review_rule(
+    "disk-too-small", sources=["https://geth.ethereum.org/docs/getting-started/hardware-requirements"]
+)
+def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
+    """Flag local volumes that fill more than 85 % of a machine's data disks."""
+    from meshlab.model.scheduling import place
+
+    for machine in topology.machines:
+        pods = place(topology).pods_on(machine.name)
+        workloads = [w for w in map(topology.workload, pods) if w.local_storage()]
+        disks = find_data_disks(machine)
+        required_bytes = sum(w.local_storage(pods[w.name]) for w in workloads)
+        capacity_bytes = sum(disk.size for disk in disks)
+        if capacity_bytes and required_bytes > 0.85 * capacity_bytes:
+            yield Finding(
+                "disk-too-small",
+                "error" if required_bytes > capacity_bytes else "warning",
+                (machine.name, *(w.name for w in workloads)),
+                f"the volumes of {join_names([w.name for w in workloads])} need {humanize_bytes(required_bytes)} "
+                f"on {machine.name}, which has only "
+                f"{humanize_bytes(capacity_bytes)} for data",
+                "A full disk stops the pods that write to it, and some databases do not recover.",
+                f"machines {machine.name}: disks; workloads: storage",
+                "Use a larger disk, or prune the data.",
+            ).on((machine, "disks"), *((workload, "storage") for workload in workloads))
+
+
+@review_rule(
+    "volume-size-unstated",
+    sources=["https://kubernetes.io/docs/concepts/storage/persistent-volumes/#capacity"],
+)
+def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
+    """Flag volumes without an explicit size.
+
+    A volume cannot be shrunk, and a StatefulSet's claim template cannot be changed.
+    """
+    for workload in topology.workloads:
+        if workload.storage and is_specified(workload, "storage"):
+            continue
+        assumed = f"; {humanize_bytes(workload.storage)} was assumed" if workload.storage else ""
+        yield Finding(
+            "volume-size-unstated",
+            "info" if assumed else "warning",
+            (workload.name,),
+            f"the data volume of {workload.name} has no stated size{assumed}",
+            "A bring-up needs the size, and capacity checks cannot tell whether the data fits.",
+            f"workloads {workload.name}: storage",
+            "Set `storage` on the workload.",
+        )
+    regions = {site.name for site in topology.sites if site.place == "aws-region"}
+    instances = (machine for machine in topology.machines if machine.site in regions)
+    if unsized := tuple(
+        instance.name for instance in instances if not any(disk.system for disk in instance.disks)
+    ):
+        yield Finding(
+            "volume-size-unstated",
+            "info",
+            unsized,
+            f"no root volume size is stated for {join_truncated(unsized)}",
+            "A bring-up on AWS needs the size, and cost estimates omit these volumes.",
+            "machines: disks",
+            "List a disk with `system: true` and its `size` for each instance.",
+        )
+
+
+@review_rule(
+    "etcd-disk-too-few-iops",
+    sources=[
+        "https://etcd.io/docs/v3.6/op-guide/hardware/#disks",
+        "https://developer.hashicorp.com/validated-designs/vault-solution-design-guides-vault-enterprise",
+    ],
+)
+def check_etcd_disk_iops(topology: Topology) -> Iterator[Finding]:
+    """Flag volumes with too few provisioned IOPS for etcd, plus Vault if it shares the disk."""
+    vault_voters = {
+        name for group in topology.raft_groups if group.engine == "hashicorp" for name in group.voters
+    }
+    for group in find_etcd_groups(topology):
+        for voter in (name for name in group.voters if name in topology):
+            machine = topology.machine(voter)
+            disk = next((disk for disk in machine.disks if disk.system or len(machine.disks) == 1), None)
+            shared_with_vault = voter in vault_voters and len(machine.disks) == 1
+            required_iops = VAULT_IOPS + ETCD_IOPS if shared_with_vault else ETCD_IOPS
+            if (
+                disk is None
+                or not disk.iops
+                or disk.iops >= required_iops
+                or not is_specified(machine, "disks")
+            ):
+                continue
+            yield Finding(
+                "etcd-disk-too-few-iops",
+                "warning",
+                (group.name, voter),
+                f"{disk.name} on {voter} is limited to {disk.iops:,} IOPS; "
+                + (
+                    f"etcd and Vault together need {required_iops:,}"
+                    if shared_with_vault
+                    else f"etcd under load needs {required_iops:,}"
+                ),
+                "Cloud volumes throttle excess I/O, which delays Raft heartbeats and triggers leader "
+                "elections under load.",
+                f"machines {voter}: disks {disk.name}: iops {disk.iops}",
+                f"Provision {max(required_iops, 3000):,} IOPS (gp3 includes 3,000)"
+                + (", or give Vault its own disk." if shared_with_vault else "."),
+            )
+
+
+@review_rule(
+    "etcd-disk-too-slow",
+    sources=[
+        "https://etcd.io/docs/v3.6/faq/#what-does-the-etcd-warning-failed-to-send-out-heartbeat-on-time-mean"
+    ],
+)
+def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
+    """Flag etcd disks whose p99 fsync latency exceeds the recommended 10 ms."""
+    for group in find_etcd_groups(topology):
+        for voter in (v for v in group.voters if v in topology):
+            machine = topology.machine(voter)
+            p99_s = machine.fsync.quantile(0.99)
+            if p99_s > 0.010:
+                yield Finding(
+                    "etcd-disk-too-slow",
+                    "warning",
+                    (group.name, voter),
+                    f"fsync on {voter} takes {p99_s * 1000:.3g} ms (p99); etcd needs under 10 ms",
+                    "Every etcd write waits for fsync on a majority of members; slow disks delay "
+                    "heartbeats and cause elections.",
+                    f"machines {voter}: system disk fsync",
+                    "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk.",
+                ).on((machine, "disks"))
+
+
+@review_rule(
+    "etcd-quota",
+    sources=[
+        "https://etcd.io/docs/v3.6/dev-guide/limit/",
+        "https://etcd.io/docs/v3.6/op-guide/maintenance/#defragmentation",
+        "https://github.com/etcd-io/etcd/issues/9222",
+    ],
+)
+def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
+    """Compare the etcd quota with the disk size and the recommended maximum."""
+    for group in find_etcd_groups(topology):
+        if not group.quota:
+            continue
+        machines = [topology.machine(name) for name in group.voters if name in topology]
+        undersized = [
+            m.name for m in machines if m.disks and group.quota > max(disk.size for disk in m.disks)
+        ]
+        defrag_time = f"{group.quota / GIB * DEFRAG_S_PER_GIB:.0f} s"
+        severity: Severity
+        if undersized:
+            severity = "error"
+            message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the disk size"
+        elif group.quota > MAX_ETCD_QUOTA_BYTES:
+            severity = "warning"
+            message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the recommended {humanize_bytes(MAX_ETCD_QUOTA_BYTES)}"
+        else:
+            severity = "info"
+            message = (
+                f"checked: the {group.name} quota of {humanize_bytes(group.quota)} is within etcd's limits"
+            )
+        yield Finding(
+            "etcd-quota",
+            severity,
+            (group.name, *undersized),
+            message,
+            "At the quota, etcd rejects writes until you compact, defragment and disarm the alarm. Only "
+            f"defragmentation frees space, and it blocks the member for about {defrag_time} with a full database.",
+            f"raft-groups {group.name}: quota {humanize_bytes(group.quota)}",
+            "Keep the quota at 8 GiB or less and alert at 80 %. Defragment one member at a time, leader last "
+            "(talosctl etcd defrag). Move events to a separate etcd before the database grows too large.",
+        )
+
+
+@review_rule(
+    "etcd-shares-its-disk",
+    sources=[
+        "https://etcd.io/docs/v3.6/op-guide/hardware/#disks",
+        "https://github.com/piraeusdatastore/piraeus-operator/issues/844",
+    ],
+)
+def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
+    """Flag workloads that write to etcd's disk and so delay its fsync calls."""
+    writers = [(w.name, w.machines) for w in topology.workloads if w.is_blockchain and w.volume == "local"]
+    writers += [(a.name, a.machines) for a in topology.applications if a.local_storage()]
+    for group in find_etcd_groups(topology):
+        for voter in (name for name in group.voters if name in topology):
+            machine = topology.machine(voter)
+            colocated = [name for name, machines in writers if voter in machines]
+            if not colocated or len(machine.disks) != 1 or not is_specified(machine, "disks"):
+                continue
+            yield Finding(
+                "etcd-shares-its-disk",
+                "warning",
+                (group.name, voter, *colocated),
+                f"etcd shares disk {machine.disks[0].name} on {voter} with {join_names(colocated)}",
+                "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
+                f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
+                "Move these workloads to a separate disk or a worker, so that no pod writes to etcd's disk.",
+            )
+
+
+@review_rule(
+    "grace-too-short",
+    sources=[
+        "https://github.com/ethereum/go-ethereum/issues/24416",
+        "https://gist.github.com/yorickdowne/27d4a96174562377d86e4df5d8de654f",
+        "https://github.com/hashicorp/vault-helm/blob/v0.34.1/values.yaml",
+    ],
+)
+def check_grace_period(topology: Topology) -> Iterator[Finding]:
+    """Flag termination grace periods that are too short for a workload to flush its database."""
+    for workload in topology.workloads:
+        shutdown_s = PROFILES[workload.role].shutdown
+        if (
+            not workload.grace_period
+            or workload.grace_period >= shutdown_s
+            or not is_specified(workload, "grace-period")
+        ):
+            continue
+        yield Finding(
+            "grace-too-short",
+            "warning",
+            (workload.name,),
+            f"{workload.name} has a termination grace period of {humanize_duration(workload.grace_period)}, but may need "
+            f"{humanize_duration(shutdown_s)} to stop",
+            "Blockchain clients flush gigabytes of state on SIGTERM. If killed first, they restart with a corrupt "
+            "database that takes hours to repair.",
+            f"workloads {workload.name}: grace-period {humanize_duration(workload.grace_period)}",
+            f"Set terminationGracePeriodSeconds and the drain timeout to at least {shutdown_s:.0f} s.",
+        )
+
+
+@review_rule(
+    "single-replica-local-disk", sources=["https://kubernetes.io/docs/concepts/storage/volumes/#local"]
+)
+def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
+    """Flag single replicas on local volumes, which cannot be rescheduled while their node is down."""
+    for workload in topology.all_workloads:
+        local = any(claim.type == "local" for claim in workload.claims)
+        if (
+            not local
+            or len(workload.bound) != 1
+            or workload.role == "vault"
+            or workload.controller in ("daemonset", "job")
+        ):
+            continue
+        machine = workload.bound[0] or "its node"
+        recovery = (
+            f"resync: {PROFILES[workload.role].resync_effort}"
+            if workload.role
+            else "be restored from a backup"
+        )
+        yield Finding(
+            "single-replica-local-disk",
+            "warning",
+            (workload.name, *workload.machines),
+            f"{workload.name} has one replica on a local disk, so it is down whenever {machine} is down",
+            "A pod with a local volume cannot be rescheduled, so it waits for its node's repair. After a disk failure "
+            f"it must {recovery}.",
+            f"workloads {workload.name}: replicas 1, volume local on {machine}",
+            "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
+            "and a spare machine on site, and document the recovery time.",
+        ).on(*([] if workload.role else [(workload, "volume")]))

@@ -1,1 +1,0 @@
-"""Review of disk capacity, performance and endurance. Start with `rules`."""

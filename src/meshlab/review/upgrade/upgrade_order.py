@@ -1,0 +1,159 @@
+"""Parse the target versions of an upgrade and order the steps that reach them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+from meshlab.model.errors import InputError, Problem
+from meshlab.model.suggestions import suggest_names
+from meshlab.model.topology import Topology
+from meshlab.review.compatibility import (
+    Version,
+    format_version,
+    load_compatibility_ranges,
+    parse_version,
+)
+from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
+from meshlab.review.upgrade.interface import UpgradeStep
+from meshlab.review.upgrade.software import UPGRADE_POLICIES, UpgradePolicy
+
+_TARGET_PATTERN = re.compile(r"\s*([\w-]+)\s*=\s*v?(\d{1,4}\.\d{1,4}(?:\.\d{1,4})?)\s*")
+TARGETS_EXAMPLE = "talos=1.14,kubernetes=1.37"
+
+
+def parse_targets(topology: Topology, text: str) -> Mapping[str, Version]:
+    """Parse target versions such as ``talos=1.14,kubernetes=1.37.2``. A two-part version means its latest patch.
+
+    Raises
+    ------
+    InputError
+        A product or version is unknown, a target is a downgrade, or the current version is unspecified.
+        The error lists all problems.
+    """
+    targets: dict[str, Version] = {}
+    problems = []
+    for part in text.split(","):
+        match = _TARGET_PATTERN.fullmatch(part)
+        name, version = (match[1].lower(), parse_version(match[2])) if match else ("", ())
+        if not match:
+            error = f"expected SOFTWARE=VERSION, got {part.strip()[:80]!r}", f"for example {TARGETS_EXAMPLE}"
+        elif name not in UPGRADE_POLICIES:
+            suggestions = suggest_names(name, UPGRADE_POLICIES)
+            known = f"known: {', '.join(sorted(UPGRADE_POLICIES))}"
+            error = (
+                f"unknown software {name!r}",
+                f"did you mean {suggestions[0]!r}?" if suggestions else known,
+            )
+        elif name in targets:
+            error = f"{name} is listed twice", ""
+        else:
+            error = _validate_target(
+                UPGRADE_POLICIES[name], UPGRADE_POLICIES[name].get_version(topology), version
+            )
+            targets[name] = version
+        if error[0]:
+            problems.append(Problem("--to", 0, 0, *error))
+    if problems:
+        raise InputError(problems)
+    return targets
+
+
+def _validate_target(policy: UpgradePolicy, current: Version, version: Version) -> tuple[str, str]:
+    """Return an error message and a hint, or two empty strings if the target is valid."""
+    title = policy.title
+    if not current:
+        return f"the spec does not specify the current {title} version", policy.missing_version_hint
+    if version < current[: len(version)]:
+        return (
+            f"{title} {format_version(version)} is older than the current {format_version(current)}: {policy.no_downgrade_reason}",
+            policy.source,
+        )
+    if version[:2] > policy.newest:
+        return (
+            f"unknown {title} version {format_version(version)}; the newest known is {format_version(policy.newest)}",
+            "meshlab has no release notes for that version",
+        )
+    return "", ""
+
+
+def plan_upgrade_steps(
+    topology: Topology, targets: Mapping[str, Version]
+) -> Iterator[tuple[UpgradeStep, Topology]]:
+    """Yield the steps in order, each with the design as it is before that step.
+
+    No minor release is skipped if the vendor forbids it. The next step is the first candidate that keeps all
+    versions compatible according to `data/versions.csv`. So Omni usually precedes Talos, and Talos precedes
+    Kubernetes, unless the running Kubernetes is too old for the new Talos.
+    """
+    versions = {name: UPGRADE_POLICIES[name].get_version(topology) for name in UPGRADE_POLICIES}
+    while True:
+        candidates = [
+            UpgradeStep(
+                name,
+                versions[name],
+                _choose_next_version(UPGRADE_POLICIES[name], versions[name], targets[name]),
+            )
+            for name in UPGRADE_POLICIES
+            if name in targets
+            and versions[name] != targets[name]
+            and _needs_upgrade(targets[name], versions[name])
+        ]
+        if not candidates:
+            return
+        compatible = [step for step in candidates if _are_compatible(versions | {step.software: step.after})]
+        step = (compatible or candidates)[0]
+        if step.software == "talos" and not topology.versions.etcd:
+            before = find_bundled_etcd(step.before)
+            after = find_bundled_etcd(step.after)
+            if before and after and before != after:
+                step = replace(step, brings=(UpgradeStep("etcd", before, after),))
+        yield step, topology
+        versions[step.software] = step.after
+        topology = apply_upgrade_step(topology, step)
+
+
+def apply_upgrade_step(topology: Topology, step: UpgradeStep) -> Topology:
+    """Return the design after a step."""
+    if step.software not in ("talos", "kubernetes", "etcd", "omni"):
+        return topology
+    changes: dict[str, Any] = {step.software: f"v{format_version(step.after)}"}
+    return replace(topology, versions=replace(topology.versions, **changes))
+
+
+def _needs_upgrade(target: Version, current: Version) -> bool:
+    """Return whether the target is newer. Any patch satisfies a two-part target."""
+    return target > current[: len(target)]
+
+
+def _choose_next_version(policy: UpgradePolicy, current: Version, target: Version) -> Version:
+    if not policy.sequential_minors or target[:2] <= (current[0], current[1] + 1):
+        return target
+    return current[0], current[1] + 1
+
+
+def _are_compatible(versions: Mapping[str, Version]) -> bool:
+    """Return whether the versions violate no known compatibility range."""
+    for product, dependency in (
+        ("talos", "kubernetes"),
+        ("talos", "omni"),
+        ("omni", "talos"),
+        ("talos", "etcd"),
+    ):
+        version = versions[product]
+        dependency_version = versions[dependency]
+        rows = [
+            row
+            for row in load_compatibility_ranges()
+            if (row.subject, row.dependency) == (product, dependency) and row.version <= version[:2]
+        ]
+        if (
+            version
+            and dependency_version
+            and rows
+            and not max(rows, key=lambda row: row.version).includes(dependency_version)
+        ):
+            return False
+    return True

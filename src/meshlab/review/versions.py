@@ -1,0 +1,225 @@
+"""Review rules for outdated or incompatible software versions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.model.components import RaftGroup
+from meshlab.model.topology import Topology
+from meshlab.review.compatibility import (
+    find_compatibility_range,
+    format_version,
+    load_compatibility_ranges,
+    parse_image,
+    parse_version,
+)
+from meshlab.review.interface import Finding, is_specified, review_rule
+from meshlab.review.raft_groups import find_etcd_groups
+
+OMNI_DIRECT_ACCESS_VERSION = (1, 7)
+
+
+@review_rule(
+    "chain-client-too-old",
+    sources=[
+        "https://github.com/anza-xyz/agave/wiki/version-floor.json",
+        "https://github.com/ethereum/go-ethereum/releases/tag/v1.16.7",
+        "https://github.com/tronprotocol/java-tron/issues/3964",
+    ],
+)
+def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
+    """Flag blockchain clients that predate the latest hard fork and so stop syncing at it."""
+    for workload in topology.workloads:
+        name, version = parse_image(workload.image)
+        row = find_compatibility_range(workload.role, name)
+        if row is None or not version or row.includes(version) or not is_specified(workload, "image"):
+            continue
+        yield Finding(
+            "chain-client-too-old",
+            "error",
+            (workload.name,),
+            f"{workload.name} runs {name} {format_version(version)}, but mainnet has required {format_version(row.lowest)} since "
+            f"{row.since}",
+            "An outdated client rejects the first block after a hard fork: it keeps responding but stops syncing, and "
+            "may need a full resync.",
+            f"workloads {workload.name}: image {workload.image}; source: {row.source}",
+            f"Upgrade to {name} {format_version(row.lowest)} or later, and watch its releases for fork dates.",
+        )
+
+
+@review_rule("image-not-published", sources=["https://github.com/anza-xyz/agave/pull/10479"])
+def check_image_not_published(topology: Topology) -> Iterator[Finding]:
+    """Flag image versions that the vendor does not publish."""
+    for workload in topology.workloads:
+        repository = workload.image.partition("@")[0].rpartition(":")[0].removeprefix("docker.io/")
+        version = parse_image(workload.image)[1]
+        row = find_compatibility_range("image", repository)
+        if row is None or not version or row.includes(version) or not is_specified(workload, "image"):
+            continue
+        yield Finding(
+            "image-not-published",
+            "error",
+            (workload.name,),
+            f"{workload.name} uses {workload.image}, but {repository} has no images after {format_version(row.highest)}",
+            "The pod will be stuck in ImagePullBackOff, which blocks bring-up.",
+            f"workloads {workload.name}: image {workload.image}; source: {row.source}",
+            "Build the image, push it to your registry and update `image`; see docs/bring-up.md.",
+        )
+
+
+@review_rule(
+    "etcd-too-old",
+    sources=[
+        "https://kubernetes.io/docs/tasks/administer-cluster/configure-upgrade-etcd/",
+        "https://github.com/kubernetes/kubernetes/pull/124465",
+        "https://docs.siderolabs.com/talos/v1.14/getting-started/what's-new-in-talos",
+    ],
+)
+def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
+    """Flag a pinned etcd version that Kubernetes or Talos no longer supports."""
+    pinned = parse_version(topology.versions.etcd)
+    talos = parse_version(topology.versions.talos)
+    rows = [
+        row
+        for row in load_compatibility_ranges()
+        if row.dependency == "etcd" and row.version <= talos and not row.includes(pinned)
+    ]
+    if not pinned or not rows:
+        return
+    row = max(rows, key=lambda row: row.lowest)
+    required_by = f"Talos {format_version(row.version)}" if row.subject == "talos" else "Kubernetes"
+    for group in find_etcd_groups(topology):
+        yield Finding(
+            "etcd-too-old",
+            "warning",
+            (group.name,),
+            f"etcd {topology.versions.etcd} is older than {format_version(row.lowest)}, the minimum for {required_by}",
+            "Older etcd releases lack features that Talos and the API server need; some lose or corrupt data.",
+            f"versions: etcd {topology.versions.etcd}; source: {row.source}",
+            "Remove `versions.etcd` to use the version bundled with Talos.",
+        )
+
+
+@review_rule(
+    "kubernetes-talos-mismatch",
+    sources=[
+        "https://docs.siderolabs.com/talos/v1.13/getting-started/support-matrix",
+        "https://github.com/siderolabs/terraform-provider-talos/issues/228",
+        "https://github.com/siderolabs/talos/issues/11198",
+    ],
+)
+def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
+    """Flag a Kubernetes version outside the six minor releases that the Talos version supports."""
+    versions = topology.versions
+    talos = parse_version(versions.talos)[:2]
+    kubernetes = parse_version(versions.kubernetes)[:2]
+    rows = {
+        row.version: row
+        for row in load_compatibility_ranges()
+        if (row.subject, row.dependency) == ("talos", "kubernetes")
+    }
+    machines = tuple(machine.name for machine in topology.machines)
+    reason = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
+    evidence = f"versions: talos {versions.talos}, kubernetes {versions.kubernetes}; "
+    row = rows.get(talos)
+    if row is None:
+        yield Finding(
+            "kubernetes-talos-mismatch",
+            "info",
+            machines,
+            f"meshlab has no Kubernetes compatibility data for Talos {versions.talos}",
+            reason,
+            evidence
+            + f"meshlab has data for Talos {format_version(min(rows))} to {format_version(max(rows))}",
+            "Check the support matrix in the documentation of that Talos release.",
+        )
+    elif not row.includes(kubernetes):
+        # An importer records an assumed version in the `gaps` of an arbitrary component.
+        assumed = any(
+            not is_specified(component, key)
+            for component in topology
+            for key in ("talos", "kubernetes", "versions")
+        )
+        compatible = [
+            format_version(version) for version, other in sorted(rows.items()) if other.includes(kubernetes)
+        ]
+        yield Finding(
+            "kubernetes-talos-mismatch",
+            "info" if assumed else "error",
+            machines,
+            f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, only {format_version(row.lowest)} to "
+            f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
+            reason,
+            evidence + f"data/versions.csv: {row.source}",
+            f"Use Kubernetes {format_version(row.highest)}"
+            + (f", or Talos {compatible[0]} to {compatible[-1]}." if compatible else "."),
+        )
+
+
+@review_rule(
+    "omni-asks-through-masters",
+    sources=[
+        "https://github.com/siderolabs/omni/issues/2256",
+        "https://github.com/siderolabs/omni/pull/2507",
+    ],
+)
+def check_omni_worker_access(topology: Topology) -> Iterator[Finding]:
+    """Flag Omni versions that reach machines through control-plane nodes instead of directly."""
+    omni = topology.orchestrator
+    version = topology.versions.omni
+    parsed_version = parse_version(version)
+    if omni is None or not parsed_version or parsed_version >= OMNI_DIRECT_ACCESS_VERSION:
+        return
+    yield Finding(
+        "omni-asks-through-masters",
+        "warning",
+        (omni.name,),
+        f"Omni {version} proxies through control-plane nodes in turn; if one is down, healthy nodes appear down",
+        "Requests through the failed node time out, so operations that need the healthy nodes are refused.",
+        f"versions: omni {version}; since 1.7 Omni contacts each machine directly",
+        "Upgrade Omni to 1.7 or later; `meshlab review --to omni=1.7` lists the steps.",
+    )
+
+
+@review_rule(
+    "raft-without-pre-vote",
+    sources=[
+        "https://github.com/hashicorp/raft/pull/530",
+        "https://github.com/hashicorp/vault/pull/28218",
+        "https://blog.cloudflare.com/a-byzantine-failure-in-the-real-world/",
+    ],
+)
+def check_raft_without_pre_vote(topology: Topology) -> Iterator[Finding]:
+    """Flag Raft groups without pre-vote, in which a reconnecting member forces a healthy leader to step down."""
+    for group in topology.raft_groups:
+        reason = "" if group.prevote else "prevote false"
+        reason = reason or _describe_outdated_vault(topology, group)
+        if not reason or len(group.voters) < 2:
+            continue
+        yield Finding(
+            "raft-without-pre-vote",
+            "warning",
+            (group.name, *group.voters),
+            f"{group.name} runs without Raft pre-vote: {reason}",
+            "Without pre-vote, a partitioned member keeps raising its Raft term, and forces a "
+            "healthy leader to step down when it returns. "
+            "One bad link out of three can prevent stable leadership.",
+            f"raft-groups {group.name}: {reason}",
+            "Use a version with pre-vote enabled: OpenBao 2.1+, Vault 1.18+ or etcd 3.5+.",
+        )
+
+
+def _describe_outdated_vault(topology: Topology, group: RaftGroup) -> str:
+    """Describe a Vault image in the group that predates pre-vote, or return "" if there is none."""
+    for workload in topology.workloads:
+        name, version = parse_image(workload.image)
+        row = find_compatibility_range("pre-vote", name)
+        if (
+            workload.group == group.name
+            and row
+            and version
+            and not row.includes(version)
+            and is_specified(workload, "image")
+        ):
+            return f"{workload.image} is older than {name} {format_version(row.lowest)}"
+    return ""

@@ -1,1 +1,0 @@
-"""Review of software versions against `data/versions.csv`. Start with `rules`."""

@@ -1,0 +1,606 @@
+"""Discrete-event simulation of a Raft group with independent clocks, disks and link delays.
+
+Each message and each synchronous write is an event, but only while something is changing. `quiescence` skips
+routine heartbeats, and members sleep while they cannot reach a quorum. An uneventful year therefore costs
+nothing.
+
+Work is ordered as in etcd (server/etcdserver/raft.go): a leader sends while it writes, and other members write
+first. Messages received during a write go into the next batch. Messages in one direction stay in order, and a
+paused process receives its messages when it resumes.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING
+
+from meshlab.simulate.raft.member import RaftMember
+from meshlab.simulate.raft.membership import MembershipError
+from meshlab.simulate.raft.messages import (
+    NOBODY,
+    ChangeKind,
+    ConfChange,
+    HardState,
+    MemberChange,
+    Membership,
+    MessageType,
+    RaftEntry,
+    RaftMessage,
+    RaftSnapshot,
+)
+from meshlab.simulate.raft.quorum import VoteResult
+from meshlab.simulate.raft.ready import RawNode, Ready, UnknownPeer
+from meshlab.simulate.raft.settings import RaftSettings
+from meshlab.simulate.raft.state import ProposalDropped, RaftRole
+from meshlab.simulate.raft.storage import RaftStorage
+from meshlab.simulate.raft.timed import quiescence
+from meshlab.simulate.raft.timed.election_recorder import ElectionRecorder, RoleSnapshot
+from meshlab.simulate.raft.timed.environment import ActionQueue, ElectionEvent, Leadership, RaftEnvironment
+from meshlab.simulate.raft.timed.host import RaftHost
+
+if TYPE_CHECKING:
+    import numpy as np
+
+_FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
+_EPS = 1e-9
+
+
+class TimedGroup:
+    """One Raft group in one replicate.
+
+    Parameters
+    ----------
+    environment
+        The members, their connectivity and their delays.
+    settings
+        The settings of every member, in ticks.
+    tick
+        Seconds per tick. Each member's clock has its own phase.
+    leader
+        The leader at time 0. If empty, a random electable member.
+    fast_forward
+        Ticks that a restarted member skips if it has an active peer.
+    retention_s
+        How long entries are retained for a lagging follower before it needs a snapshot.
+    transfer
+        Seconds to send a snapshot, in addition to the message delay.
+    """
+
+    writes_first = False
+    """Whether a leader also persists its entries before sending them."""
+    timer_survives_term = False
+    """Whether a follower's timer keeps running when it learns of a newer term."""
+
+    def __init__(
+        self,
+        environment: RaftEnvironment,
+        settings: RaftSettings,
+        tick: float,
+        rng: np.random.Generator,
+        *,
+        leader: str = "",
+        fast_forward: int = 0,
+        phases: dict[str, float] | None = None,
+        retention_s: float = math.inf,
+        transfer: float = 0.0,
+    ) -> None:
+        self.environment = environment
+        self.settings = settings
+        self.tick = tick
+        self.rng = rng
+        self.fast_forward = min(fast_forward, settings.election - 1)
+        self.retention_s = retention_s  # log retention in seconds
+        self.transfer = transfer
+        self.queue = ActionQueue()
+        self.recorder = ElectionRecorder()
+        self.hosts: dict[int, RaftHost] = {}
+        self.members: dict[str, RaftHost] = {}
+        self._ids = {name: member_id for member_id, name in enumerate(environment.members, 1)}
+        self._last_arrival: dict[tuple[int, int], float] = {}
+        self._open_links: set[tuple[int, int]] = set()
+        self._connected: dict[int, list[RaftHost]] = {}
+        self.dirty = True  # whether `_update_hosts` has work to do
+        self._create_hosts(phases or {})
+        self._start(leader)
+
+    def run(self, horizon: float) -> tuple[list[Leadership], list[ElectionEvent]]:
+        """Simulate `horizon` seconds and return the leaderships and election events."""
+        self.queue.run(horizon, self._update_hosts)
+        for host in self.hosts.values():
+            self.recorder.end_leadership(host, math.inf)
+        return self.recorder.leaderships, self.recorder.log
+
+    # --- initialisation
+
+    def _create_hosts(self, phases: dict[str, float]) -> None:
+        """Create an established group: all members are in term 1 with the same configuration and log."""
+        voters = tuple(self._ids[name] for name in self.environment.voters_at(0.0))
+        learners = tuple(member_id for member_id in self._ids.values() if member_id not in voters)
+        snapshot = RaftSnapshot(1, 1, Membership(voters, (), learners))
+        for name, member_id in self._ids.items():
+            storage = RaftStorage()
+            storage.apply_snapshot(snapshot)
+            storage.hard = HardState(1, NOBODY, 1)
+            phase = phases.get(name, float(self.rng.random()) * self.tick)
+            node = RawNode(RaftMember(member_id, self.settings, storage, self._draw_timeout, applied=1))
+            host = RaftHost(member_id, name, phase, storage, node, applied=1)
+            host.up = self.environment.running[name].at(0.0)
+            self.hosts[member_id] = self.members[name] = host
+
+    def _start(self, leader: str) -> None:
+        environment = self.environment
+        self._refresh_links(0.0)
+        active = [v for v in environment.voters_at(0.0) if environment.is_active(v, 0.0)]
+        electable = [
+            v for v in active if len(environment.list_connected_voters(v, 0.0)) >= environment.quorum_at(0.0)
+        ]
+        chosen = leader if leader in electable else ""
+        if electable and not chosen:
+            chosen = electable[int(self.rng.integers(len(electable)))]
+        for host in self.hosts.values():
+            host.last_tick = self.tick_at(host, 0.0)
+            host.frozen = environment.frozen[host.name].at(0.0)
+        if chosen:
+            first = self.hosts[self._ids[chosen]]
+            quiescence.install_leader(first, list(self.hosts.values()))
+            for host in self.hosts.values():
+                if host is not first and host.is_active and self.reaches(first, host):
+                    host.member.lead = first.member_id
+                    host.node.sync_state()
+                    host.steady_leader = first
+            self.recorder.record_initial_leader(first)
+        for host in self.hosts.values():
+            if host.is_active and host.steady_leader is None:
+                self.arm(host, 0.0)
+        self._update_hosts(0.0)
+        for time in environment.list_change_times():
+            self.queue.add(time, self._apply_environment)
+
+    # --- environment changes
+
+    def _refresh_links(self, now: float) -> None:
+        """Cache the open links until the next environment change."""
+        self._connected.clear()
+        flows = self.environment.flows.items()
+        self._open_links = {(self._ids[a], self._ids[b]) for (a, b), track in flows if track.at(now)}
+
+    def reaches(self, sender: RaftHost, host: RaftHost) -> bool:
+        """Return whether messages from `sender` currently reach `host`."""
+        return (sender.member_id, host.member_id) in self._open_links
+
+    def list_connected(self, host: RaftHost) -> list[RaftHost]:
+        """Return the members with two-way connectivity to `host`, including itself."""
+        connected = self._connected.get(host.member_id)
+        if connected is None:
+            connected = [
+                other
+                for other in self.hosts.values()
+                if other is host
+                or (
+                    other.is_active
+                    and host.is_active
+                    and self.reaches(host, other)
+                    and self.reaches(other, host)
+                )
+            ]
+            self._connected[host.member_id] = connected
+        return connected
+
+    def could_win(self, host: RaftHost, supporters: Collection[RaftHost]) -> bool:
+        """Return whether `supporters` form a quorum in the configuration that `host` knows."""
+        voters = host.member.configuration.voters
+        granting = {other.member_id for other in supporters}
+        return voters.tally({member_id: member_id in granting for member_id in voters.ids}) is VoteResult.WON
+
+    def _apply_environment(self, now: float) -> None:
+        if now > 0:
+            quiescence.apply_background_write(self, now)
+        self.dirty = True
+        self._refresh_links(now)
+        for host in self.hosts.values():
+            running = self.environment.running[host.name].at(now)
+            if host.up and not running:
+                self._stop(host, now)
+            elif running and not host.up:
+                self._restart(host, now)
+            frozen = self.environment.frozen[host.name].at(now)
+            if frozen and not host.frozen:
+                self.advance_clock(host, now)
+                host.frozen = True
+                self.disarm(host)
+            elif host.frozen and not frozen:
+                self._resume(host, now)
+        self._connected.clear()
+        for host in self.hosts.values():
+            if host.is_leader and host.is_active:
+                self._reconcile_voters(host, now)
+
+    def _stop(self, host: RaftHost, now: float) -> None:
+        self.advance_clock(host, now)
+        successor = (
+            self._pick_successor(host, now) if now in self.environment.leaving.get(host.name, ()) else None
+        )
+        self.recorder.end_leadership(host, now)
+        if successor is not None:
+            self.recorder.record(
+                now, host, "transfer", f"{host.name} transfers leadership to {successor.name}"
+            )
+            host.member.step(RaftMessage(MessageType.TRANSFER_LEADER, sender=successor.member_id))
+            # MsgTimeoutNow is already in flight when the machine shuts down.
+            for message in host.member.outbox:
+                if message.kind is MessageType.TIMEOUT_NOW:
+                    self.schedule_delivery(
+                        host, successor, message, now + self.environment.delay(host.name, successor.name, now)
+                    )
+        host.up = False
+        host.incarnation += 1
+        self.disarm(host)
+        host.writing = host.asleep = False
+        host.backlog.clear()
+        host.steady_leader = None
+
+    def _pick_successor(self, host: RaftHost, now: float) -> RaftHost | None:
+        """Return an up-to-date voter to take over from a leader that is shutting down."""
+        if not host.is_leader:
+            return None
+        last = host.member.log.last_index
+        voters = host.member.configuration.voters.ids
+        for other in self.hosts.values():
+            progress = host.member.followers.get(other.member_id)
+            if (
+                other.steady_leader is host
+                and other.member_id in voters
+                and progress
+                and progress.match == last
+            ):
+                return other
+        return None
+
+    def _restart(self, host: RaftHost, now: float) -> None:
+        """Start a new process on the existing storage. Like etcd, it fast-forwards its timer if a peer is active."""
+        host.up = True
+        host.phase = now
+        host.boot(
+            RawNode(
+                RaftMember(
+                    host.member_id, self.settings, host.storage, self._draw_timeout, applied=host.applied
+                )
+            )
+        )
+        host.last_tick = self.tick_at(host, now)
+        host.responding.clear()
+        host.last_response.clear()
+        peers = (p for p in self.environment.voters_at(now) if p != host.name)
+        if any(self.environment.are_connected(peer, host.name, now) for peer in peers):
+            host.member.election_elapsed = self.fast_forward
+        self.arm(host, now)
+
+    def _resume(self, host: RaftHost, now: float) -> None:
+        """Resume a paused process. It has counted no ticks, and now receives its queued messages."""
+        host.frozen = False
+        host.last_tick = self.tick_at(host, now)
+        for leader in self.hosts.values():
+            sent_heartbeats = leader is not host and leader.is_leader and leader.is_active
+            if sent_heartbeats and self.reaches(leader, host):
+                host.backlog.append(
+                    self._make_delivery(leader, host, quiescence.build_heartbeat(leader, host))
+                )
+        backlog, host.backlog = host.backlog, []
+        for action in backlog:
+            action(now)
+        self.arm(host, now)
+
+    def _reconcile_voters(self, leader: RaftHost, now: float) -> None:
+        """Propose the next promotion or demotion needed to match the environment's voters."""
+        member = leader.member
+        if member.pending_change > member.log.applied or member.configuration.voters.joint:
+            return
+        voters = member.configuration.voters.incoming
+        for host in self.hosts.values():
+            should_vote = self.environment.voting[host.name].at(now)
+            if should_vote == (host.member_id in voters):
+                continue
+            kind = ChangeKind.ADD if should_vote else ChangeKind.LEARNER
+            change = ConfChange((MemberChange(kind, host.member_id),), simple=True)
+            try:
+                member.create_changer().apply(change)
+            except MembershipError:  # the last voter cannot be demoted
+                continue
+            self.step(
+                leader,
+                RaftMessage(
+                    MessageType.PROP, sender=leader.member_id, entries=(RaftEntry(0, 0, change=change),)
+                ),
+                now,
+            )
+            return
+
+    # --- after every event
+
+    def _update_hosts(self, now: float) -> None:
+        """Detect lost leader contact, schedule heartbeats and wake members that can now win an election."""
+        if not self.dirty:
+            return
+        self.dirty = False
+        hosts = self.hosts.values()
+        for host in hosts:
+            if host.steady_leader is not None and not quiescence.receives_heartbeats(
+                self, host, host.steady_leader
+            ):
+                self.on_leader_lost(host, now)
+        for host in hosts:
+            if host.is_leader:
+                self.update_leader(host, now)
+            elif not host.is_active:
+                continue
+            elif host.asleep and self.is_worth_campaigning(host):
+                self._wake(host, now)
+
+    def is_worth_campaigning(self, host: RaftHost) -> bool:
+        """Return whether a campaign by `host` needs to be simulated.
+
+        It cannot win while too few voters are reachable, or while they hold a leader's lease. With PreVote,
+        such a campaign has no effect. Without PreVote, campaigns are skipped only if no voter at all can win.
+        """
+        if not self.settings.prevote:
+            return any(
+                self.could_win(other, self.list_connected(other))
+                for other in self.hosts.values()
+                if other.is_active
+            )
+        around = self.list_connected(host)
+        return self.could_win(host, [other for other in around if other is host or self.may_grant(other)])
+
+    def may_grant(self, host: RaftHost) -> bool:
+        """Return whether a voter would vote for a candidate whose log is up to date."""
+        return not self.settings.check_quorum or (host.steady_leader is None and not host.is_leader)
+
+    def _wake(self, host: RaftHost, now: float) -> None:
+        """Resume a sleeping member's timer as if it had campaigned every `timeout` ticks."""
+        host.asleep = False
+        elapsed_ticks = self.tick_at(host, now) - self.tick_at(host, host.asleep_since)
+        host.member.election_elapsed = elapsed_ticks % host.member.timeout
+        host.last_tick = self.tick_at(host, now)
+        self.arm(host, now)
+
+    # --- hooks for other timer models
+
+    def on_leader_lost(self, host: RaftHost, now: float) -> None:
+        """Handle a follower's loss of contact with its leader."""
+        quiescence.lose_contact(self, host, now)
+
+    def update_leader(self, leader: RaftHost, now: float) -> None:
+        """Update a leader's responders and schedule its next action."""
+        quiescence.update_leader(self, leader, now)
+
+    def on_leader_found(self, host: RaftHost) -> None:
+        """Handle a member finding a leader or becoming one."""
+
+    # --- clocks
+
+    def _draw_timeout(self) -> int:
+        return self.settings.election + int(self.rng.integers(self.settings.election))
+
+    def tick_at(self, host: RaftHost, time: float) -> int:
+        """Return the number of the host's last tick at `time`."""
+        return math.floor((time - host.phase) / self.tick + _EPS)
+
+    def advance_clock(self, host: RaftHost, now: float) -> None:
+        """Account for the uneventful ticks up to `now`."""
+        tick = self.tick_at(host, now)
+        elapsed_ticks = tick - host.last_tick
+        if elapsed_ticks <= 0:
+            return
+        host.last_tick = tick
+        member = host.member
+        member.election_elapsed += elapsed_ticks
+        if member.role is RaftRole.LEADER:
+            member.election_elapsed %= self.settings.election
+        elif host.steady_leader is not None:
+            member.election_elapsed = 0
+
+    def arm(self, host: RaftHost, now: float) -> None:
+        """Schedule the election timeout of a member that has no leader contact."""
+        member = host.member
+        if (
+            host.steady_leader is not None
+            or not host.is_active
+            or member.role is RaftRole.LEADER
+            or not member.promotable
+        ):
+            self.disarm(host)
+            return
+        self.advance_clock(host, now)
+        self.set_alarm(
+            host,
+            host.last_tick + max(1, member.timeout - member.election_elapsed),
+            self._handle_election_timeout,
+        )
+
+    def disarm(self, host: RaftHost) -> None:
+        host.alarm += 1
+        host.due_tick = -1
+
+    def set_alarm(self, host: RaftHost, tick: int, action: Callable[[RaftHost, float], None]) -> None:
+        """Run `action` at the given tick of the host's clock, unless the alarm is replaced first."""
+        if host.due_tick == tick:
+            return
+        host.alarm += 1
+        host.due_tick = tick
+        serial = host.alarm
+
+        def fire(now: float) -> None:
+            if host.alarm != serial:
+                return
+            host.due_tick = -1
+            if host.is_active:
+                host.member.election_elapsed += tick - 1 - host.last_tick
+                host.last_tick = tick
+                action(host, now)
+
+        self.queue.add(host.phase + tick * self.tick, fire)
+
+    def _handle_election_timeout(self, host: RaftHost, now: float) -> None:
+        member = host.member
+        if not self.is_worth_campaigning(host):
+            member.become_pre_candidate()
+            host.node.sync_state()
+            host.asleep = True
+            host.asleep_since = now
+            self.dirty = True
+            member.election_elapsed = 0
+            return
+        before = self.recorder.capture(host)
+        if before[0] is RaftRole.CANDIDATE:
+            self.recorder.record_split_vote(host, now)
+        member.tick()
+        if before[0] is member.role is RaftRole.PRE_CANDIDATE:
+            self.recorder.record_pre_vote(host, now)
+        self._finish_step(host, before, now)
+
+    def tick_leader(self, leader: RaftHost, now: float) -> None:
+        """Simulate one leader tick, which sends the required heartbeats and may check the quorum."""
+        member = leader.member
+        member.heartbeat_elapsed = self.settings.heartbeat
+        if member.election_elapsed + 1 >= self.settings.election:
+            quiescence.mark_active(self, leader, now)
+        before = self.recorder.capture(leader)
+        member.tick()
+        self._finish_step(leader, before, now)
+
+    # --- messages
+
+    def send(self, sender: RaftHost, message: RaftMessage, now: float) -> None:
+        """Schedule a message's delivery if the recipient is reachable."""
+        host = self.hosts.get(message.to)
+        if host is None or not host.up or not self.reaches(sender, host):
+            return
+        if (
+            message.kind is MessageType.HEARTBEAT
+            and not message.context
+            and quiescence.is_in_sync(sender, host)
+        ):
+            return
+        arrival = now + self.environment.delay(sender.name, host.name, now)
+        if message.kind is MessageType.SNAP:
+            arrival += self.transfer
+        pair = (sender.member_id, host.member_id)
+        arrival = self._last_arrival[pair] = max(arrival, self._last_arrival.get(pair, 0.0))
+        self.queue.add(arrival, self._make_delivery(sender, host, message))
+
+    def _make_delivery(
+        self, sender: RaftHost, host: RaftHost, message: RaftMessage
+    ) -> Callable[[float], None]:
+        incarnation = host.incarnation
+
+        def deliver(now: float) -> None:
+            if host.incarnation != incarnation:
+                return
+            if host.frozen:
+                host.backlog.append(deliver)
+            else:
+                self.step(host, message, now)
+                if message.kind in _FROM_LEADER and quiescence.receives_heartbeats(self, host, sender):
+                    quiescence.record_contact(self, host, sender, now)
+
+        return deliver
+
+    def schedule_delivery(
+        self, sender: RaftHost, host: RaftHost, message: RaftMessage, arrival: float
+    ) -> None:
+        """Deliver a message that is already in flight."""
+        self.queue.add(arrival, self._make_delivery(sender, host, message))
+
+    def step(self, host: RaftHost, message: RaftMessage, now: float) -> None:
+        """Pass a message to a member and process its output."""
+        self.advance_clock(host, now)
+        before = self.recorder.capture(host)
+        try:
+            host.node.step(message)
+        except (UnknownPeer, ProposalDropped):
+            return
+        self._finish_step(host, before, now)
+
+    def _finish_step(self, host: RaftHost, before: RoleSnapshot, now: float) -> None:
+        """Record the member's transitions, process its output and arm its timer."""
+        self._handle_transition(host, before, now)
+        if not host.writing:
+            self.process_ready(host, now)
+        if (
+            host.due_tick < 0
+            and host.steady_leader is None
+            and not host.asleep
+            and host.member.role is not RaftRole.LEADER
+        ):
+            self.arm(host, now)
+
+    def _handle_transition(self, host: RaftHost, before: RoleSnapshot, now: float) -> None:
+        member = host.member
+        role = member.role
+        if (
+            role is RaftRole.LEADER
+            or role is not before[0]
+            or member.term != before[1]
+            or member.lead != before[2]
+        ):
+            self.dirty = True
+            self.recorder.record_changes(host, before, now)
+            if role is not before[0] or member.term != before[1]:
+                host.asleep = False
+                if role is not before[0] or not self.timer_survives_term:
+                    self.disarm(host)
+                if role is RaftRole.LEADER:
+                    host.steady_leader = None
+                    host.responding.clear()
+                    host.last_response.clear()
+                    self.on_leader_found(host)
+
+    # --- writes
+
+    def process_ready(self, host: RaftHost, now: float) -> None:
+        """Process the member's Ready batches until one needs a disk write."""
+        while not host.writing and host.node.has_ready:
+            batch = host.node.ready()
+            sends_first = host.member.role is RaftRole.LEADER and not (self.writes_first and batch.must_sync)
+            if sends_first:
+                for message in batch.messages:
+                    self.send(host, message, now)
+            if not batch.must_sync:
+                self._finish_batch(host, batch, sends_first, now)
+                continue
+            host.writing = True
+            self.queue.add(
+                now + self.environment.fsync(host.name), self._make_write_callback(host, batch, sends_first)
+            )
+
+    def _make_write_callback(self, host: RaftHost, batch: Ready, sent: bool) -> Callable[[float], None]:
+        incarnation = host.incarnation
+
+        def complete(now: float) -> None:
+            if host.incarnation != incarnation:
+                return
+            if host.frozen:
+                host.backlog.append(complete)
+                return
+            host.writing = False
+            self.advance_clock(host, now)
+            self._finish_batch(host, batch, sent, now)
+            self.process_ready(host, now)
+
+        return complete
+
+    def _finish_batch(self, host: RaftHost, batch: Ready, sent: bool, now: float) -> None:
+        before = self.recorder.capture(host)
+        host.store(batch.hard, batch.snapshot, batch.entries)
+        changed = host.apply(batch.committed)
+        if not sent:
+            for message in batch.messages:
+                self.send(host, message, now)
+        host.node.advance()
+        self._handle_transition(host, before, now)
+        if host.member.role is not RaftRole.LEADER:
+            if host.steady_leader is None and not host.asleep:
+                self.arm(host, now)
+        elif changed or before[0] is not RaftRole.LEADER or batch.committed:
+            self._reconcile_voters(host, now)

@@ -1,0 +1,47 @@
+"""A short validation run, with checks that should pass on any host."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from meshlab.validation.experiment import Experiment
+from meshlab.validation.runner import measure_real_system, simulate_samples
+
+KILLS = 3
+REPLICATES = 300
+MAX_ELECTION_TIMEOUTS = 15.0
+"""An election that takes more than this many election timeouts counts as failed."""
+
+
+async def run_quick_validation(kills: int = KILLS, *, progress: bool = False) -> dict[str, Any]:
+    """Kill the leader of three real etcd processes a few times. With short timers this takes about ten seconds."""
+    experiment = Experiment(heartbeat=0.05, election=0.5, repeats=kills)
+    return await measure_real_system(experiment, progress=progress)
+
+
+def evaluate_checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
+    """Return each check's description and whether the run passed it.
+
+    The bounds come from the protocol. An election cannot start before the shortest timeout, less one heartbeat
+    already counted. Load on the host can only delay it.
+    """
+    experiment = document["setting"]
+    real = document["real"]
+    times = real["leader_after_ms"]
+    simulated = simulate_samples(document, REPLICATES)["leader_after_ms"]
+    election = 1000 * experiment["election"]
+    heartbeat = 1000 * experiment["heartbeat"]
+    earliest = election - 2 * heartbeat
+    return [
+        ("every kill was followed by a new leader", len(times) == real["n"]),
+        ("no election was faster than Raft's timers allow", all(t > earliest for t in times)),
+        (
+            "every election finished within the time limit",
+            all(t < MAX_ELECTION_TIMEOUTS * election for t in times),
+        ),
+        ("the Raft term increased with each election", all(terms >= 1 for terms in real["terms"])),
+        (
+            "simulated elections are within the same time bounds as real ones",
+            all(earliest < t < MAX_ELECTION_TIMEOUTS * election for t in simulated),
+        ),
+    ]

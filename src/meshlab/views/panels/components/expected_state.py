@@ -1,0 +1,38 @@
+"""The cluster state expected during a run, derived from step effects without querying the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from meshlab.model import State, Topology
+from meshlab.provision.guard.plan_evaluation import find_uncreated_components
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.systems.effects import resolve_components, resolve_effects
+from meshlab.simulate import compute_steady_state
+from meshlab.views.panels.components.run_status import COMPLETED_STATES
+
+
+def compute_expected_states(
+    plan: Plan, topology: Topology, step_states: Mapping[str, str]
+) -> dict[str, State]:
+    """Return the state of each machine and service, given the state of each step."""
+    states = {
+        name: State.DOWN
+        for missing in find_uncreated_components(plan)
+        for name in resolve_components(missing, topology)
+    }
+    for step in plan:
+        for effect in () if step.only else resolve_effects(step, topology):
+            if step_states[step.id] == "working" and effect.during and not step.until:
+                states[effect.component] = effect.during
+            elif step_states[step.id] in COMPLETED_STATES and effect.after:
+                states[effect.component] = effect.after
+    unavailable = {name: state for name, state in states.items() if name in topology and not state.serving}
+    all_up = {machine.name: State.UP for machine in topology.machines}
+    return all_up | dict(compute_steady_state(topology, set(unavailable))) | unavailable
+
+
+def describe_expected_states(states: Mapping[str, State]) -> str:
+    """Return alt text for the diagram of `states`."""
+    unavailable = [f"{name} is {state}" for name, state in sorted(states.items()) if state is not State.UP]
+    return f"Expected state after the completed steps: {', '.join(unavailable) or 'everything is up'}"

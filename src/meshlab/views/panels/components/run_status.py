@@ -1,0 +1,120 @@
+"""The status and log text of a run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from html import escape
+
+from meshlab.provision.notices import describe_remaining_resources
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.preview import format_seconds
+from meshlab.provision.run.progress import format_step_status, prefix_title
+from meshlab.provision.run.status import RunStatus
+from meshlab.provision.run.stops import find_critical_sequences, irreversible_steps, next_steps
+from meshlab.provision.run.timelines import estimate_remaining_s
+from meshlab.provision.state.records import Record, RecordKind
+from meshlab.views.panels.components.steps import format_step_state
+
+MAX_LOG_LINES = 300
+STEP_STATE_BY_RECORD = {
+    RecordKind.INTENT: "working",
+    RecordKind.RESULT: "done",
+    RecordKind.ADOPTED: "adopted",
+    RecordKind.FAILED: "failed",
+    RecordKind.NEEDS_YOU: "needs-you",
+    RecordKind.REFUSED: "refused",
+}
+"""The state of a step after a journal record."""
+COMPLETED_STATES = ("done", "adopted")
+FAILURES = {
+    "failed": "Failed",
+    "needs-you": "Blocked, manual action required",
+    "refused": "Refused by the quorum guard",
+    "check-failed": "Verification failed",
+}
+_HEADLINES = FAILURES | {
+    "running": "Running",
+    "pausing": "Pausing after the current steps",
+    "paused": "Paused",
+    "interrupted": "Interrupted, the runner has exited",
+    "done": "Done",
+    "superseded": "Superseded by another plan",
+}
+
+
+def describe_status(status: RunStatus) -> list[str]:
+    """Describe a run: its state and progress, then what is running, what failed or what comes next."""
+    headline = _HEADLINES[status.state]
+    if status.pause_reason == "irreversible":
+        headline = "Paused before an irreversible step"
+    headline += f"; {status.progress_label} steps"
+    if status.state in ("running", "pausing"):
+        if (left_s := estimate_remaining_s(status.plan, status.completed_steps)) >= 1:
+            headline += f", about {format_seconds(left_s)} left"
+        titles = [status.plan[name].title for name, state in status.steps.items() if state == "working"]
+        more = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
+        return [headline, f"Now: {titles[0]}{more}"] if titles else [headline]
+    if status.state in FAILURES:
+        return [
+            headline,
+            status.text,
+            "Next step or Run all retries from here.",
+            *status.format_billing_notes(),
+        ]
+    if not status.open:
+        return (
+            [headline, *describe_remaining_resources(status.plan)] if status.state == "done" else [headline]
+        )
+    return [
+        headline,
+        *describe_next_step(status.plan, status.completed_steps),
+        *(f"Warning: {text}" for text in status.warnings),
+        *status.format_billing_notes(),
+    ]
+
+
+def describe_next_step(plan: Plan, settled: Collection[str]) -> list[str]:
+    """Describe what the Next step button would run."""
+    steps = next_steps(plan, settled)
+    if not steps:
+        return []
+    lines = [f"Next: {steps[0].title}"]
+    if steps[0].id in irreversible_steps(plan):
+        lines.append("▲ This cannot be undone. Continuing confirms it.")
+    return lines + [
+        f"{len(steps)} steps run without a pause: {sequence.reason}."
+        for sequence in find_critical_sequences(plan)
+        if steps[0].id in sequence.steps[:-1]
+    ]
+
+
+def describe_drift(plan: Plan) -> str:
+    """Explain why a cluster that was already brought up has pending changes."""
+    first, *more = plan.changes
+    problem = "could not be verified" if first in plan.unreachable_steps else "needs to run"
+    others = f" (and {len(more)} more)" if more else ""
+    return f"An earlier run completed, but “{first.title}” {problem}{others}."
+
+
+def render_log(plan: Plan, records: Sequence[Record], step: str = "") -> str:
+    """Render the latest journal records, newest first. The log of a single step omits its title."""
+    selected = [record for record in records if step in ("", record.step)][-MAX_LOG_LINES:]
+    lines = "".join(
+        f"<p>{record.time - records[0].time:6.1f} s  {escape(_format_log_line(plan, record, not step))}</p>"
+        for record in reversed(selected)
+    )
+    if step:  # no role: a screen reader would announce each line twice
+        return f'<div class="meshlab-log">{lines}</div>'
+    return f'<div class="meshlab-log" role="log">{lines or "<p>The log is empty.</p>"}</div>'
+
+
+def _format_log_line(plan: Plan, record: Record, with_title: bool) -> str:
+    step = next((step for step in plan if step.id == record.step), None)
+    if step is None:
+        return f"{'·':9}  {record.text or record.kind.value}"
+    state = format_step_status(step, STEP_STATE_BY_RECORD.get(record.kind, ""))
+    redundant = record.kind is RecordKind.ADOPTED and record.attempt == 0  # its text only restates the label
+    text = prefix_title(step.title, "" if redundant else record.text)
+    if not with_title:
+        text = text.removeprefix(step.title).lstrip(": ")
+    return f"{format_step_state(state) if state else '·':9}  {text}"

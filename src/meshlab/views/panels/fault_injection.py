@@ -1,0 +1,302 @@
+"""A panel that injects a fault into the emulated cluster and records the resulting incident."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable, Sequence
+from html import escape
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.incident.record import HEADER_FILE, TIMELINE_FILE
+from meshlab.model import MeshlabError, Timeline, Topology
+from meshlab.views.panels.components.fault_options import FaultOption, list_fault_options
+from meshlab.views.panels.components.gate import NotYet, is_preapproved
+from meshlab.views.panels.components.panel import Panel, set_if_changed, synchronized
+from meshlab.views.state_badges import render_image, render_png, render_status
+
+if TYPE_CHECKING:
+    import ipywidgets as widgets
+
+    from meshlab.live.target import Target
+
+BASELINE_S, RECORDING_S = 10.0, 75.0
+"""Recording time before the fault, and in total."""
+
+
+class BreakPanel(Panel):
+    """Inject a fault into the emulated cluster and record the incident.
+
+    Each recording gets its own directory and is never deleted. The panel shows the latest one.
+
+    Parameters
+    ----------
+    victim
+        The machine to power off or restart. Real targets are refused.
+    folder
+        Where the first incident is written; the next one goes beside it (``incident-2``).
+    """
+
+    name = "meshlab-break-panel"
+
+    def __init__(
+        self,
+        topology: Topology,
+        target: Target,
+        folder: Path,
+        victim: str = "master-1",
+        *,
+        seconds: float = RECORDING_S,
+        calm: float = BASELINE_S,
+    ) -> None:
+        if target.real:
+            raise MeshlabError(
+                f"{target.name} is a real cluster; faults can only be injected into the emulator"
+            )
+        super().__init__()
+        self.topology = topology
+        self.target = target
+        self.victim = victim
+        self.blows: tuple[FaultOption, ...] = list_fault_options(topology, victim)
+        self.fault = self.blows[0]
+        self.seconds = seconds
+        self.calm = calm
+        self._first_folder = Path(folder)
+        self._elapsed_s = 0.0
+        self._injected = False
+        self._unresponsive = self._message = self._error = ""
+        self._worker: threading.Thread | None = None
+
+    @property
+    def watching(self) -> bool:
+        """Whether a recording is in progress."""
+        return self._worker is not None and self._worker.is_alive()
+
+    @property
+    def folder(self) -> Path:
+        """The directory of the latest recording, or where the first will be written."""
+        return next(
+            (path for path in reversed(self._list_folders()) if (path / HEADER_FILE).exists()),
+            self._first_folder,
+        )
+
+    @property
+    def recorded(self) -> bool:
+        """Whether a finished recording exists."""
+        return not self.watching and (self.folder / HEADER_FILE).exists()
+
+    def _list_folders(self) -> list[Path]:
+        """Return the recording directories, including unfinished ones, oldest first."""
+        folders = []
+        path = self._first_folder
+        while path.exists():
+            folders.append(path)
+            path = self._first_folder.with_name(f"{self._first_folder.name}-{len(folders) + 1}")
+        return folders
+
+    def _get_next_folder(self) -> Path:
+        count = len(self._list_folders())
+        return (
+            self._first_folder.with_name(f"{self._first_folder.name}-{count + 1}")
+            if count
+            else self._first_folder
+        )
+
+    @synchronized
+    def start(self) -> None:
+        """Start recording in the background and inject the selected fault after `calm` seconds."""
+        if self.watching:
+            return
+        self._error = self._message = ""
+        self._elapsed_s = 0.0
+        self._injected = False
+        worker = threading.Thread(
+            target=self._run_recording,
+            args=(self._get_next_folder(), self.fault),
+            name="meshlab-break-panel",
+            daemon=True,
+        )
+        self._worker = worker
+        worker.start()
+
+    def record(self, progress: Callable[[int, int], None] | None = None) -> Path:
+        """Record a new incident in the calling thread and return its folder.
+
+        `progress` receives the elapsed and the total seconds.
+        """
+        with self._lock:
+            if self.watching:
+                raise MeshlabError("a recording is already in progress: wait for it to finish")
+            self._error = self._message = ""
+            self._elapsed_s = 0.0
+            self._injected = False
+            self._worker, folder = threading.current_thread(), self._get_next_folder()
+        try:
+            self._run_recording(folder, self.fault, progress)
+        finally:
+            self._worker = None
+        if self._error:
+            raise MeshlabError(self._error)
+        return folder
+
+    @synchronized
+    def heal(self) -> None:
+        """Remove all injected faults and power the machine back on."""
+        self._error = ""
+        self._message = f"● {self._post_fault({'fault': 'heal'})}"
+        if self._victim_needs_unseal:
+            self._message += (
+                ". A Vault pod that lost power is now sealed and needs its unseal keys: "
+                "`meshlab drift` shows it, and `meshlab apply` unseals it."
+            )
+
+    @property
+    def _victim_needs_unseal(self) -> bool:
+        vaults = [workload for workload in self.topology.workloads if workload.role == "vault"]
+        return any(workload.seal == "shamir" and self.victim in workload.machines for workload in vaults)
+
+    def result(self) -> Path:
+        """Return the recording's directory. With ``MESHLAB_APPROVE`` set, record the incident first.
+
+        Raises
+        ------
+        NotYet
+            No incident has been recorded yet.
+        """
+        if not self.recorded and not self.watching and is_preapproved(self.target):
+            self.start()
+        if self._worker is not None and is_preapproved(self.target):
+            self._worker.join()
+        if self._error:
+            raise MeshlabError(self._error)
+        if not self.recorded:
+            instruction = (
+                "wait for the recording"
+                if self.watching
+                else f"press `{self._get_button_label()}` in the panel"
+            )
+            raise NotYet(f"no incident recorded yet: {instruction}, then rerun from this cell")
+        return self.folder
+
+    def _get_button_label(self) -> str:
+        return f"Record and {self.fault.button_label}"
+
+    def _run_recording(
+        self, folder: Path, fault: FaultOption, report: Callable[[int, int], None] | None = None
+    ) -> None:
+        from meshlab.incident.watch import watch
+
+        def progress(now: float, end: float, unresponsive: str) -> None:
+            self._elapsed_s = now
+            self._unresponsive = unresponsive
+            if now >= self.calm and not self._injected:
+                self._injected = True
+                self._post_fault(dict(fault.body))
+            if report:
+                report(int(now), int(end))
+            self._refresh()
+
+        try:
+            watch(
+                self.topology,
+                self.target,
+                folder,
+                seconds=self.seconds,
+                baseline_s=self.calm,
+                progress=progress,
+            )
+            self._elapsed_s = self.seconds
+        except (MeshlabError, OSError) as error:
+            self._error = str(error)
+        self._worker = None
+        self._refresh()
+
+    def _post_fault(self, body: dict[str, Any]) -> str:
+        from meshlab.emulate.control import SupervisorClient
+
+        return str(SupervisorClient.load(self.target.directory).call("/fault", body)["text"])
+
+    def status(self) -> str:
+        """Return the recording's status in one line."""
+        if self._error:
+            return f"✖ {self._error}"
+        if self.watching:
+            phase = self.fault.status_label if self._injected else "no fault injected yet"
+            unresponsive = f"; unresponsive: {self._unresponsive}" if self._unresponsive else ""
+            return f"▶ recording, {self._elapsed_s:.0f} of {self.seconds:.0f} s: {phase}{unresponsive}"
+        if self.recorded:
+            when = time.strftime("%H:%M", time.localtime((self.folder / HEADER_FILE).stat().st_mtime))
+            return (
+                f"● incident recorded in {self.folder.name} ({when}): run the cells below, or press the button "
+                f"to record another in {self._get_next_folder().name}"
+            )
+        return f"○ no incident recorded yet; recording takes {self.seconds:.0f} s"
+
+    def html(self) -> str:
+        """Return the static HTML shown in a saved notebook."""
+        if not self.recorded:
+            return f"<p>○ {escape(self._get_button_label())}: no incident recorded yet</p>"
+        from meshlab.views.plots.timeline import plot_timeline
+
+        observed = Timeline.from_dict(json.loads((self.folder / TIMELINE_FILE).read_text(encoding="utf-8")))
+        title = "Component states observed by external probes"
+        figure = plot_timeline(observed, topology=self.topology, title=title, zoom=True)
+        lanes = render_image(render_png(figure, dpi=100), "Timeline of observed states", width=1100)
+        return f"<p>● {escape(self.fault.title)}: incident recorded</p>{lanes}"
+
+    def _build(self) -> Sequence[widgets.Widget]:
+        import ipywidgets as widgets
+
+        auto_width = widgets.Layout(width="auto")
+        self._choice = widgets.Dropdown(
+            options=[(fault.title, fault) for fault in self.blows],
+            value=self.fault,
+            description="fault",
+            layout=auto_width,
+        )
+        self._choice.observe(
+            lambda change: self._run_action(lambda: self._select_fault(change["new"])), names="value"
+        )
+        self._button = widgets.Button(
+            description=self._get_button_label(), icon="bolt", button_style="danger", layout=auto_width
+        )
+        heal = widgets.Button(
+            description="Heal", icon="medkit", tooltip="remove all injected faults", layout=auto_width
+        )
+        self._button.on_click(lambda _: self._run_action(self.start))
+        heal.on_click(lambda _: self._run_action(self.heal))
+        self._bar = widgets.FloatProgress(
+            max=self.seconds, description="watched", layout=widgets.Layout(width="98%")
+        )
+        self._status = widgets.HTML()
+        buttons = widgets.HBox(
+            [self._choice, self._button, heal], layout=widgets.Layout(flex_flow="row wrap")
+        )
+        return [buttons, self._bar, self._status]
+
+    @synchronized
+    def _select_fault(self, fault: FaultOption) -> None:
+        self.fault = fault
+
+    def _run_action(self, action: Callable[[], None]) -> None:
+        try:
+            action()
+        except MeshlabError as error:
+            self._error = str(error)
+        self._refresh()
+
+    @synchronized
+    def _refresh(self) -> None:
+        if self._container is None:
+            return
+        self._choice.disabled = self._button.disabled = self.watching
+        self._button.description = self._get_button_label()
+        self._button.tooltip = f"record the emulated cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.fault.title}"
+        self._bar.value = self.seconds if self.recorded else self._elapsed_s
+        markup = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
+        set_if_changed(self._status, render_status(markup, bad=bool(self._error)))
+
+    def __repr__(self) -> str:
+        return f"BreakPanel for {self.victim} of {self.topology.name}"

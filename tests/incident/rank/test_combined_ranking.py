@@ -1,0 +1,411 @@
+"""Tests of ranking causes from a recording and logs together."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from fakes.probe_samples import (
+    FAULT_START_S,
+    IDS,
+    MACHINES,
+    MASTERS,
+    REFUSED,
+    TIMED_OUT,
+    ResponseOverrides,
+    record_with_overrides,
+    write_recording,
+)
+from meshlab.incident.advise.condition import advise_on_condition, infer_condition_from_recording
+from meshlab.incident.advise.recorded_causes import serialize_explanation
+from meshlab.incident.cases import list_ranking_entries
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.collect.observe.margin import compute_quorum_margins
+from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
+from meshlab.incident.pipeline import analyse_files, analyse_recording, read_incident
+from meshlab.incident.post_mortem import post_mortem
+from meshlab.incident.rank.joined import _each_once, explained
+from meshlab.incident.record import Incident, build_incident_from_samples
+from meshlab.incident.report.actions import actions
+from meshlab.incident.report.markdown import markdown
+from meshlab.incident.report.quotes import CHANGED, quoted
+from meshlab.incident.store.events import iter_events
+from meshlab.model import InputError, Topology
+
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
+EPOCH = 1_790_000_000.0
+INSTANCE = "i-0123456789abcdef0"
+MACHINE_LOST: ResponseOverrides = {
+    (probe, "master-2"): TIMED_OUT for probe in ("machine", "etcd", "vault", "mesh")
+}
+MEMBERS_REMOVED: ResponseOverrides = {
+    ("etcd", "master-3"): REFUSED,
+    ("etcd", "master-2"): lambda time: REFUSED if time > 50 else {},
+    ("etcd", "master-1"): lambda time: {"voters": [IDS[name] for name in MASTERS[: 2 if time < 50 else 1]]},
+}
+
+
+def format_timestamp(time: float) -> str:
+    return datetime.fromtimestamp(EPOCH + time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def make_asg_termination(time: float, address: str = "10.20.2.11") -> dict[str, str]:
+    call = {
+        "eventTime": format_timestamp(time),
+        "eventSource": "ec2.amazonaws.com",
+        "eventName": "TerminateInstances",
+        "userIdentity": {"invokedBy": "autoscaling.amazonaws.com"},
+        "requestParameters": {"instancesSet": {"items": [{"instanceId": INSTANCE}]}},
+    }
+    table = f"InstanceId            PrivateIpAddress  Name\n{INSTANCE}   {address}        -\n"
+    return {"cloudtrail.jsonl": json.dumps(call) + "\n", "instances.txt": table}
+
+
+def rank_causes(incident: Incident) -> dict[str, Any]:
+    ranking = serialize_explanation(explained(incident), incident.timeline, incident.topology)
+    probabilities = (
+        *(cause["probability"] for cause in ranking["causes"]),
+        ranking["none_of_these"],
+        ranking["nothing_failed"],
+    )
+    assert sum(probabilities) == pytest.approx(1.0)
+    return ranking
+
+
+def test_samples_are_stored_as_events(tmp_path: Path, cluster: Topology) -> None:
+    samples = record_with_overrides(MACHINE_LOST)
+    incident = analyse_recording(write_recording(samples, tmp_path), cluster)
+    sample_events = [entry for entry in iter_events(tmp_path) if entry["file"] == "samples.jsonl"]
+    assert len(sample_events) == len(samples.items) + 2
+    assert [
+        entry["component"] for entry in sample_events if entry["kind"] and "silent" in entry["text"]
+    ] == 4 * ["master-2"]
+    assert incident.recorded_timeline is not None
+    states = [
+        [(entry.component, entry.state) for entry in timeline.intervals]
+        for timeline in (incident.recorded_timeline, samples_to_timeline(samples, cluster))
+    ]
+    assert states[0] == states[1]
+
+
+def test_timeline_entries_have_bounds_and_evidence(cluster: Topology) -> None:
+    timeline = samples_to_timeline(
+        record_with_overrides({("vault", "master-2"): lambda time: {"sealed": time < 40}}), cluster
+    )
+    _, sealed, _ = timeline.get_intervals("vault")
+    (event,) = [entry for entry in timeline.events if entry.kind == "seal"]
+    for (earliest, latest), true in (
+        (sealed.start_bounds, FAULT_START_S),
+        (sealed.end_bounds, 40.0),
+        (event.span, FAULT_START_S),
+    ):
+        assert earliest <= true <= latest <= earliest + 0.6
+    assert all(len(entry.evidence) == len(entry.values) and all(entry.evidence) for entry in timeline.series)
+    assert type(timeline).from_dict(timeline.to_dict()) == timeline
+
+
+def test_log_added_later_explains_machine_loss(tmp_path: Path, cluster: Topology) -> None:
+    folder = write_recording(record_with_overrides(MACHINE_LOST), tmp_path)
+    assert (
+        rank_causes(analyse_recording(folder, cluster, notes="paged"))["causes"][0]["kind"] == "machine-lost"
+    )
+    for name, text in (make_asg_termination(FAULT_START_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
+        (folder / "logs" / name).write_text(text)
+
+    result = post_mortem(folder, replicates=20)
+
+    first = result.to_dict()["causes"][0]
+    assert (first["kind"], first["components"]) == ("terminated-by-asg", ["master-2"])
+    assert first["chain"][1] == {
+        "kind": "machine-lost",
+        "components": ["master-2"],
+        "caused_by": "terminated-by-asg",
+    }
+    assert {entry["file"] for entry in first["for"]} >= {"logs/cloudtrail.jsonl", "samples.jsonl"}
+    assert result.incident.notes == "paged" and "logs/photo.png" in result.incident.not_collected[0]
+    assert result.incident.timeline.begins == pytest.approx(-20.0, abs=2.0)
+    assert FAULTS["terminated-by-asg"].describe("master-2") in result.report.title
+    assert "(sources/logs/cloudtrail.jsonl" in markdown(result.report, at=folder)
+
+
+@pytest.mark.parametrize(
+    "lines", [make_asg_termination(-3000.0), make_asg_termination(FAULT_START_S, "10.20.3.11")]
+)
+def test_log_of_other_time_or_machine_is_not_the_reason(
+    tmp_path: Path, cluster: Topology, lines: dict[str, str]
+) -> None:
+    first = rank_causes(
+        analyse_recording(write_recording(record_with_overrides(MACHINE_LOST), tmp_path, lines), cluster)
+    )["causes"][0]
+    assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
+
+
+@pytest.mark.parametrize(
+    ("pod", "kinds"), [("ethereum-0", ["no-place", "process-lost"]), ("tron-0", ["process-lost"])]
+)
+def test_pod_event_explains_loss_of_its_workload(
+    tmp_path: Path, cluster: Topology, pod: str, kinds: list[str]
+) -> None:
+    event = {
+        "kind": "Event",
+        "apiVersion": "v1",
+        "metadata": {"name": f"{pod}.1"},
+        "involvedObject": {"kind": "Pod", "name": pod},
+        "reason": "FailedScheduling",
+        "message": "0/6 nodes are available: 1 node(s) were unschedulable",
+        "lastTimestamp": format_timestamp(FAULT_START_S + 1),
+    }
+    lost = record_with_overrides({("chain", "ethereum"): REFUSED})
+    ranking = rank_causes(
+        analyse_recording(write_recording(lost, tmp_path, {"events.json": json.dumps(event) + "\n"}), cluster)
+    )
+    assert ranking["causes"][0]["kinds"] == kinds
+
+
+def test_wiped_disk_explains_restart(tmp_path: Path, cluster: Topology) -> None:
+    old = IDS["master-2"]
+    urls = ["https://10.20.2.11:2380"]
+    recovered_at = FAULT_START_S + 40
+    lines = (
+        (FAULT_START_S, "peer became inactive", {"peer-id": old}),
+        (recovered_at, "removed member", {"removed-remote-peer-id": old, "removed-remote-peer-urls": urls}),
+        (recovered_at, "added member", {"added-peer-id": "554918031e067ecc", "added-peer-peer-urls": urls}),
+    )
+    log = "".join(
+        json.dumps({"level": "info", "ts": format_timestamp(time), "msg": text, **fields}) + "\n"
+        for time, text, fields in lines
+    )
+    after_reboot = {"machine": {"boot_id": "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"}, "vault": {"sealed": True}}
+    changes: ResponseOverrides = {
+        key: lambda time, then=after_reboot.get(key[0], {}): TIMED_OUT if time < recovered_at else then
+        for key in MACHINE_LOST
+    }
+    ranking = rank_causes(
+        analyse_recording(
+            write_recording(record_with_overrides(changes), tmp_path, {"etcd-master-1.log": log}), cluster
+        )
+    )
+    assert ranking["causes"][0]["kinds"] == ["diskless", "machine-restarted"]
+
+
+def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> None:
+    """A lost machine cannot serve its log, but Omni stores its last lines under its UUID."""
+    uuid = "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"
+    folder = write_recording(record_with_overrides(MACHINE_LOST), tmp_path)
+    panic = {"clock": 9, "facility": "kern", "priority": "emerg", "seq": 9, "talos-level": "error"}
+    panic |= {
+        "msg": "Kernel panic - not syncing: Fatal exception",
+        "talos-time": format_timestamp(FAULT_START_S),
+    }
+    metadata = {"type": "MachineStatuses.omni.sidero.dev", "id": uuid, "updated": format_timestamp(0.0)}
+    status = {"metadata": metadata | {"labels": {"omni.sidero.dev/hostname": "master-2"}}, "spec": {}}
+    (folder / "logs/omni/machine-logs").mkdir(parents=True)
+    for name, record in ((f"machine-logs/{uuid}.log", panic), ("machines.json", status)):
+        (folder / "logs/omni" / name).write_text(json.dumps(record) + "\n")
+    first = rank_causes(analyse_recording(folder, cluster))["causes"][0]
+    assert (first["kinds"], first["components"]) == (["kernel-failed", "machine-lost"], ["master-2"])
+
+
+def test_log_identifies_fault_that_is_not_simulated(tmp_path: Path, cluster: Topology) -> None:
+    api_down = record_with_overrides({("kubernetes-api", "kubernetes-api"): REFUSED})
+    error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {format_timestamp(FAULT_START_S)}"
+    records = (
+        {
+            "level": "warn",
+            "ts": format_timestamp(time),
+            "msg": "rejected connection",
+            "error": error.format(format_timestamp(time)),
+        }
+        for time in (FAULT_START_S + 1, 50.0, 88.0)
+    )
+    logs = {"etcd-master-1.log": "".join(json.dumps(entry) + "\n" for entry in records)}
+    assert rank_causes(build_incident_from_samples(api_down, cluster, "night"))["none_of_these"] > 0.5
+
+    ranking = rank_causes(analyse_recording(write_recording(api_down, tmp_path, logs), cluster))
+
+    assert ranking["causes"][0]["kind"] == "certificate" and ranking["advice"]
+    assert 0.02 < ranking["none_of_these"] < ranking["causes"][0]["probability"]
+
+
+@pytest.mark.parametrize(("time", "first"), [(40.0, "audit-blocked"), (-600.0, "nothing")])
+def test_invisible_fault_counts_only_during_recording(
+    tmp_path: Path, cluster: Topology, time: float, first: str
+) -> None:
+    log = f"{format_timestamp(time)[:-1]}.000Z [ERROR] core: failed to audit request: path=kv/data/app\n"
+    ranking = rank_causes(
+        analyse_recording(
+            write_recording(record_with_overrides({}), tmp_path, {"vault-master-1.log": log}), cluster
+        )
+    )
+    assert list_ranking_entries(ranking)[0]["kind"] == first
+
+
+def test_recording_merges_with_other_files(tmp_path: Path, cluster: Topology) -> None:
+    recording = write_recording(record_with_overrides(MACHINE_LOST), tmp_path / "watch")
+    logs = tmp_path / "saved"
+    analyse_recording(recording, cluster, about={"profile": "live"})
+    logs.mkdir()
+    for name, text in make_asg_termination(FAULT_START_S - 5).items():
+        (logs / name).write_text(text)
+
+    analyse_files([recording, logs], tmp_path / "both")
+
+    assert rank_causes(read_incident(tmp_path / "both"))["causes"][0]["kind"] == "terminated-by-asg"
+    without_spec = analyse_files([recording / "samples.jsonl"], tmp_path / "alone").incident
+    assert without_spec.recorded_timeline is None and "--spec" in without_spec.not_collected[0]
+
+
+def test_modified_source_is_not_quoted(tmp_path: Path, cluster: Topology) -> None:
+    analyse_recording(
+        write_recording(record_with_overrides({}), tmp_path, make_asg_termination(5.0)), cluster
+    )
+    copy = tmp_path / "sources/logs/cloudtrail.jsonl"
+    location = "logs/cloudtrail.jsonl:1"
+    assert "autoscaling" in quoted(tmp_path, tmp_path / "sources", [location])[location]
+    copy.write_text(copy.read_text().replace("autoscaling", "somebody-ok"))
+    assert quoted(tmp_path, tmp_path / "sources", [location]) == {location: CHANGED}
+    with pytest.raises(InputError, match="was changed since it was read"):
+        next(iter_events(tmp_path))
+
+
+def make_peer_states(name: str, down: str) -> dict[str, Any]:
+    return {"peers": {other: "down" if other == down else "up" for other in MACHINES if other != name}}
+
+
+NO_TUNNEL = {
+    ("mesh", a): make_peer_states(a, b) for a, b in (("master-1", "worker-2"), ("worker-2", "master-1"))
+}
+TWO_VOTERS = {"voters": [IDS["master-1"], IDS["master-2"]], "learners": []}
+STUCK_LEARNER = {
+    ("etcd", "master-2"): {"learner": True},
+    ("etcd", "master-1"): {"voters": [IDS["master-1"], IDS["master-3"]], "learners": [IDS["master-2"]]},
+}
+STALLED_CHAIN = {("chain", "tron"): lambda time: {"healthy": False, "syncing": True, "lag": time / 3}}
+
+
+@pytest.mark.parametrize(
+    ("changes", "kind", "components"),
+    [
+        (STUCK_LEARNER, "learner-stuck", ["master-2"]),
+        (
+            {("etcd", "master-3"): REFUSED, ("etcd", "master-1"): TWO_VOTERS},
+            "removed-alive",
+            ["master-3"],
+        ),
+        (STALLED_CHAIN, "chain-stands", ["tron"]),
+        (NO_TUNNEL, "mesh-pair-down", ["master-1", "worker-2"]),
+    ],
+)
+def test_fault_shown_by_probe_response_ranks_first(
+    cluster: Topology, changes: ResponseOverrides, kind: str, components: list[str]
+) -> None:
+    first = rank_causes(build_incident_from_samples(record_with_overrides(changes), cluster, "night"))[
+        "causes"
+    ][0]
+    assert (first["kind"], first["components"], first["alike"]) == (kind, components, [])
+    assert first["for"][0]["file"] == "samples.jsonl"
+
+
+@pytest.mark.parametrize(
+    ("changes", "group"),
+    [
+        ({("etcd", "master-2"): {"learner": True}}, "etcd"),
+        ({("etcd", "master-2"): REFUSED}, "etcd"),
+        (MEMBERS_REMOVED, "etcd"),
+        ({("vault", "master-2"): {"sealed": True}}, "vault"),
+    ],
+)
+def test_margin_uses_reported_membership(cluster: Topology, changes: ResponseOverrides, group: str) -> None:
+    exhausted = [
+        margin
+        for margin in compute_quorum_margins(
+            cluster, samples_to_timeline(record_with_overrides(changes), cluster)
+        )
+        if margin.spare < 1
+    ]
+    assert [(margin.group, margin.spare, round(margin.seconds)) for margin in exhausted] == [(group, 0, 70)]
+
+
+def test_second_lost_member_starts_new_interval(cluster: Topology) -> None:
+    timeline = samples_to_timeline(record_with_overrides(MEMBERS_REMOVED), cluster)
+    assert ["master-2" in entry.cause for entry in timeline.get_intervals("etcd")[1:]] == [False, True]
+    _, (etcd, _) = advise_on_condition(infer_condition_from_recording(timeline, cluster), cluster)
+    assert etcd.now.serving and not etcd.actions
+
+
+@pytest.mark.parametrize(("then_s", "in_recording"), [(-800.0, False), (30.0, True)])
+def test_undated_panic_precedes_following_lines(
+    cluster: Topology, tmp_path: Path, then_s: float, in_recording: bool
+) -> None:
+    def make_election_line(time: float, term: int) -> str:
+        return json.dumps(
+            {"level": "info", "ts": format_timestamp(time), "msg": f"ab became leader at term {term}"}
+        )
+
+    panic = (
+        "panic: tocommit(90) is out of range [lastIndex(7)]. Was the raft log corrupted, truncated, or lost?"
+    )
+    log = "\n".join((make_election_line(-900.0, 1), panic, make_election_line(then_s, 2), ""))
+    ranking = rank_causes(
+        analyse_recording(
+            write_recording(record_with_overrides({}), tmp_path, {"etcd-master-3.log": log}), cluster
+        )
+    )
+    assert any(cause["kind"] == "lost-log" for cause in ranking["causes"]) is in_recording
+
+
+def test_rejected_certificate_outranks_plain_exit(cluster: Topology, tmp_path: Path) -> None:
+    record = {
+        "level": "warn",
+        "msg": "prober detected unhealthy status",
+        "error": "remote error: tls: bad certificate",
+    }
+    log = "".join(
+        json.dumps({"ts": format_timestamp(FAULT_START_S + offset_s), **record}) + "\n"
+        for offset_s in range(2, 30, 3)
+    )
+    samples = record_with_overrides({("etcd", "master-3"): REFUSED})
+    first = rank_causes(
+        analyse_recording(write_recording(samples, tmp_path, {"etcd-master-3.log": log}), cluster)
+    )["causes"][0]
+    assert (first["kind"], first["components"]) == ("certificate-shown", ["master-3"])
+
+
+@pytest.mark.parametrize(("silent_s", "lost"), [(2.9, False), (10.0, True)])
+def test_brief_timeouts_at_end_advise_probing_again(cluster: Topology, silent_s: float, lost: bool) -> None:
+    since = record_with_overrides({}).horizon - silent_s
+    late = {
+        (probe, name): lambda time: TIMED_OUT if time > since else {}
+        for probe, _ in MACHINE_LOST
+        for name in MASTERS[:2]
+    }
+    incident = build_incident_from_samples(record_with_overrides(late), cluster, "night")
+    texts = [
+        action.text for action in actions(incident, explained(incident), ()) if action.kind in ("now", "wake")
+    ]
+    assert ("bring back or replace master-1, master-2" in texts) is lost
+    assert (texts == ["probe master-1, master-2 again before restarting or draining any node"]) is not lost
+
+
+def test_logged_and_simulated_cause_are_merged(cluster: Topology, tmp_path: Path) -> None:
+    explanation = explained(
+        analyse_recording(
+            write_recording(
+                record_with_overrides(MACHINE_LOST), tmp_path, make_asg_termination(FAULT_START_S - 40)
+            ),
+            cluster,
+        )
+    )
+    lost = replace(explanation.best, probability=0.25)
+    reason = explanation.best.behind
+    assert reason is not None
+    less, more = (replace(reason, probability=share) for share in (0.125, 0.5))
+    other = replace(more, proof=("another.log:1",))
+    assert _each_once([lost], [less, other]) == ([replace(lost, probability=0.375)], [other])
+    assert _each_once([lost], [more]) == ([], [replace(more, probability=0.75)])

@@ -1,0 +1,102 @@
+"""Every analysis and planner accounts for machines that cannot reach each other."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from fakes.fake_operations import make_fast_target
+from meshlab.availability import availability
+from meshlab.model import InputError, Machine, Topology
+from meshlab.model.reachability import can_never_connect
+from meshlab.model.spec import reference
+from meshlab.planning.explore import explore
+from meshlab.planning.latency import latency
+from meshlab.planning.report.answers import answers
+from meshlab.planning.report.chapters import verdict
+from meshlab.planning.report.chapters.sources import Sources
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.simulate import Scenario, compute_steady_state, simulate
+
+
+@pytest.fixture(scope="module")
+def split_cluster() -> Topology:
+    """Two of three control-plane nodes in a data centre, with no overlay or routed link between the sites."""
+    cluster = reference().without("kubespan", "discovery")
+    for name in ("master-2", "master-3"):
+        on_premises = replace(
+            cluster.machine("worker-1"), name=name, role="control-plane", address=f"10.40.0.{name[-1]}0"
+        )
+        cluster = cluster.with_component(on_premises)
+    return cluster
+
+
+def with_routed_link(cluster: Topology) -> Topology:
+    link = cluster.link_between("us-east-1", "dc-1")
+    assert link is not None
+    return cluster.with_component(replace(link, routed=True))
+
+
+def test_private_addresses_need_overlay_or_routed_link(split_cluster: Topology) -> None:
+    in_aws = split_cluster.machine("master-1")
+    on_premises = split_cluster.machine("master-2")
+    assert can_never_connect(split_cluster, in_aws, on_premises)
+    assert not can_never_connect(with_routed_link(split_cluster), in_aws, on_premises)
+
+
+def test_kubespan_cannot_connect_two_nats() -> None:
+    cluster = reference()
+    worker = cluster.machine("worker-1")
+    behind_nat: Machine = replace(cluster.machine("master-1"), nat=True)
+    assert can_never_connect(cluster, worker, behind_nat)
+    assert not can_never_connect(cluster, worker, cluster.machine("master-1"))
+
+
+def test_quorum_counts_only_reachable_voters(split_cluster: Topology) -> None:
+    assert not compute_steady_state(split_cluster, {"master-2"})["etcd"].serving
+    assert compute_steady_state(with_routed_link(split_cluster), {"master-2"})["etcd"].serving
+    split, routed = (
+        availability(cluster)["etcd"].unavailability
+        for cluster in (split_cluster, with_routed_link(split_cluster))
+    )
+    assert split > 1.5 * routed
+
+
+def test_workload_on_isolated_node_is_unavailable() -> None:
+    cluster = reference().without("kubespan", "discovery")
+    result = availability(cluster, "solana", mission_seconds=60)["solana"]
+    assert result.unavailability == 1
+    assert result.mission is not None and result.mission.unreliability == (1, 1)
+    assert not compute_steady_state(cluster, ())["solana"].serving
+    assert simulate(cluster, Scenario("quiet", 60.0), replicates=1).timelines[0].downtime("solana") == 60.0
+    assert availability(with_routed_link(cluster), "solana")["solana"].unavailability < 0.01
+
+
+def test_latency_without_route_is_infinite() -> None:
+    cluster = reference().without("kubespan", "discovery")
+    assert latency(cluster, "kubelet-api", samples=100).p50.value == float("inf")
+    assert latency(with_routed_link(cluster), "kubelet-api", samples=100).p99.value < 1
+
+
+def test_capacity_verdicts_fail_without_route() -> None:
+    cluster = reference().without("kubespan", "discovery")
+    results = answers(cluster, samples=100)
+    sources = Sources(cluster, "apart")
+    for evaluate in (verdict.available, verdict.fast):
+        row = evaluate(results, sources)
+        assert row is not None and row[1] == (verdict.BAD,)
+
+
+def test_explore_rejects_isolated_worker() -> None:
+    with pytest.raises(InputError, match="worker-1 cannot reach any control-plane"):
+        explore(reference().without("kubespan", "discovery"), ["masters=3,5"])
+
+
+def test_bringup_rejects_isolated_worker(tmp_path: Path) -> None:
+    cluster = reference().without("kubespan", "discovery")
+    target = make_fast_target(tmp_path)
+    with pytest.raises(CannotPlan, match="worker-1 has no route"):
+        plan_bringup(cluster, target, compare_live=False)

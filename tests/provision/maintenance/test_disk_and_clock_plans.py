@@ -1,0 +1,113 @@
+"""EPHEMERAL wipes and clock fixes are planned only if they help and lose no data."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from meshlab.commands.bringup.request import PlanRequest
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.observed_state import ObservedState
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.state.connections import Connections
+from meshlab.provision.systems.talos.calls import EtcdMembership
+from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport
+
+CONTROL_PLANE = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
+FULL = NodeHealthReport({"/var": 0.95, "/var/mnt/vault": 0.1}, 0.0)
+WIPE_REQUEST = PlanRequest(make_room="master-1")
+CLOCK_REQUEST = PlanRequest(mend_clocks=True)
+
+
+def make_volume(path: str, node: str = "") -> dict[str, Any]:
+    selector = {"matchExpressions": [{"key": "kubernetes.io/hostname", "values": [node]}]}
+    pinned = {"nodeAffinity": {"required": {"nodeSelectorTerms": [selector]}}} if node else {}
+    return {"metadata": {"name": "data"}, "spec": {"local" if node else "hostPath": {"path": path}, **pinned}}
+
+
+def stub_observed_state(
+    monkeypatch: pytest.MonkeyPatch,
+    health: NodeHealthReport | None,
+    volumes: Any = (),
+    voters: tuple[str, ...] = CONTROL_PLANE,
+) -> None:
+    monkeypatch.setattr(ObservedState, "node_health", {"master-1": health} if health else {})
+    monkeypatch.setattr(ObservedState, "unreachable_machines", frozenset())
+    monkeypatch.setattr(ObservedState, "etcd", EtcdMembership(CONTROL_PLANE[1], voters, voters, ()))
+    monkeypatch.setattr(
+        Connections, "kubernetes", SimpleNamespace(list=lambda *_: list(volumes), ready=lambda: False)
+    )
+
+
+def test_control_plane_wipe_follows_snapshot_from_peer(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stub_observed_state(
+        monkeypatch,
+        FULL,
+        [make_volume("/var/mnt/vault", "master-1"), make_volume("/var/local/db", "master-2")],
+    )
+    plan = WIPE_REQUEST.plan(cluster, target)
+    save, _, wipe = plan.steps[:3]
+    assert save.settings["address"] == CONTROL_PLANE[1] and save.id in plan.ancestors(wipe.id)
+    assert list(wipe.settings["control_plane"]) == list(CONTROL_PLANE[1:])
+    assert (
+        "vault/voters-after-master-1" in plan.descendants(wipe.id)
+        and PlanRequest.from_plan(plan, cluster) == WIPE_REQUEST
+    )
+
+
+def test_clock_is_checked_right_after_reboot(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stub_observed_state(monkeypatch, NodeHealthReport({}, -573.0))
+    plan = CLOCK_REQUEST.plan(cluster, target)
+    assert [step.operation for step in plan][1:4] == ["talos.reboot", "talos.clock", "talos.etcd-voters"]
+    assert PlanRequest.from_plan(plan, cluster) == CLOCK_REQUEST
+
+
+@pytest.mark.parametrize(
+    ("plan_request", "state", "message"),
+    [
+        (WIPE_REQUEST, (None,), "master-1 is unreachable"),
+        (WIPE_REQUEST, (NodeHealthReport({"/var": 0.4}, 0.0),), "no wipe .* master-1 .* 40%"),
+        (
+            WIPE_REQUEST,
+            (NodeHealthReport({"/var": 0.4, "/var/mnt/vault": 1.0}, 0.0),),
+            "/var/mnt/vault is full",
+        ),
+        (WIPE_REQUEST, (FULL, [make_volume("/var/mnt/vault-2", "master-1")]), "PersistentVolumes data"),
+        (WIPE_REQUEST, (FULL, [make_volume("/var/anywhere")]), "PersistentVolumes data"),
+        (WIPE_REQUEST, (FULL, (), CONTROL_PLANE[:2]), "fewer than two other voters"),
+        (
+            PlanRequest(mend_members=True),
+            (FULL, [make_volume("/var/db", "master-1")], CONTROL_PLANE[1:]),
+            "PersistentVolumes data",
+        ),
+        (CLOCK_REQUEST, (NodeHealthReport({}, None),), "NTP is unreachable.* UDP 123"),
+        (CLOCK_REQUEST, (NodeHealthReport({}, 0.2),), "nothing to fix.* unreachable: master-2, "),
+    ],
+)
+def test_unhelpful_or_unsafe_plan_is_refused(
+    plan_request: PlanRequest,
+    state: Any,
+    message: str,
+    cluster: Topology,
+    target: Target,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    stub_observed_state(monkeypatch, *state)
+    with pytest.raises(CannotPlan, match=message):
+        plan_request.plan(cluster, target)
+
+
+def test_wipe_with_omni_suggests_retire(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    stub_observed_state(monkeypatch, FULL)
+    with pytest.raises(CannotPlan, match="--retire master-1"):
+        WIPE_REQUEST.plan(cluster, replace(target, mode="omni"))

@@ -1,0 +1,314 @@
+"""Every spec setting changes the plan, is refused, or produces a notice. None is silently ignored."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import fields, replace
+from typing import Any
+from uuid import uuid4
+
+import pytest
+
+from fakes.talos_site import shared_bundle
+from meshlab.commands.bringup.plan_text import format_approval_notices
+from meshlab.emulate.kubernetes.objects import schemas
+from meshlab.live import yaml_text
+from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.target import Target
+from meshlab.model import MeshlabError, Topology
+from meshlab.model import components as c
+from meshlab.model.components import MachineGroup
+from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.manifests import vault
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.state.connections import TALOS_SECRETS
+from meshlab.provision.systems.omni.rendering import render_template
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.configuration import render_desired_config
+from meshlab.provision.unapplied import describe_unapplied_settings
+
+DESCRIPTIVE_FIELDS = {
+    "site": "provider",
+    "zone": "site",
+    # on-premises hardware is discovered, not provisioned
+    "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
+    " not_ready observed",
+    "link": "a b latency loss bandwidth mtu routed",
+    "overlay": "technology discovery claimed_prefix",
+    "discovery": "within",
+    # used only in Omni mode
+    "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
+    "raft-group": "engine database_size",
+    "service": "role members needs",
+    "workload": "group unscheduled max_replicas needs min_ready startup",
+    "group": "technology machines",
+    "firewall": "machines rules",
+    "networks": "operators pod_mtu",
+    "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
+}
+"""The fields that only describe a component, by kind. Every other field must affect the plan."""
+
+
+def mutate_value(value: Any) -> Any:
+    """Return a different value of the same type, or None for anything but a scalar or a tuple of strings."""
+    if isinstance(value, bool):
+        return not value
+    if isinstance(value, int | float):
+        return 2 * value + 1
+    if isinstance(value, str):
+        return f"{value}x"
+    return (*value, "more=1") if isinstance(value, tuple) and all(isinstance(v, str) for v in value) else None
+
+
+def serialize_bringup(topology: Topology, target: Target) -> str:
+    """Return the bring-up's notices, error or steps as text. Mutated names may be dangling and cause lookup errors."""
+    if notices := list(describe_unapplied_settings(topology)):
+        return repr(notices)
+    try:
+        steps = plan_bringup(topology, target, mode="direct", compare_live=False)
+    except (MeshlabError, LookupError, StopIteration, ValueError) as error:
+        return repr(error)
+    return json.dumps([step.to_dict() for step in steps], default=str)
+
+
+def find_ignored_fields(component: Any, name: str, before: str, plan: Any) -> set[str]:
+    ignored = set()
+    for field in fields(type(component)):
+        if field.name in ("name", "reliability", "gaps", "source", *DESCRIPTIVE_FIELDS.get(name, "").split()):
+            continue
+        value = mutate_value(getattr(component, field.name))
+        if field.name == "labels":
+            value = (("more", "1"),)
+        if field.name == "egress":
+            value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
+        if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):
+            value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
+        if value is None or plan(replace(component, **{field.name: value})) == before:
+            ignored.add(field.name)
+    return ignored
+
+
+def test_every_component_field_affects_plan(cluster: Topology, target: Target) -> None:
+    before = serialize_bringup(cluster, target)
+    ignored: dict[str, set[str]] = {}
+    for kind, cls in c.KINDS.items():
+        for component in cluster.components:
+            if type(component) is cls:
+                missed = find_ignored_fields(
+                    component,
+                    kind,
+                    before,
+                    lambda new: serialize_bringup(cluster.with_component(new), target),
+                )
+                ignored[kind] = ignored.get(kind, missed) & missed
+    assert {kind: names for kind, names in ignored.items() if names} == {}
+
+
+@pytest.mark.parametrize("part", ["networks", "settings", "versions"])
+def test_every_cluster_wide_field_affects_plan(cluster: Topology, target: Target, part: str) -> None:
+    missed = find_ignored_fields(
+        getattr(cluster, part),
+        part,
+        serialize_bringup(cluster, target),
+        lambda new: serialize_bringup(replace(cluster, **{part: new}), target),
+    )
+    assert missed == set()
+
+
+def test_applications_and_taints_only_add_notices(cluster: Topology, target: Target) -> None:
+    changed = cluster.with_component(c.Application(name="shop", cores=1, machines=("worker-1",), storage=1e9))
+    changed = changed.with_component(replace(cluster.machine("worker-2"), taints=("db:NoSchedule",)))
+    before, after = (plan_bringup(topology, target, compare_live=False) for topology in (cluster, changed))
+    assert [step.to_dict() for step in after] == [step.to_dict() for step in before]
+    taints, application = (
+        line
+        for line in format_approval_notices(after, changed)
+        if line not in format_approval_notices(before, cluster)
+    )
+    assert "worker-2" in taints and "taints" in taints and "shop" in application
+
+
+def test_two_vault_pods_on_one_node_are_refused(cluster: Topology, target: Target) -> None:
+    pods = replace(cluster.workload("vault-server"), machines=("master-1", "master-1", "master-2"))
+    with pytest.raises(CannotPlan, match="own node"):
+        plan_bringup(cluster.with_component(pods), target, compare_live=False)
+
+
+@pytest.fixture
+def wan_cluster(cluster: Topology) -> Topology:
+    """A cluster with Raft timeouts tuned for high latency."""
+    etcd, vault = (next(g for g in cluster.raft_groups if g.engine == e) for e in ("etcd", "hashicorp"))
+    etcd = replace(etcd, heartbeat=0.5, election=5.0, quota=8 * 2.0**30)
+    vault = replace(vault, heartbeat=8.0, election=8.0, lease=4.0, dead_server_after=5400.0)
+    settings = c.ControlPlane(True, ("api.example.net",), ("10.20.0.0/16",))
+    networks = replace(cluster.networks, time_servers=("time.example.net",))
+    return replace(cluster.with_component(etcd).with_component(vault), settings=settings, networks=networks)
+
+
+ETCD = {
+    "extraArgs": {
+        "heartbeat-interval": "500",
+        "election-timeout": "5000",
+        "quota-backend-bytes": str(8 * 2**30),
+    },
+    "advertisedSubnets": ["10.20.0.0/16"],
+}
+
+
+def test_talos_config_has_spec_raft_timeouts(wan_cluster: Topology, target: Target) -> None:
+    step = plan_bringup(wan_cluster, target, mode="direct", compare_live=False)["talos/master-1-config"]
+    with open_context(target, wan_cluster.name) as context:
+        context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
+        config = ConfigView(yaml_text.load_all(render_desired_config(context, step.settings).reveal()))
+    etcd = {key: value for key, value in config.at("cluster.etcd").items() if key != "ca"}
+    assert (etcd, config.at("machine.time")) == (ETCD, {"servers": ["time.example.net"]})
+    assert config.at("cluster.allowSchedulingOnControlPlanes")
+    assert "api.example.net" in config.at("cluster.apiServer.certSANs")
+
+
+def test_omni_control_plane_patch_has_spec_settings(wan_cluster: Topology, target: Target) -> None:
+    settings = plan_bringup(wan_cluster, target, mode="omni", compare_live=False)["omni/cluster"].settings
+    documents = yaml_text.load_all(
+        render_template(settings, {name: str(uuid4()) for name in settings["nodes"]})
+    )
+    patches = {
+        document["kind"]: yaml_text.load_all(document["patches"][0]["inline"])
+        for document in documents
+        if "patches" in document
+    }
+    assert next(iter(patches["ControlPlane"])) == {
+        "cluster": {
+            "etcd": ETCD,
+            "apiServer": {"certSANs": ["api.example.net"]},
+            "allowSchedulingOnControlPlanes": True,
+        }
+    }
+    assert next(iter(patches["Cluster"]))["machine"]["time"] == {"servers": ["time.example.net"]}
+
+
+def test_vault_has_spec_raft_and_autopilot_timeouts(wan_cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(wan_cluster, target, compare_live=False)
+    manifest = plan["kubernetes/vault-config"].settings["manifest"]
+    assert "performance_multiplier = 8\n" in manifest["data"]["vault.hcl"]
+    assert plan["vault/autopilot"].settings["dead_server_after"] == 5400.0
+    odd = replace(next(g for g in wan_cluster.raft_groups if g.engine == "hashicorp"), election=1.0)
+    with pytest.raises(CannotPlan, match="heartbeat 8 s, election 1 s"):
+        plan_bringup(wan_cluster.with_component(odd), target, compare_live=False)
+
+
+def test_flannel_policies_require_supported_talos(cluster: Topology, target: Target) -> None:
+    def plan_with(**more: str) -> Plan:
+        versions = replace(cluster.versions, flannel_policies=True, **more)
+        return plan_bringup(replace(cluster, versions=versions), target, compare_live=False)
+
+    assert plan_with()["talos/master-1-config"].settings["cluster"]["flannel_policies"]
+    assert "kubernetes/vault-server-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
+    with pytest.raises(CannotPlan, match=r"needs Talos 1\.13"):
+        plan_with(talos="v1.12.11", kubernetes="v1.35.0")
+    with pytest.raises(CannotPlan, match="requires cni: flannel"):
+        plan_with(cni="cilium")
+
+
+def test_workloads_wait_for_external_cni(cluster: Topology, target: Target) -> None:
+    cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
+    plan = plan_bringup(cluster, target, compare_live=False)
+    stateful_sets = [step.id for step in plan if step.id.endswith("statefulset")]
+    assert stateful_sets and all(
+        "kubernetes/pod-network" in plan.ancestors(step_id) for step_id in stateful_sets
+    )
+    assert any("does not install the CNI" in line for line in format_approval_notices(plan, cluster))
+
+
+def test_network_policies_depend_on_cni_support(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(cluster, target, compare_live=False)
+    assert not [step.id for step in plan if "network-policy" in step.id]
+    assert any("flannel does not enforce" in line for line in format_approval_notices(plan, cluster))
+    cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
+    plan = plan_bringup(cluster, target, compare_live=False)
+    assert not any("NetworkPolic" in line for line in format_approval_notices(plan, cluster))
+    policies = {
+        step.settings["manifest"]["metadata"]["name"]: step for step in plan if "network-policy" in step.id
+    }
+    assert {name: step.settings["manifest"]["spec"]["ingress"] for name, step in policies.items()} == {
+        "vault": [
+            {"ports": [{"protocol": "TCP", "port": 8200}]},
+            {
+                "from": [{"podSelector": {"matchLabels": vault.LABELS}}],
+                "ports": [{"protocol": "TCP", "port": 8201}],
+            },
+        ],
+        "ethereum": [
+            {
+                "ports": [
+                    {"protocol": protocol, "port": port}
+                    for protocol, port in (
+                        ("TCP", 8545),
+                        ("TCP", 30303),
+                        ("UDP", 30303),
+                        ("TCP", 9000),
+                        ("UDP", 9000),
+                        ("UDP", 9001),
+                    )
+                ]
+            }
+        ],
+        "tron": [
+            {
+                "ports": [
+                    {"protocol": p, "port": n} for p, n in (("TCP", 8090), ("TCP", 18888), ("UDP", 18888))
+                ]
+            }
+        ],
+    }
+    for name, step in policies.items():
+        schema = schemas.find_kind_schema("networking.k8s.io", "v1", "NetworkPolicy")
+        assert schema
+        assert schemas.find_unknown_fields(step.settings["manifest"], schema) == []
+        selector = step.settings["manifest"]["spec"]["podSelector"]["matchLabels"]
+        [pods] = [s for s in plan if s.id.endswith("-statefulset") and step.id in s.needs]
+        assert pods.settings["manifest"]["spec"]["template"]["metadata"]["labels"] == selector, name
+
+
+@pytest.mark.parametrize(
+    "change", [{"size": 2.0**38}, {"medium": "io2"}, {"iops": 6000}, {"throughput": 500 * 2.0**20}], ids=str
+)
+def test_disk_settings_reach_instance_and_cost(
+    cluster: Topology, target: Target, change: dict[str, Any]
+) -> None:
+    masters = [
+        replace(machine, disks=tuple(replace(disk, **change) for disk in machine.disks))
+        for machine in cluster.control_plane
+    ]
+    other = cluster
+    for machine in masters:
+        other = other.with_component(machine)
+    plan, before = (plan_bringup(topology, target, compare_live=False) for topology in (other, cluster))
+    for step in ("aws/launch-template", "aws/master-2"):
+        assert plan[step].settings != before[step].settings
+    assert plan["aws/master-2"].cost.monthly > before["aws/master-2"].cost.monthly
+
+
+def test_unsupported_disk_is_refused_or_reported(cluster: Topology, target: Target) -> None:
+    machine = cluster.machine("master-1")
+    second = replace(machine, disks=(*machine.disks, c.Disk("xvdb", 2.0**37, "gp3")))
+    with pytest.raises(CannotPlan, match="one EBS volume per instance is supported; remove xvdb"):
+        plan_bringup(cluster.with_component(second), target, compare_live=False)
+    rack = cluster.with_component(replace(machine, disks=(c.Disk("disk", 2.0**37, "ssd", system=True),)))
+    assert (
+        "disk will be a gp3 volume"
+        in format_approval_notices(plan_bringup(rack, target, compare_live=False), rack)[0]
+    )
+
+
+def test_unsupported_aws_layout_can_only_be_destroyed(cluster: Topology, target: Target) -> None:
+    hidden = replace(cluster.machine("master-2"), public_address=False, elastic_ip=False)
+    group = MachineGroup(name="of-zone-a", technology="autoscaling-group", machines=("master-1",))
+    for other, message in ((hidden, "master-2.* no NAT gateway"), (group, "Auto Scaling groups.* of-zone-a")):
+        with pytest.raises(CannotPlan, match=message):
+            plan_bringup(cluster.with_component(other), target, compare_live=False)
+        assert destroy(cluster.with_component(other), target, compare_live=False).steps
+    assert (
+        "control-plane will be standalone instances"
+        in format_approval_notices(plan_bringup(cluster, target, compare_live=False), cluster)[-1]
+    )

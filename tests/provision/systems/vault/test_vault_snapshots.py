@@ -1,0 +1,171 @@
+"""Save and restore snapshots on three real servers, including after a rekey and onto empty disks."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from meshlab.commands.bringup.request import PlanRequest
+from meshlab.live.target import Target
+from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
+from meshlab.model import InputError
+from meshlab.model.spec import reference
+from meshlab.provision import observed_state
+from meshlab.provision.maintenance.recovery.vault_restore import plan_restore
+from meshlab.provision.plan.builder import CannotPlan
+from meshlab.provision.state.workspace import Workspace
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.maintenance.etcd_recovery import open_snapshot_store
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.operations import connect_to_active
+from meshlab.provision.systems.vault.snapshots import TEMPORARY_KEYS
+from support.provision.vault_data import (
+    PODS,
+    perform_operation,
+    read_secret,
+    retry_on_leader,
+    unseal_all,
+    write_secret,
+)
+from support.vault_servers import VaultSite, until
+
+
+def test_legacy_marker_is_read_from_cubbyhole(on_vault: OperationContext) -> None:
+    def write_legacy_marker() -> None:
+        with connect_to_active(on_vault, PODS) as client:
+            client.request_secret("DELETE", "sys/policy/meshlab-copy")
+            client.write("cubbyhole/meshlab", {"copy": "vault-of-before"})
+
+    retry_on_leader(write_legacy_marker)
+    assert perform_operation(on_vault, "vault.known", copy="vault-of-before")["holds"]
+
+
+def test_snapshot_is_restored_and_verified(on_vault: OperationContext, vault_servers: VaultSite) -> None:
+    write_secret(on_vault, "one")
+    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    write_secret(on_vault, "two")
+
+    perform_operation(on_vault, "vault.restore", copy=snapshot)
+    unseal_all(on_vault, vault_servers)
+
+    assert perform_operation(on_vault, "vault.known", copy=snapshot)["holds"]
+    assert not perform_operation(on_vault, "vault.known", copy="vault-of-another-time")["holds"]
+    assert read_secret(on_vault) == "one"
+
+
+def test_restore_plan_lists_losses_and_needs_keys(
+    on_vault: OperationContext, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    @contextmanager
+    def open_test_context(target: Target, cluster: str) -> Iterator[OperationContext]:
+        with open_context(target, cluster) as context:
+            yield on_vault.with_changes(journal=context.journal)
+
+    monkeypatch.setattr(observed_state, "open_context", open_test_context)
+    monkeypatch.setattr(observed_state.ObservedState, "resolve_mode", lambda *_: "direct")
+    write_secret(on_vault, "one")
+    with connect_to_active(on_vault, PODS) as client:
+        client.enable_engine("kv", "old", version="1")
+    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    taken_at = int(time.time())  # snapshot times have one-second resolution
+    until(lambda: int(time.time()) > taken_at)
+    write_secret(on_vault, "two")
+
+    plan = plan_restore(reference(), on_vault.target, Path(snapshot))
+
+    [unknown, lost] = plan.edits["vault/restore"]
+    assert (unknown.path, "times unknown" in str(unknown.current)) == ("old/", True)
+    assert lost.path == "kv/chains/night"
+    assert str(lost.current).startswith("version ")
+    assert {"vault/save", "vault/restore", "vault/voters"} <= plan.ancestors("vault/known")
+    assert (
+        PlanRequest.from_plan(plan, reference()).format_command("a.yaml")
+        == f"meshlab apply a.yaml --recover vault --snapshot {snapshot}"
+    )
+
+    folder = Workspace.ensure(on_vault.target, on_vault.cluster).directory / "copies"
+    foreign = snapshot[:-8] + "00000000"
+    (folder / foreign).write_bytes((folder / snapshot).read_bytes())
+    with pytest.raises(CannotPlan, match="not in the secret store"):
+        plan_restore(reference(), on_vault.target, Path(foreign))
+    with pytest.raises(InputError, match="file named none"):
+        plan_restore(reference(), on_vault.target, Path("none"))
+
+
+@pytest.mark.long
+def test_restore_reverts_to_earlier_keys(on_vault: OperationContext, vault_servers: VaultSite) -> None:
+    write_secret(on_vault, "before the keys changed")
+    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    before = keys.fingerprint_keys(keys.get_current_keys(on_vault.strongbox))
+    perform_operation(on_vault, "vault.rekey", shares=4, threshold=3)
+    write_secret(on_vault, "later")
+
+    perform_operation(on_vault, "vault.restore", copy=snapshot)
+    unseal_all(on_vault, vault_servers)
+    assert keys.fingerprint_keys(keys.get_current_keys(on_vault.strongbox)) == before
+    for number in range(3):
+        vault_servers.restart(number)
+    unseal_all(on_vault, vault_servers)
+
+    assert read_secret(on_vault) == "before the keys changed"
+
+
+@pytest.mark.long
+def test_restore_to_empty_disks_survives_crash(
+    on_vault: OperationContext, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write_secret(on_vault, "all that is left")
+    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    vault_servers.wipe()
+    until(lambda: all(vault_servers.client(n).health().code == 501 for n in range(3)))
+
+    def interrupt_on_key_removal(changes: dict[str, Any]) -> None:
+        if changes.get(TEMPORARY_KEYS, "") is None:
+            raise KeyboardInterrupt
+        original(changes)
+
+    original = on_vault.strongbox.update
+    with monkeypatch.context() as patch:
+        patch.setattr(on_vault.strongbox, "update", interrupt_on_key_removal)
+        with pytest.raises(KeyboardInterrupt):
+            perform_operation(on_vault, "vault.restore", copy=snapshot)
+    perform_operation(on_vault, "vault.restore", copy=snapshot)
+    vault_servers.restart(0)
+    unseal_all(on_vault, vault_servers)
+
+    assert TEMPORARY_KEYS not in on_vault.strongbox
+    assert read_secret(on_vault) == "all that is left"
+
+
+@pytest.mark.nightly
+@pytest.mark.long
+def test_wiped_pod_rejoins_and_catches_up(on_vault: OperationContext, vault_servers: VaultSite) -> None:
+    """Raft still lists a voter of that name and assumes that it has the whole log."""
+    write_secret(on_vault, "before its disk went")
+    with connect_to_active(on_vault, PODS) as client:
+        lost = next(number for number, pod in enumerate(PODS) if pod != client.name)
+    vault_servers.wipe([lost])
+    unseal_all(on_vault, vault_servers)
+    perform_operation(on_vault, "vault.voters")
+
+    # From here on there is no quorum without it.
+    other = next(n for n in range(3) if n != lost and not vault_servers.client(n).health().active)
+    vault_servers.restart(other)
+    assert read_secret(on_vault) == "before its disk went"
+    write_secret(on_vault, "afterwards")
+    unseal_all(on_vault, vault_servers)
+
+
+def test_corrupt_snapshot_is_rejected(on_vault: OperationContext) -> None:
+    snapshot = perform_operation(on_vault, "vault.save")["copy"]
+    text = b"".join(open_snapshot_store(on_vault).read(snapshot))
+    assert verify_snapshot([text]).index > 0
+    for damaged in (text[:-3000], b"", b"notes", text[:9000] + b"x" + text[9001:]):
+        with pytest.raises(NotASnapshot):
+            verify_snapshot([damaged])

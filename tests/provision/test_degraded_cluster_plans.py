@@ -1,0 +1,210 @@
+"""Break each resource, machine and tunnel of a healthy cluster, and check that the plan identifies it."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import timedelta
+from itertools import combinations
+
+import pytest
+
+from fakes.fake_operations import make_kubeconfig
+from fakes.healthy_cluster import ClusterFaults, HealthyCluster, get_shared_ca, patch_aws
+from meshlab.live import kubernetes_streams
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.secret import Secret
+from meshlab.live.talos import pki
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.compare import compare
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.plan_evaluation import find_bootstrapped_groups
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG, VAULT_AUTHORITY
+from meshlab.provision.state.records import RecordKind
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.interface import WaitOperation
+from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, _SecretObject
+from meshlab.provision.systems.operations import create_operation
+from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.talos import configuration
+from meshlab.provision.systems.vault.keys import INIT_REPLY
+from support.message_values import extract_values
+from support.provision.operation_context import make_context, open_journal
+
+DegradedPlanner = Callable[[ClusterFaults], Plan]
+IRREVERSIBLE_STEPS = ("talos/bootstrap", "vault/init")
+PER_POD_STEPS = ("unseal", "certificate")
+
+
+@pytest.fixture
+def plan_with(cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch) -> DegradedPlanner:
+    """A function that plans against a fully provisioned cluster with the given faults."""
+    plan = plan_bringup(cluster, target, compare_live=False)
+    fake_cluster = HealthyCluster(plan, cluster)
+    patch_aws(fake_cluster, monkeypatch)
+    monkeypatch.setattr(configuration, "read_config_diffs", lambda *_: ())
+
+    def probe_secret(operation: _SecretObject, context: OperationContext) -> Probe:
+        return Absent() if operation.step.id in fake_cluster.broken.gone else Found()
+
+    monkeypatch.setattr(_SecretObject, "probe", probe_secret)
+    base_context = make_context(target)
+    reply = b'{"keys_base64": ["a2V5"], "root_token": "root"}'
+    for name in (TALOS_SECRETS, TALOSCONFIG, INIT_REPLY):
+        base_context.strongbox.put(name, Secret(reply, name=name))
+    served = pki.issue(
+        pki.create_ca("ecdsa"), usage="server", common_name="vault", lifetime=timedelta(days=9)
+    )
+    base_context.strongbox.put(VAULT_CERTIFICATE, Secret(f"{served.certificate}\0{served.key.reveal()}"))
+
+    def read_certificate(api: object, namespace: str, pod: str, port: int) -> str:
+        if fake_cluster.is_unreachable(fake_cluster.pods[pod]):
+            raise KubernetesError("no answer")
+        return served.certificate
+
+    def read_latest_snapshot(api: object, namespace: str, pod: str, *_: object) -> bytes:
+        read_certificate(api, namespace, pod, 0)
+        return f"{time.time():.0f} vault.snap".encode()
+
+    monkeypatch.setattr(kubernetes_streams, "fetch_pod_certificate", read_certificate)
+    monkeypatch.setattr(kubernetes_streams, "run", read_latest_snapshot)
+    base_context.strongbox.put(VAULT_AUTHORITY, Secret(f"{get_shared_ca().certificate}\0"))
+    base_context.strongbox.put(KUBECONFIG, make_kubeconfig(pki.create_ca("ecdsa")))
+    with open_journal(target) as journal:
+        journal.begin("earlier", "hash", "bring-up", 0)
+        for step in plan:
+            journal.add("earlier", step.id, RecordKind.RESULT)
+
+    def compare_degraded(broken: ClusterFaults) -> Plan:
+        fake_cluster.broken = broken
+        with open_journal(target) as journal:
+            return compare(plan, base_context.with_changes(connections=fake_cluster), journal)
+
+    return compare_degraded
+
+
+def select_steps(plan: Plan, *actions: Action) -> set[str]:
+    return {name for name, action in plan.actions.items() if action in actions}
+
+
+def select_waits(plan: Plan) -> set[str]:
+    return {
+        step.id
+        for step in plan
+        if step.intent == "ensure" and isinstance(create_operation(step), WaitOperation)
+    }
+
+
+def list_removable_resources(plan: Plan) -> list[str]:
+    """Return the steps that create a resource which can be deleted on its own."""
+    excluded = {*IRREVERSIBLE_STEPS, *select_waits(plan), "talos/kubeconfig", "vault/autopilot"}
+    excluded_prefixes = ("strongbox", "vault/unseal", "vault/certificate")
+    return [
+        step.id
+        for step in plan
+        if step.intent == "ensure" and step.id not in excluded and not step.id.startswith(excluded_prefixes)
+    ]
+
+
+def find_dependents(plan: Plan, resource: str) -> set[str]:
+    """Return the steps that losing a resource also affects, such as a machine's configuration and Vault pod."""
+    on_aws = {
+        "aws/vpc": {"aws/vpc-dns", "aws/gateway", "aws/routes", "aws/endpoint"},
+        "aws/gateway": {"aws/routes"},
+    }
+    if resource in on_aws or resource.startswith("aws/subnet"):
+        return on_aws.get(resource, {"aws/routes"})
+    machine = resource.removeprefix("aws/").removeprefix("talos/").removesuffix("-config")
+    pods = {f"master-{n + 1}": {f"vault/{action}-vault-{n}" for action in PER_POD_STEPS} for n in range(3)}
+    machine_steps = (
+        {f"talos/{machine}-config", f"aws/address-{machine}"} if resource == f"aws/{machine}" else set()
+    )
+    return machine_steps | pods.get(machine, set())
+
+
+def assert_only_affected_steps_change(
+    cluster: Topology, plan: Plan, missing: set[str], unreachable: set[str]
+) -> None:
+    """Assert that missing resources are recreated, and that only they and their dependents are affected."""
+    dependants = set().union(
+        *(find_dependents(plan, resource) for resource in missing),
+        *(find_dependents(plan, f"aws/{machine}") for machine in unreachable),
+    )
+    if len({name for name in dependants if name.startswith("vault/unseal")}) > 1:  # no pod can be active
+        dependants |= {step.id for step in plan if step.system == "vault"}
+    touched = select_steps(plan, Action.CREATE, Action.CHANGE, Action.UNREACHABLE) - select_waits(plan)
+    # Enabling DNS on an existing VPC is a change, not a creation.
+    assert missing <= select_steps(plan, Action.CREATE) | (
+        select_steps(plan, Action.CHANGE) & {"aws/vpc-dns"}
+    )
+    assert touched <= missing | dependants
+    assert not {*IRREVERSIBLE_STEPS} & select_steps(plan, Action.CREATE, Action.WAIT, Action.CHANGE)
+    assert find_bootstrapped_groups(plan, cluster) == {"etcd", "vault"}
+
+
+def test_a_healthy_cluster_needs_nothing(plan_with: DegradedPlanner) -> None:
+    assert plan_with(ClusterFaults()).empty
+
+
+def test_each_missing_resource_is_recreated(plan_with: DegradedPlanner, cluster: Topology) -> None:
+    resources = list_removable_resources(plan_with(ClusterFaults()))
+    assert len(resources) > 45
+    for resource in resources:
+        assert_only_affected_steps_change(
+            cluster, plan_with(ClusterFaults(gone=frozenset({resource}))), {resource}, set()
+        )
+
+
+def test_powered_off_machine_is_not_recreated(plan_with: DegradedPlanner, cluster: Topology) -> None:
+    for machine in cluster.machines:
+        plan = plan_with(ClusterFaults(dark=frozenset({machine.name})))
+        assert not select_steps(plan, Action.CREATE, Action.CHANGE)
+        assert_only_affected_steps_change(cluster, plan, set(), {machine.name})
+
+
+def test_cut_tunnel_only_waits_for_mesh(plan_with: DegradedPlanner, cluster: Topology) -> None:
+    for pair in combinations([machine.name for machine in cluster.machines], 2):
+        plan = plan_with(ClusterFaults(cut=frozenset({pair})))
+        assert select_steps(plan, Action.WAIT) == {"talos/mesh"} and {step.id for step in plan.changes} == {
+            "talos/mesh"
+        }
+
+
+def test_each_sealed_pod_is_unsealed(plan_with: DegradedPlanner) -> None:
+    for number in range(3):
+        plan = plan_with(ClusterFaults(sealed=frozenset({f"vault-{number}"})))
+        assert select_steps(plan, Action.CREATE) == {f"vault/unseal-vault-{number}"}
+        assert select_steps(plan, Action.WAIT, Action.UNREACHABLE) == {"vault/voters"}
+
+
+def test_snapshots_that_have_stopped_are_drift(
+    plan_with: DegradedPlanner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        kubernetes_streams, "run", lambda *_: f"{time.time() - 86400:.0f} vault.snap".encode()
+    )
+    plan = plan_with(ClusterFaults())
+    assert [step.id for step in plan.changes] == ["vault/saved"]
+    assert extract_values(plan.reasons["vault/saved"])[:2] == ["vault-0", "24.0"]
+
+
+def test_pairs_of_missing_resources_are_recreated(plan_with: DegradedPlanner, cluster: Topology) -> None:
+    pairs = list(combinations(list_removable_resources(plan_with(ClusterFaults())), 2))
+    for pair in random.Random(1).sample(pairs, 60):
+        assert_only_affected_steps_change(
+            cluster, plan_with(ClusterFaults(gone=frozenset(pair))), set(pair), set()
+        )
+
+
+def test_guard_stays_active_after_instance_loss(plan_with: DegradedPlanner, cluster: Topology) -> None:
+    """A terminated instance must not disable the guard and let both surviving voters reboot."""
+    plan = plan_with(ClusterFaults(gone=frozenset({"aws/master-2"})))
+    changes = {f"talos/master-{n}-config": Action.CHANGE for n in (1, 3)}
+    renamed = replace(plan, actions={**plan.actions, **changes})
+    refused = Guard(cluster, lambda: ["master-2"]).refusals(renamed)
+    assert {refusal.step for refusal in refused} == set(changes)
