@@ -116,16 +116,31 @@ def _add_old_names(module: ModuleType) -> None:
 
 
 def _forward_attributes(module: ModuleType, names: dict[str, str]) -> None:
-    fallback = vars(module).get("__getattr__")
+    descriptors = {name: _MovedAttribute(name, old) for name, old in names.items()}
+    module.__class__ = type("module", (type(module),), descriptors)
+    if hasattr(module, "__path__") and "__all__" in vars(module):
+        # ``from package import *`` must still provide the old names.
+        vars(module)["__all__"] = [*module.__all__, *names]
 
-    def lookup(name: str) -> Any:
-        if name in names:
-            return replacement(names[name])
-        if fallback is not None:
-            return fallback(name)
-        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
 
-    vars(module)["__getattr__"] = lookup
+class _MovedAttribute:
+    """An old name in a module. Unlike a module's ``__getattr__``, it wins over a submodule of the same name."""
+
+    def __init__(self, name: str, old: str) -> None:
+        self._name = name
+        self._old = old
+
+    def __get__(self, module: ModuleType, owner: type) -> Any:
+        if self._name in vars(module):
+            return vars(module)[self._name]
+        return replacement(self._old)
+
+    def __set__(self, module: ModuleType, value: object) -> None:
+        if not isinstance(value, ModuleType):
+            vars(module)[self._name] = value
+
+    def __delete__(self, module: ModuleType) -> None:
+        vars(module).pop(self._name, None)
 
 
 class _AliasFinder:

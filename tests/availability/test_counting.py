@@ -154,7 +154,6 @@ def test_formula_larger_than_pipe_buffer_is_delivered(
 
 @pytest.mark.long
 @pytest.mark.usefixtures("forced_counter")
-@pytest.mark.nightly
 def test_wide_gates_are_split() -> None:
     """The expected value comes from the recurrence for "no two neighbours out of 120 are both down"."""
     q = 1e-3

@@ -110,7 +110,6 @@ def test_probability_and_derivatives_match_cudd(aralia: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.nightly
 def test_large_non_coherent_tree_matches_published_count(
     aralia: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

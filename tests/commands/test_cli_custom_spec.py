@@ -76,7 +76,6 @@ def test_each_region_uses_regional_prices(meshlab: Callable[..., CliResult]) -> 
 
 
 @pytest.mark.long
-@pytest.mark.nightly
 def test_default_search_skips_infeasible_designs(meshlab: Callable[..., CliResult]) -> None:
     """The control plane cannot be spread over three regions, because latencies from eu-central-1 are unknown."""
     result = meshlab("explore", str(SPEC), "--samples", "200", "--json")

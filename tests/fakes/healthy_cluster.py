@@ -89,7 +89,7 @@ class HealthyCluster:
         self.pods = {f"vault-{n}": name for n, name in enumerate(self.masters)}
 
     @contextmanager
-    def one_look(self) -> Iterator[None]:
+    def probe_session(self) -> Iterator[None]:
         yield
 
     # -- machines
@@ -141,7 +141,7 @@ class HealthyCluster:
 
     readiness_error = ""
 
-    def api_ready(self, master: str) -> bool:
+    def is_api_ready(self, master: str) -> bool:
         return bool(self.kubernetes.ready(master))
 
     @property
@@ -257,7 +257,7 @@ class _FakeVaultClient:
         leads = len(serving) > len(self.cluster.pods) // 2 and serving[0] == self.pod
         return Health(200, True, self.pod in self.cluster.broken.sealed, not leads)
 
-    def seal(self) -> Seal:
+    def read_seal(self) -> Seal:
         return Seal("shamir", self.pod in self.cluster.broken.sealed, migrating=False)
 
     def autopilot(self) -> Autopilot:

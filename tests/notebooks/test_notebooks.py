@@ -130,7 +130,6 @@ def test_capacity_planning_is_reproducible(script: ModuleType, tmp_path: Path) -
     assert script.diff_notebooks(committed, script.run(NAMES[0], tmp_path)) == []
 
 
-@pytest.mark.nightly
 def test_model_validation_is_reproducible(script: ModuleType, tmp_path: Path) -> None:
     """The notebook runs a real etcd and reports pass/fail checks that do not depend on the host."""
     committed = script.read_committed(NAMES[3])

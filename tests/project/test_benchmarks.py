@@ -39,7 +39,6 @@ def run(*arguments: str) -> str:
 
 
 @pytest.mark.parametrize("name", NAMES)
-@pytest.mark.nightly
 def test_benchmark_reports_valid_rows(name: str, runner: ModuleType) -> None:
     documents = [json.loads(line) for line in run(f"benchmarks/{name}.py", "--small").splitlines()]
     assert documents

@@ -81,7 +81,6 @@ def test_online_script_imports(name: str) -> None:
 
 
 @pytest.mark.parametrize("extra", ["base", "live", "lab"])
-@pytest.mark.nightly
 def test_wheel_smoke_commands_succeed(extra: str, tmp_path: Path) -> None:
     for program, *words in import_script("wheel_check").SMOKE_COMMANDS[extra]:
         command = [str(Path(sys.executable).with_name(program)), *words]
@@ -101,7 +100,6 @@ def test_only_changed_notebook_is_reported(
     assert capsys.readouterr().out.splitlines() == ["one: differs", "two: ok"]
 
 
-@pytest.mark.nightly
 def test_resimulation_preserves_measurements(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     validation = import_script("validation")
     before = json.loads((validation.DATA / f"{CELL}.json").read_text())

@@ -187,7 +187,7 @@ class VaultSite:
                 yield client
 
         return SimpleNamespace(
-            vault=vault, one_look=nullcontext, kubernetes=SimpleNamespace(list=lambda *_: [])
+            vault=vault, probe_session=nullcontext, kubernetes=SimpleNamespace(list=lambda *_: [])
         )
 
 

@@ -35,7 +35,6 @@ def get_node(lab: KubeLab, name: str) -> dict[str, Any]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", [SHORT_TIMEOUTS], indirect=True, ids=["quick"])
-@pytest.mark.nightly
 def test_lost_node_is_tainted_and_its_pod_stays_terminating(cluster: KubeLab) -> None:
     tolerations = [
         {
@@ -134,7 +133,6 @@ def test_servers_sharing_etcd_are_consistent(cluster: KubeLab) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", [SHORT_TIMEOUTS], indirect=True, ids=["quick"])
-@pytest.mark.nightly
 def test_second_manager_takes_over_when_the_leader_dies(cluster: KubeLab) -> None:
     second = cluster.run(cluster.add_manager("m2"))
     assert not second.manager_elector.leading

@@ -113,7 +113,6 @@ def score_topology(name: str, cluster: Topology, count: int) -> Iterator[Diagnos
 
 @pytest.mark.long
 @pytest.mark.timeout(120 + 20 * INCIDENTS)
-@pytest.mark.nightly
 def test_most_simulated_faults_rank_first() -> None:
     """The seeds are fixed. At a 10 % error rate, 15 incidents would fail for one seed in 80."""
     topologies = build_topologies()

@@ -36,7 +36,6 @@ def sbom(sbom_text: str) -> dict[str, Any]:
     return json.loads(sbom_text)
 
 
-@pytest.mark.nightly
 def test_sbom_is_valid_cyclonedx(sbom_text: str) -> None:
     from cyclonedx.schema import SchemaVersion
     from cyclonedx.validation.json import JsonStrictValidator

@@ -192,8 +192,10 @@ def sample_commit_latencies(
     while True:
         state = _allocate_group(arrays, [], clients=clients, samples=samples, capacity_factor=4)
         _, counts = _run_kernel(
-            lambda capacity_factor, state=state: state, settings, _generate_keys(seed, 0, 1)
-        )  # type: ignore[misc]
+            lambda _, state=state: state,  # type: ignore[misc]
+            settings,
+            _generate_keys(seed, 0, 1),
+        )
         count = int(counts[0, 7])
         if count <= samples:
             return state.samples[:count].copy()
