@@ -68,11 +68,11 @@ test-long: $(READY)
 # Check generated configuration and the emulators against the vendors' programs, which docs/contributing.md lists:
 # make test-vendor MESHLAB_TALOSCTL=/path/to/talosctl.
 test-vendor: $(READY)
-	@$(PYTEST) -m vendor
+	@PATH="$$PATH$(if $(MESHLAB_VENDOR_BIN),:$(MESHLAB_VENDOR_BIN))" $(PYTEST) -m vendor
 
 # Every test, including nightly and vendor tests. Run it before a release.
 test-all: $(READY)
-	@$(PYTEST)
+	@status=0; $(PYTEST) -m "not vendor" || status=$$?; $(MAKE) --no-print-directory test-vendor && exit $$status
 
 # WIPES the machines in SPEC, after listing their disks and asking for consent (docs/bring-up.md).
 test-talos: $(READY)

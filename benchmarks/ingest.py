@@ -59,7 +59,8 @@ def make_kubelet_line(number: int) -> str:
         error = (
             f'failed to \\"StartContainer\\" for \\"app\\" with CrashLoopBackOff: back-off {number % 300}s'
         )
-        return f'E0304 {format_time(number)}    2231 pod_workers.go:1301] "Error syncing pod, skipping" err="{error}" {pod}'
+        header = f"E0304 {format_time(number)}    2231 pod_workers.go:1301]"
+        return f'{header} "Error syncing pod, skipping" err="{error}" {pod}'
     volume = f'\\"kube-api-access-{number % 40}\\"'
     return f'I0304 {format_time(number)}    2231 reconciler.go:218] "MountVolume started for volume {volume}" {pod}'
 

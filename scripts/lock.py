@@ -125,7 +125,10 @@ def read_python_upper_bound() -> str:
 
 def tidy(text: str, lock: LockFile) -> str:
     """Add the pip options header, and drop markers that match every supported platform."""
-    anywhere = f"python_full_version < '{read_python_upper_bound()}' and (sys_platform == 'darwin' or sys_platform == 'linux')"
+    upper_bound = read_python_upper_bound()
+    anywhere = (
+        f"python_full_version < '{upper_bound}' and (sys_platform == 'darwin' or sys_platform == 'linux')"
+    )
     text = text.replace(f" ; {anywhere} \\", " \\")
     text = re.sub(r"(?m)^(    #.*) -r -$", r"\1 meshlab", text)
     text = re.sub(r"(?m)^(    #.*) -c \S+\.txt$", rf"\1 -c locks/{FILES[0].name}.txt", text)

@@ -6,7 +6,7 @@
     python scripts/notebooks.py check          # exit with 1 if a notebook differs from its source
     python scripts/notebooks.py check --run    # also execute and compare the outputs
 
-The py:percent files are the source of truth. Cells tagged `is_nondeterministic` are nondeterministic. One recorded output is
+The py:percent files are the source of truth. Cells tagged `varies` are nondeterministic. One recorded output is
 stored for readers and is never compared. Recording executes a notebook twice and saves the second run, whose
 panels show the outcome. Widget views and state are dropped, but a panel's plain HTML is saved.
 

@@ -46,7 +46,11 @@ SMOKE_COMMANDS: dict[str, list[list[str]]] = {
     ],
     "dask": [[PYTHON, "-c", "import distributed, meshlab.simulate.run.dask_jobs"]],
     "counting": [
-        [PYTHON, "-c", "from meshlab.availability.exact import counting; assert counting.installed()"],
+        [
+            PYTHON,
+            "-c",
+            "from meshlab.availability.exact import counting; assert counting.is_counter_installed()",
+        ],
     ],
 }
 """The commands that exercise each extra."""

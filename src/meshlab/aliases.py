@@ -131,13 +131,11 @@ class _MovedAttribute:
         self._old = old
 
     def __get__(self, module: ModuleType, owner: type) -> Any:
-        if self._name in vars(module):
-            return vars(module)[self._name]
-        return replacement(self._old)
+        assigned = vars(module).get(self._name, module)
+        return replacement(self._old) if isinstance(assigned, ModuleType) else assigned
 
     def __set__(self, module: ModuleType, value: object) -> None:
-        if not isinstance(value, ModuleType):
-            vars(module)[self._name] = value
+        vars(module)[self._name] = value
 
     def __delete__(self, module: ModuleType) -> None:
         vars(module).pop(self._name, None)

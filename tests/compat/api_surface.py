@@ -45,15 +45,19 @@ def parameters(value: Any, released_names: Container[str] = ()) -> list[str]:
     found: list[str] = []
     function = value.__init__ if inspect.isclass(value) else value
     old_names = {new: old for old, new in getattr(function, "renamed_parameters", {}).items()}
-    for one in signature.parameters.values():
-        if one.name in old_names.values():
+    for parameter in signature.parameters.values():
+        if parameter.name in old_names.values():
             continue
-        if old_names.get(one.name) in released_names:
-            one = one.replace(name=old_names[one.name])
-        if one.kind is one.KEYWORD_ONLY and not any(name.startswith("*") for name in found):
+        if old_names.get(parameter.name) in released_names:
+            parameter = parameter.replace(name=old_names[parameter.name])
+        if parameter.kind is parameter.KEYWORD_ONLY and not any(name.startswith("*") for name in found):
             found.append("*")
-        variadic = {one.VAR_POSITIONAL: "*args", one.VAR_KEYWORD: "**kwargs"}
-        found.append(variadic.get(one.kind, one.name + ("" if one.default is one.empty else "=")))
+        variadic = {parameter.VAR_POSITIONAL: "*args", parameter.VAR_KEYWORD: "**kwargs"}
+        found.append(
+            variadic.get(
+                parameter.kind, parameter.name + ("" if parameter.default is parameter.empty else "=")
+            )
+        )
     return found
 
 
@@ -63,7 +67,9 @@ def commands(label: str = "meshlab", command: Any = None) -> Iterator[tuple[str,
         from typer.main import get_command
 
         command = get_command(resolve("meshlab.cli:app"))
-    options = (option for one in command.params for option in (*one.opts, *one.secondary_opts))
+    options = (
+        option for parameter in command.params for option in (*parameter.opts, *parameter.secondary_opts)
+    )
     yield label, sorted(option for option in options if option.startswith("-"))
     if hasattr(command, "list_commands"):
         context = command.context_class(command)

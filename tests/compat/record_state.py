@@ -41,7 +41,7 @@ def summarize_state(folder: Path) -> dict[str, Any]:
     return {
         "plan": {"hash": plan.hash, "run": plan.run, "steps": len(plan)},
         "journal": {"runs": runs, "records": len(records), "digest": _digest(records)},
-        "secrets": {name: _digest(store.require(name).reveal_bytes().hex()) for name in store.names()},
+        "secrets": {name: _digest(store.need(name).reveal_bytes().hex()) for name in store.names()},
         "target": {"real": target.real, "aws": target.aws_endpoint, "dial": target.dial("10.20.1.11")},
         "incident": {
             "machines": len(incident.topology.machines),

@@ -93,9 +93,8 @@ def test_released_names_and_arguments(release: str) -> None:
 
 def test_released_commands_and_flags() -> None:
     current = dict(commands())
-    current["meshlab incident"] += current[
-        f"meshlab incident {DEFAULT_COMMAND}"
-    ]  # the group forwards to this command
+    # The group forwards its flags to the default command.
+    current["meshlab incident"] += current[f"meshlab incident {DEFAULT_COMMAND}"]
     for release in RELEASES:
         for command, flags in snapshot(release).items():
             if ":" not in command:
@@ -103,7 +102,7 @@ def test_released_commands_and_flags() -> None:
 
 
 def test_with_file_overrides_rows() -> None:
-    with pytest.warns(DeprecationWarning, match="measured.with_file") as caught:
+    with pytest.warns(DeprecationWarning, match="overrides.with_file") as caught:
         updated = Parameters.defaults().with_file(path=data_file("parameters-embedded.csv"))
     assert updated == Parameters.embedded() != Parameters.defaults()
     assert caught[0].filename == __file__
@@ -121,9 +120,9 @@ def test_import_design_accepts_path(location: str, tmp_path: Path) -> None:
 def test_elsewhere_lists_regions_other_than_the_priced_one() -> None:
     cluster = reference()
     assert cluster.sites[0].region == cost.PRICED_REGION
-    assert cost.list_non_default_regions(cluster) == ()
+    assert cost.elsewhere(cluster) == ()
     moved = cluster.with_component(replace(cluster.sites[0], region="eu-west-1"))
-    assert cost.list_non_default_regions(moved) == ("eu-west-1",)
+    assert cost.elsewhere(moved) == ("eu-west-1",)
 
 
 def test_answers_ticks_steps_times_per_design() -> None:
@@ -151,3 +150,15 @@ def test_review_is_both_a_function_and_a_package() -> None:
     assert findings
     assert meshlab.review(cluster) == findings
     assert pickle.loads(pickle.dumps(meshlab.review))(cluster) == findings
+
+
+def test_star_import_provides_old_names() -> None:
+    names: dict[str, object] = {}
+    exec("from meshlab.simulate import *", names)
+    assert names["standing"] is names["compute_steady_state"]
+
+
+def test_rule_imports_from_its_former_module() -> None:
+    from meshlab.model.review.quorum import even_voters
+
+    assert even_voters in resolve("meshlab.review:RULES")

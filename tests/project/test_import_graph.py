@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib.util
+import re
 from pathlib import Path
 from types import ModuleType
 
@@ -13,7 +14,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def import_graph() -> ModuleType:
-    spec = importlib.util.spec_from_file_location("rooms_script", ROOT / "scripts" / "rooms.py")
+    spec = importlib.util.spec_from_file_location("import_graph", ROOT / "scripts" / "import_graph.py")
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
@@ -57,3 +58,8 @@ def test_local_and_type_imports_count(import_graph: ModuleType, tmp_path: Path, 
     (package / "two.py").write_text("def f():\n    from meshlab import one\n")
     monkeypatch.setattr(import_graph, "SOURCE", tmp_path)
     assert import_graph.find_cycles(import_graph.build_graph()) == [["meshlab.one", "meshlab.two"]]
+
+
+def test_no_test_module_is_imported() -> None:
+    pattern = re.compile(r"^\s*(from|import) test_", re.MULTILINE)
+    assert [path for path in (ROOT / "tests").rglob("*.py") if pattern.search(path.read_text())] == []

@@ -27,8 +27,8 @@ def find_unregistered_skips(tree: ast.AST) -> list[str]:
     for name, call in find_calls(tree):
         reason = next((argument.value for argument in call.keywords if argument.arg == "reason"), None)
         is_registered = isinstance(reason, ast.Call) and ast.unparse(reason.func) in (
-            "lacking",
-            "needs.lacking",
+            "format_skip_reason",
+            "needs.format_skip_reason",
         )
         if name in SKIP_FUNCTIONS and not (name == "pytest.mark.skipif" and is_registered):
             violations.append(f"line {call.lineno}: {ast.unparse(call)}")
@@ -36,7 +36,12 @@ def find_unregistered_skips(tree: ast.AST) -> list[str]:
 
 
 def find_required_dependencies(tree: ast.AST) -> set[str]:
-    argument_index = {"lacking": 0, "needs.lacking": 0, "needs.skip": 0, "needs.package": 1}
+    argument_index = {
+        "format_skip_reason": 0,
+        "needs.format_skip_reason": 0,
+        "needs.skip": 0,
+        "needs.package": 1,
+    }
     arguments = [call.args[argument_index[name]] for name, call in find_calls(tree) if name in argument_index]
     return {str(argument.value) for argument in arguments if isinstance(argument, ast.Constant)}
 
@@ -56,7 +61,9 @@ def test_skip_reasons_match_registry() -> None:
 def test_unregistered_skip_is_detected() -> None:
     tree = ast.parse("pytest.skip('no talosctl')\n@pytest.mark.skipif(True, reason='none')\ndef test(): ...")
     assert len(find_unregistered_skips(tree)) == 2
-    assert find_unregistered_skips(ast.parse("pytest.mark.skipif(True, reason=lacking('Go'))")) == []
+    assert (
+        find_unregistered_skips(ast.parse("pytest.mark.skipif(True, reason=format_skip_reason('Go'))")) == []
+    )
 
 
 def test_contributing_lists_optional_dependencies() -> None:

@@ -37,7 +37,7 @@ SMALL_RUN = {
     "protoc": ("--check",),
     "published": ("--count", "2"),
     "real_faults": ("incidents", "--list"),
-    "rooms": ("--check",),
+    "import_graph": ("--check",),
     "sbom": (),
     "validation": ("check",),
 }

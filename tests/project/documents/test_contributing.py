@@ -1,10 +1,14 @@
-"""Register and run the extension examples in docs/contributing.md."""
+"""Register and run the extension examples in docs/contributing.md, and those of the last release."""
 
 from __future__ import annotations
 
 import importlib
+import os
 import re
 import runpy
+import shutil
+import subprocess
+import sys
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
@@ -14,6 +18,7 @@ import pytest
 
 from meshlab.importers import table as notations
 from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.pipeline import analyse_files
 from meshlab.model.parsing import parse_yaml, strip_positions
 from meshlab.provision import bringup
 from meshlab.provision.plan.builder import PlanBuilder
@@ -27,9 +32,20 @@ ROOT = Path(__file__).parents[3]
 TEXT = (ROOT / "docs" / "contributing.md").read_text(encoding="utf-8")
 
 
-def execute_blocks(heading: str) -> list[dict[str, Any]]:
+RELEASED_TEXT = (ROOT / "tests/compat/data/eb32e012/extensions.md").read_text(encoding="utf-8")
+ALLOW_OLD_NAMES = pytest.mark.filterwarnings("ignore:meshlab.* is deprecated:DeprecationWarning")
+
+
+@pytest.fixture(
+    params=[TEXT, pytest.param(RELEASED_TEXT, marks=ALLOW_OLD_NAMES)], ids=["current", "released"]
+)
+def guide(request: pytest.FixtureRequest) -> str:
+    return request.param
+
+
+def execute_blocks(guide: str, heading: str) -> list[dict[str, Any]]:
     """Execute each Python block under a heading and return the namespaces."""
-    section = TEXT.split(f"### {heading}\n")[1].split("\n### ")[0]
+    section = guide.split(f"### {heading}")[1].split("\n### ")[0]
     namespaces = []
     for text in re.findall(r"```python\n(.*?)```", section, re.DOTALL):
         namespace: dict[str, Any] = {"__name__": "example"}
@@ -39,8 +55,8 @@ def execute_blocks(heading: str) -> list[dict[str, Any]]:
 
 
 @pytest.fixture
-def fault_example(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    example, example_test = execute_blocks("Add a fault")
+def fault_example(guide: str, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    example, example_test = execute_blocks(guide, "Add a fault")
     monkeypatch.setitem(kinds.KINDS, "isolate", example["Isolate"]())
     # The parser reads KINDS on import. Use a copy: a reload would replace exceptions that other modules catch.
     example_test["parse_scenario"] = runpy.run_path(scenario_file.__file__)["parse_scenario"]
@@ -51,19 +67,19 @@ def test_fault_example(fault_example: dict[str, Any]) -> None:
     fault_example["test_isolating_one_voter_keeps_quorum"]()
 
 
-def test_importer_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    example, example_test = execute_blocks("Add an importer")
+def test_importer_example(guide: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    example, example_test = execute_blocks(guide, "Add an importer")
     monkeypatch.setattr(notations, "IMPORTERS", (example["Hosts"](), *notations.IMPORTERS))
     example_test["test_a_list_of_hosts_gives_machines"](tmp_path)
 
 
-def test_review_rule_example(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_review_rule_example(guide: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "tests" / "review"))
     examples = importlib.import_module("examples")
-    [rule] = execute_blocks("Add a review rule")
+    [rule] = execute_blocks(guide, "Add a review rule")
     module = ModuleType("meshlab.review.quorum.behind_one_switch")
     vars(module).update(rule)
-    monkeypatch.setattr(rules, "RULES", (*rules.RULES, module))
+    monkeypatch.setattr(rules, "RULES", (*rules.RULES, rule.get("check_shared_switch", module)))
     [example] = parse_yaml(re.findall(r"```yaml\n(behind.*?)```", TEXT, re.DOTALL)[0], "example").values()
     findings = {
         key: rules.review(examples.design(strip_positions(example[key]))) for key in ("warning", "sound")
@@ -72,8 +88,8 @@ def test_review_rule_example(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [f.rule for f in findings["sound"] if f.severity == "warning"] == []
 
 
-def test_plan_step_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    operation, planner, example_test = execute_blocks("Add a plan step")
+def test_plan_step_example(guide: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    operation, planner, example_test = execute_blocks(guide, "Add a plan step")
     monkeypatch.setitem(operations.OPERATIONS, "kubernetes.quiet", operation["Quiet"])
 
     def add_steps(draft: PlanBuilder) -> None:
@@ -88,7 +104,32 @@ def test_plan_step_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     example_test["test_pending_pods_are_reported"](tmp_path)
 
 
-def test_log_parser_example() -> None:
-    example, example_test = execute_blocks("Add a log parser")
+def test_log_parser_example(guide: str) -> None:
+    example, example_test = execute_blocks(guide, "Add a log parser")
     example_test["READERS"] = (example["Notes"](), *READERS)
     example_test["test_a_note_names_its_component"]()
+
+
+def test_diagnosis_example(tmp_path: Path) -> None:
+    [entry] = re.findall(r"```yaml\n(file-table-full.*?)```", TEXT, re.DOTALL)
+    (tmp_path / "rules").mkdir()
+    (tmp_path / "rules" / "example.yaml").write_text(entry)
+    log = tmp_path / "dmesg.log"
+    log.write_text("10.40.0.11: kern: info: [2026-05-02T03:04:05.1Z]: VFS: file-max limit 800000 reached\n")
+    incident = analyse_files([log], tmp_path / "incident", rules=tmp_path / "rules")
+    assert incident.to_dict()["ranking"]["causes"][0]["kind"] == "file-table-full"
+
+
+def test_spec_field_example(tmp_path: Path) -> None:
+    shutil.copytree(ROOT / "src", tmp_path / "src", ignore=shutil.ignore_patterns("__pycache__"))
+    (tmp_path / "data").symlink_to(ROOT / "data")
+    for name, context, added in re.findall(r"--- (src/.*)\n (.*\n)\+(.*\n)", TEXT):
+        path = tmp_path / name
+        path.write_text(path.read_text().replace(context, context + added))
+    spec = (
+        "{meshlab: v1, name: tiny, sites: [{name: dc, network: 10.40.0.0/24, contact: noc}],"
+        " machines: [{name: cp, role: control-plane, site: dc, address: 10.40.0.11}]}"
+    )
+    code = f"from meshlab.model.spec import dump, parse; print(parse(dump(parse({spec!r}))).sites[0].contact)"
+    environment = {**os.environ, "PYTHONPATH": str(tmp_path / "src")}
+    assert subprocess.check_output([sys.executable, "-c", code], env=environment, text=True) == "noc\n"
