@@ -137,9 +137,10 @@ def _record_power_loss(
             log("  waiting to inject the fault: some probes get no response; this host may be too busy")
         if now >= BASELINE_S and not killed:
             killed.append(now)
-            log(
-                f"  {SupervisorClient.load(state_dir).call('/fault', {'fault': 'fail', 'component': FAILED_MACHINE})['text']}"
+            response = SupervisorClient.load(state_dir).call(
+                "/fault", {"fault": "fail", "component": FAILED_MACHINE}
             )
+            log(f"  {response['text']}")
 
     incident = watch(
         topology,
@@ -209,7 +210,8 @@ def _write_results(
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
-        f"bring-up verified: {_format_yes_no(verified)}{caveat}; {FAILED_MACHINE} identified as the cause: {_format_yes_no(identified)};"
+        f"bring-up verified: {_format_yes_no(verified)}{caveat};"
+        f" {FAILED_MACHINE} identified as the cause: {_format_yes_no(identified)};"
         f" {timer.total_s:.0f} s in total",
         answer_line(result.explanation),
         "",

@@ -188,8 +188,10 @@ def test_a_voter_lost_during_a_pause_makes_the_guard_refuse(
     plan_factory: Planner, fake_system: FakeCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     down: list[str] = []
-    for module in ("run.runner", "guard.observed"):
-        monkeypatch.setattr(f"meshlab.provision.{module}.guard_of", lambda *_: Guard(CLUSTER, lambda: down))
+    for module in ("run.runner", "guard.live_membership"):
+        monkeypatch.setattr(
+            f"meshlab.provision.{module}.create_guard", lambda *_: Guard(CLUSTER, lambda: down)
+        )
     first = make_step(fake_system.path, "a", "named", effects=(Effect("master-1", during=State.BOOTING),))
     second = make_step(
         fake_system.path, "b", "named", "a", effects=(Effect("master-2", during=State.BOOTING),)
@@ -324,7 +326,7 @@ def test_the_command_line_pauses_and_status_shows_the_next_step(
     monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan_factory("a", "b", "c").plan)
     monkeypatch.setattr(status, "_read_chain_lag", lambda *_: {})
     for module in (commands, status):
-        monkeypatch.setattr(module, "target_of", lambda *_: target)
+        monkeypatch.setattr(module, "resolve_target", lambda *_: target)
 
     def call(verb: str, *options: str) -> Any:
         words = [verb, str(data_file("reference.yaml")), "--json", *options]

@@ -283,8 +283,8 @@ def test_watch_saves_recording_on_ctrl_c(
     import meshlab.incident.watch as watching
     from meshlab.incident.collect.observe.connections import ObserverConnections
 
-    def watch(topology, target, folder, *, seconds, progress, anyway, **_):  # type: ignore[no-untyped-def]
-        assert anyway, "an incident is watched also where nothing answers yet"
+    def watch(topology, target, folder, *, seconds, progress, allow_unreachable, **_):  # type: ignore[no-untyped-def]
+        assert allow_unreachable, "an incident is watched also where nothing answers yet"
 
         def interrupt(*args: object) -> None:
             progress(*args)

@@ -18,8 +18,8 @@ def test_fault_is_injected_once_after_the_baseline(
 ) -> None:
     injected: list[object] = []
 
-    def watch(*_: object, calm_s: float, progress: Any, **__: object) -> int:
-        assert calm_s == demo.BASELINE_S
+    def watch(*_: object, baseline_s: float, progress: Any, **__: object) -> int:
+        assert baseline_s == demo.BASELINE_S
         for _try in range(failed_probes):
             progress(3.0, 60.0, "machine of master-2")
         for now in range(60):

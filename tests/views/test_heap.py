@@ -70,12 +70,12 @@ def test_already_frozen_heap_stays_frozen() -> None:
 
 def test_panel_updates_freeze_heap(monkeypatch: pytest.MonkeyPatch) -> None:
     counts: dict[str, int] = {}
-    answer_html = whatif_panel.render_answer
+    render_answer = whatif_panel.render_answer
     evaluate = failure_panel.compute_state_with_stopped
 
     def slider(*args: object, **kwargs: object) -> str:
         counts["slider"] = count_tracked_objects()
-        return answer_html(*args, **kwargs)  # type: ignore[arg-type]
+        return render_answer(*args, **kwargs)  # type: ignore[arg-type]
 
     def toggle(*args: object) -> object:
         counts["toggle"] = count_tracked_objects()

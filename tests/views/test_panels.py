@@ -657,9 +657,9 @@ def test_fault_is_injected_after_baseline_period(
     injected = []
     monkeypatch.setattr(panel, "_post_fault", lambda body: injected.append(panel._elapsed_s))
 
-    def watch(*_: object, calm_s: float, progress: Any, **__: object) -> None:
-        assert calm_s == panel.calm
-        for now in (*range(int(calm_s)), *range(75)):
+    def watch(*_: object, baseline_s: float, progress: Any, **__: object) -> None:
+        assert baseline_s == panel.calm
+        for now in (*range(int(baseline_s)), *range(75)):
             progress(float(now), 75.0, "")
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)

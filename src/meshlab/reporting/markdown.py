@@ -45,7 +45,8 @@ class _MarkdownWriter:
             case blocks.Statement():
                 return f"- {_escape(block.text)}{self.render_citations(block.evidence)}"
             case blocks.Fact():
-                head = f"- **{block.number}** {_escape(block.head)}: {_escape(block.text)}{self.render_citations(block.evidence)}"
+                citations = self.render_citations(block.evidence)
+                head = f"- **{block.number}** {_escape(block.head)}: {_escape(block.text)}{citations}"
                 excerpts = block.excerpts(self.document.quotes).values()
                 return head + "".join(f"\n  > {_escape(text)}\n" for text in excerpts)
             case blocks.Code():

@@ -57,7 +57,8 @@ def render_interval_bar(
         )
     if mid > axis_range[1]:
         parts.append(
-            f'<path d="M{WIDTH_PX - 9} 2 L{WIDTH_PX - 2} {middle:g} L{WIDTH_PX - 9} {HEIGHT_PX - 2} Z" fill="currentColor"/>'
+            f'<path d="M{WIDTH_PX - 9} 2 L{WIDTH_PX - 2} {middle:g} L{WIDTH_PX - 9} {HEIGHT_PX - 2} Z"'
+            ' fill="currentColor"/>'
         )
     else:
         parts.append(

@@ -22,7 +22,7 @@ class NotebookProgressBar:
     --------
     >>> with NotebookProgressBar("counting") as bar:
     ...     for done in range(3):
-    ...         bar.at(done, 3)
+    ...         bar.update(done, 3)
     """
 
     def __init__(self, label: str) -> None:

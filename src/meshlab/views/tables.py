@@ -165,7 +165,8 @@ def outages(service_outages: Iterable[Outage]) -> Sheet:
         )
         observed = "not observed"
         if outage.measured is not None and outage.measured_range is not None:
-            observed = f"{_format_duration(outage.measured)} ({' to '.join(map(_format_duration, outage.measured_range))})"
+            measured_range = " to ".join(map(_format_duration, outage.measured_range))
+            observed = f"{_format_duration(outage.measured)} ({measured_range})"
         inside = {True: "● inside", False: "▲ outside", None: "– not compared"}[outage.inside]
         rows.append(
             {

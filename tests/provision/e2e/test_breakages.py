@@ -347,7 +347,9 @@ def test_vault_restore_after_deletion(harness: ClusterHarness) -> None:
 
     list_policies(lambda client: client.write_policy("kept", 'path "a" { capabilities = ["read"] }'))
     snapshot_name = harness.run(PlanRequest(save="vault")).results()["vault/save"]["copy"]
-    assert "kept" not in list_policies(lambda client: client.answer("DELETE", "sys/policies/acl/kept"))
+    assert "kept" not in list_policies(
+        lambda client: client.request_secret("DELETE", "sys/policies/acl/kept")
+    )
     harness.run(PlanRequest(recover="vault", snapshot=Path(str(snapshot_name))))
     assert "kept" in list_policies()
     harness.assert_matches_spec()

@@ -287,7 +287,8 @@ def test_etcd_minor_upgrades_under_load(tmp_path: Path, monkeypatch: pytest.Monk
         assert len(under_load["etcd"]) >= TRANSFER_COUNT
         for name, prediction in predict_outages(spec, deltas).items():
             print(
-                f"a hand-over, {name}: seen {format_quartiles_ms(under_load[name])}, at rest {format_quartiles_ms(at_rest[name])},"
+                f"a hand-over, {name}: seen {format_quartiles_ms(under_load[name])},"
+                f" at rest {format_quartiles_ms(at_rest[name])},"
                 f" predicted {format_quartiles_ms(prediction)}; median and quartiles"
             )
     finally:

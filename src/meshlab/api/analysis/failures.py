@@ -297,7 +297,8 @@ class Simulation(Result):
     @property
     def notes(self) -> Sequence[str]:
         prediction = self.prediction
-        method = f"{prediction.replicates} replicates of {units.humanize_duration(prediction.horizon)}, seed {prediction.seed}."
+        horizon = units.humanize_duration(prediction.horizon)
+        method = f"{prediction.replicates} replicates of {horizon}, seed {prediction.seed}."
         return (*prediction.notes, *(self._observed.notes if self._observed else ()), method)
 
     def to_frame(self) -> pd.DataFrame:

@@ -426,7 +426,8 @@ class ClusterPlan(Result):
             return f"{self.plan.name} (offline preview, {self.mode} mode): {len(self.plan)} steps"
         kind = "real infrastructure" if self.target.real else "emulated"
         approval = "" if self.empty else f". Approval phrase: {self.approval}"
-        return f"{self.plan.name} on {self.target.name} ({kind}, {self.mode} mode): {format_change_count(self.plan)}{approval}"
+        change_count = format_change_count(self.plan)
+        return f"{self.plan.name} on {self.target.name} ({kind}, {self.mode} mode): {change_count}{approval}"
 
     @property
     def notes(self) -> Sequence[str]:

@@ -23,13 +23,15 @@ def format_node_warnings(
         if health.clock_offset_s is None:
             yield f"the clock of {name} is {health.clock_description}. {NTP_HINT}"
         elif health.has_clock_skew:
+            reboot_command = format_command(PlanRequest(mend_clocks=True))
             yield (
-                f"the clock of {name} is {health.clock_description}, which affects leases and certificates. Talos corrects it"
-                f" within 34 minutes; `{format_command(PlanRequest(mend_clocks=True))}` does so now by rebooting. Do not"
+                f"the clock of {name} is {health.clock_description}, which affects leases and certificates."
+                f" Talos corrects it within 34 minutes; `{reboot_command}` does so now by rebooting. Do not"
                 " reissue certificates that it rejects as expired or not yet valid"
             )
         for volume, used_fraction in sorted(health.volume_usage.items()):
             if used_fraction >= VOLUME_FULL_THRESHOLD:
-                wipe_hint = f"`{format_command(PlanRequest(make_room=name))}` wipes it (images, logs, any etcd data) and reboots"
+                wipe_command = format_command(PlanRequest(make_room=name))
+                wipe_hint = f"`{wipe_command}` wipes it (images, logs, any etcd data) and reboots"
                 fix = wipe_hint if volume == EPHEMERAL_MOUNT else USER_VOLUME_FULL_HINT
                 yield f"{volume} of {name} is {used_fraction:.0%} full: {fix}"

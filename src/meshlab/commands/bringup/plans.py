@@ -333,7 +333,8 @@ def _format_approval_hint(run_plan: Plan, command: str, has_started: bool) -> st
     if has_started:
         return f"to continue: {command}"
     if not run_plan.changes and any("probe" in step.settings for step in run_plan if step.intent == "check"):
-        return f'nothing to change; to verify with temporary probe pods: {command} --approve "{format_approval_phrase(run_plan)}"'
+        phrase = format_approval_phrase(run_plan)
+        return f'nothing to change; to verify with temporary probe pods: {command} --approve "{phrase}"'
     return (
         f'to run it: {command} --approve "{format_approval_phrase(run_plan)}"'
         if run_plan.changes

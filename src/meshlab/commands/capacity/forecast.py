@@ -132,7 +132,8 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
         start = date.fromisoformat(forecast["day"])
         if median_days <= min(cutoff_days, (date.max - start).days):
             when = start + timedelta(median_days)
-            yield f"first to run out: {first['resource']} of {first['subject']}, {_format_time_left(first)}, around {when}"
+            time_left = _format_time_left(first)
+            yield f"first to run out: {first['resource']} of {first['subject']}, {time_left}, around {when}"
     for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
         yield from (f"{label}: {text}" for text in forecast[key] if text != headline)
     columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]
@@ -214,7 +215,10 @@ def _format_citations(sources: Sequence[str]) -> Iterator[str]:
 
 
 def _format_interval(seconds: Document) -> str:
-    return f"{humanize_duration(seconds['mid'])} ({humanize_duration(seconds['low'])} to {humanize_duration(seconds['high'])})"
+    return (
+        f"{humanize_duration(seconds['mid'])}"
+        f" ({humanize_duration(seconds['low'])} to {humanize_duration(seconds['high'])})"
+    )
 
 
 def _get_days_left(resource: Document) -> list[float]:

@@ -126,15 +126,16 @@ def _format_timers(report: dict[str, Any]) -> str:
     current = report["now"]
     recommended = report["advised"]
     pair = f"{_format_time(current['heartbeat'])} / {_format_time(current['election'])}"
+    failover = _format_time(current["failover"])
     text = (
-        f"{report['group']} heartbeat / election timeout: {pair}; an election starts {_format_time(current['failover'])}"
+        f"{report['group']} heartbeat / election timeout: {pair}; an election starts {failover}"
         f" after the leader fails (mean), at most {current['false_elections']:.2g} spurious elections per day"
     )
     if (current["heartbeat"], current["election"]) == (recommended["heartbeat"], recommended["election"]):
         return text + "; matches etcd's tuning guide"
     return (
-        text
-        + f"; etcd's tuning guide suggests {_format_time(recommended['heartbeat'])} / {_format_time(recommended['election'])}"
+        text + f"; etcd's tuning guide suggests {_format_time(recommended['heartbeat'])}"
+        f" / {_format_time(recommended['election'])}"
     )
 
 

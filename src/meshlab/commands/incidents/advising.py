@@ -172,7 +172,10 @@ def _format_risk(action: RecoveryAction, serving: bool) -> str:
     if action.exposure is None:
         return "\n      duration unknown" + ("" if action.keeps_data else "; committed data may be lost")
     time = action.exposure.seconds
-    text = f"\n      takes {humanize_duration(time.mid)} ({humanize_duration(time.low)} to {humanize_duration(time.high)})"
+    text = (
+        f"\n      takes {humanize_duration(time.mid)}"
+        f" ({humanize_duration(time.low)} to {humanize_duration(time.high)})"
+    )
     if serving:
         risk = action.exposure.risk
         low, mid, high = (f"{value:.2g}" for value in (risk.low, risk.mid, risk.high))

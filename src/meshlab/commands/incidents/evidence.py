@@ -209,7 +209,7 @@ def _parse_ingest_options(
     until: str,
     rules: Sequence[Path] | None,
 ) -> dict[str, Any]:
-    """Validate the options before anything is written, and return those that were given as arguments of `analyse_files`."""
+    """Validate the options before anything is written. Return the given ones as `analyse_files` arguments."""
     options = {
         "given": _parse_name_mappings(mappings or ()),
         "within": parse_time_window(since, until) if since or until else None,

@@ -293,7 +293,10 @@ class BreakPanel(Panel):
             return
         self._choice.disabled = self._button.disabled = self.watching
         self._button.description = self._get_button_label()
-        self._button.tooltip = f"record the emulated cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.fault.title}"
+        self._button.tooltip = (
+            f"record the emulated cluster for {self.seconds:.0f} s;"
+            f" after {self.calm:.0f} s {self.fault.title}"
+        )
         self._bar.value = self.seconds if self.recorded else self._elapsed_s
         markup = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
         set_if_changed(self._status, render_status(markup, bad=bool(self._error)))

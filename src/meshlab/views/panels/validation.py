@@ -113,7 +113,10 @@ class ValidationPanel(Panel):
         document = self.documents[curves.request.cell]
         quantity = curves.request.quantity
         setting = document["setting"]
-        title = f"{SYSTEM_LABELS[setting['system']]}: {TITLES[quantity]}, measured and simulated\n{describe_experiment(setting)}"
+        title = (
+            f"{SYSTEM_LABELS[setting['system']]}: {TITLES[quantity]}, measured and simulated\n"
+            f"{describe_experiment(setting)}"
+        )
         real = document["real"][quantity]
         return plot_curves(real, curves.samples[quantity], title, TITLES[quantity], ax)
 
@@ -156,7 +159,8 @@ class ValidationPanel(Panel):
                 values = [_format_time(quantile["value"], use_seconds) for quantile in comparison[side]]
                 count = f"{comparison[f'{side}_n']:,}"
                 rows.append((f"{TITLES[key]}, {'measured' if side == 'real' else side}", count, *values))
-        caption = f"{SYSTEM_LABELS[self.document['setting']['system']]}, {describe_experiment(self.document['setting'])}"
+        setting = self.document["setting"]
+        caption = f"{SYSTEM_LABELS[setting['system']]}, {describe_experiment(setting)}"
         return html_table("meshlab-cell", caption, ["metric", "samples", "median", "p90", "p99"], rows)
 
     def html(self) -> str:

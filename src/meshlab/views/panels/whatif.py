@@ -292,7 +292,10 @@ class WhatIfPanel(Panel):
         self._status.value = render_status(html, bad=bad)
 
     def __repr__(self) -> str:
-        return f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.describe_changes()}. {summarize_answer(self.answer)}"
+        return (
+            f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.describe_changes()}."
+            f" {summarize_answer(self.answer)}"
+        )
 
 
 def format_change(change: Change) -> str:

@@ -93,7 +93,8 @@ def _render_marker(mark: Mark, start: float, end: float, top: int) -> str:
         return _link_to_finding(
             mark,
             f'<circle cx="{_format_percent(start)}" cy="{middle}" r="9" fill="{fill}"/>'
-            f'<text x="{_format_percent(start)}" y="{middle + 4}" text-anchor="middle" fill="{ink}">{mark.number}</text>',
+            f'<text x="{_format_percent(start)}" y="{middle + 4}" text-anchor="middle" fill="{ink}">'
+            f"{mark.number}</text>",
         )
     label = " ".join(filter(None, [str(mark.number), str(mark.state or ""), "→" * mark.open]))
     box = f'x="{_format_percent(start)}" y="{top + 2}" width="{_format_percent(end - start)}" height="{ROW_PX - 4}"'
@@ -147,9 +148,11 @@ def _render_axis(axis: Axis, height: int) -> Iterator[str]:
             gap = start - axis.stretches[number - 1][1]
             x = axis(start) - axis.GAP
             yield (
-                f'<rect class="gap" x="{_format_percent(x)}" width="{_format_percent(axis.GAP)}" y="18" height="{height - 18}">'
+                f'<rect class="gap" x="{_format_percent(x)}" width="{_format_percent(axis.GAP)}"'
+                f' y="18" height="{height - 18}">'
                 f"<title>{humanize_duration(gap)} without events (time axis compressed)</title></rect>"
-                f'<text class="time" x="{_format_percent(x + axis.GAP / 2)}" y="28" text-anchor="middle">{humanize_duration(gap)}</text>'
+                f'<text class="time" x="{_format_percent(x + axis.GAP / 2)}" y="28" text-anchor="middle">'
+                f"{humanize_duration(gap)}</text>"
             )
 
 

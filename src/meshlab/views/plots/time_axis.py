@@ -96,7 +96,8 @@ def format_time_axis(axes: Axes, start: float, end: float, label: str = "", *, t
     else:
         unit = "days"
     zoom_note = (
-        f" - zoomed in: {humanize_duration(round(end - start))} of {humanize_duration(total_s)}, no changes outside this range"
+        f" - zoomed in: {humanize_duration(round(end - start))} of {humanize_duration(total_s)},"
+        " no changes outside this range"
         if total_s
         else ""
     )

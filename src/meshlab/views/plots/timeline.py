@@ -191,8 +191,14 @@ def _label_interval(
     if _is_not_yet_created(interval):
         if fraction > 0.12:
             axes.text(
-                left + span_s * 0.004, y + ROW_HEIGHT * 0.43, NOT_CREATED_YET, va="center", fontsize=6.9, color=MUTED, zorder=5
-            )  # fmt: skip
+                left + span_s * 0.004,
+                y + ROW_HEIGHT * 0.43,
+                NOT_CREATED_YET,
+                va="center",
+                fontsize=6.9,
+                color=MUTED,
+                zorder=5,
+            )
         return
     letter = STATE_LETTERS[interval.state]
     if not letter or fraction < 0.010:
@@ -206,8 +212,8 @@ def _label_interval(
         text = _truncate(f"{text} · {interval.cause}", max_chars)
     style = STATE_STYLES[interval.state]
     axes.text(
-        left + span_s * 0.004, y + ROW_HEIGHT * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text, zorder=5,
-        clip_on=True, bbox={"boxstyle": "square,pad=0.18", "fc": style.colour, "ec": "none"},
+        left + span_s * 0.004, y + ROW_HEIGHT * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text,
+        zorder=5, clip_on=True, bbox={"boxstyle": "square,pad=0.18", "fc": style.colour, "ec": "none"},
     )  # fmt: skip
 
 
