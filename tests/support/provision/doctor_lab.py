@@ -165,7 +165,7 @@ def lab(
 
             monkeypatch.setattr(owner, name, recording)
 
-        record(TalosApi, "_admit")
+        record(TalosApi, "_authorize")
         record(service, "authorize")
         monkeypatch.setattr(machines, "CONTACT_TIMEOUT_S", 0.0)
         yield environment

@@ -51,13 +51,13 @@ class FakeSealedPod:
 
     name = "vault-2"
 
-    def __init__(self, asks_for: tuple[int, int], answers: dict[str, VaultError]) -> None:
-        self.asks_for = lambda: asks_for
+    def __init__(self, key_threshold: tuple[int, int], answers: dict[str, VaultError]) -> None:
+        self.read_key_threshold = lambda: key_threshold
         self.answers = answers
         self.offered = list[str]()
         self.initialized = True
 
-    def forget_keys(self) -> None: ...
+    def reset_unseal(self) -> None: ...
 
     def unseal(self, keys: Sequence[Secret[str]]) -> bool:
         self.offered += [key.reveal() for key in keys]

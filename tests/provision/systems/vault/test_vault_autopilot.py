@@ -26,4 +26,4 @@ def test_dead_server_cleanup_follows_spec(on_vault: OperationContext) -> None:
     assert ["- cleanup_dead_servers: false", "+ cleanup_dead_servers: true"] in diffs
     with_cleanup.perform(on_vault)
     assert with_cleanup.probe(on_vault) == Found()
-    assert [edit.place for edit in make_operation().probe(on_vault).differs] == ["cleanup_dead_servers"]
+    assert [edit.path for edit in make_operation().probe(on_vault).differs] == ["cleanup_dead_servers"]

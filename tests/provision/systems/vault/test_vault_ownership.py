@@ -42,7 +42,7 @@ def test_foreign_settings_are_refused(
         "vault.autopilot",
     }
     steps = {step.operation: step for step in plan_bringup(cluster, target, compare_live=False)}
-    connections = SimpleNamespace(vault=vault_servers.connections.vault, one_look=nullcontext)
+    connections = SimpleNamespace(vault=vault_servers.connections.vault, probe_session=nullcontext)
     with (
         open_context(target, "hybrid") as state,
         connect_to_active(on_vault, steps["vault.kv"].settings["pods"]) as root,

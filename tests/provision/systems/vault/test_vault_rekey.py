@@ -68,11 +68,11 @@ def check_key_sets(here: OperationContext, site: VaultSite) -> list[bool]:
 
 # The call after which the runner is killed: (owner, function, path suffix, marker in the response).
 CRASH_POINTS = {
-    "rekey started": (VaultClient, "answer", "init", b"started"),
-    "reply with new keys lost": (VaultClient, "answer", "update", b"complete"),
-    "new keys stored": (keys, "keep_to_come", "", b""),
-    "verification reply lost": (VaultClient, "answer", "verify", b"complete"),
-    "finished but not journaled": (keys, "they_came", "", b""),
+    "rekey started": (VaultClient, "request_secret", "init", b"started"),
+    "reply with new keys lost": (VaultClient, "request_secret", "update", b"complete"),
+    "new keys stored": (keys, "store_pending_keys", "", b""),
+    "verification reply lost": (VaultClient, "request_secret", "verify", b"complete"),
+    "finished but not journaled": (keys, "promote_pending_keys", "", b""),
 }
 
 

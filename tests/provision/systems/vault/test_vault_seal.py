@@ -153,7 +153,7 @@ def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
                 crash_and_retry(VaultClient, "step_down", make_restart(other))
                 make_restart(leader)()
             else:
-                crash_and_retry(VaultClient, "forget_keys", make_restart(other))
+                crash_and_retry(VaultClient, "reset_unseal", make_restart(other))
                 crash_and_retry(VaultClient, "step_down", make_restart(leader))
             assert kubelet.deleted == [standby, other, leader]
             perform(ctx, "vault.migrated", pods=PODS, seal=seal)
@@ -162,7 +162,9 @@ def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
             kubelet.migrates = ""
             for pod in list_standbys_first():
                 make_restart(pod)()
-            crash_and_retry(keys, "migrated", lambda seal=seal: perform(ctx, "vault.shares", seal=seal))
+            crash_and_retry(
+                keys, "record_seal_migration", lambda seal=seal: perform(ctx, "vault.shares", seal=seal)
+            )
 
             assert {site.client(number).read_seal().kind for number in range(3)} == {seal}
             assert bool(keys.get_current_keys(ctx.strongbox).unseal_keys) == (seal == "shamir")
