@@ -21,6 +21,7 @@ from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.provision.systems.omni.joining import _list_valid_tokens
 from support import clock
 
 TEMPLATE = """
@@ -50,6 +51,11 @@ patches:
 def wait_for_cleanup(list_remaining: Callable[[], list[str]]) -> None:
     """Wait until Omni has no resources left to remove."""
     clock.until(lambda: not list_remaining(), "Omni to clean up")
+
+
+def list_valid_token_ids(omni: OmniClient, cluster: str) -> list[str]:
+    """Return the valid join tokens that any meshlab state created for a cluster of this name."""
+    return [token.id for token in _list_valid_tokens(omni, cluster)]
 
 
 def with_machine_class(topology: Topology) -> Topology:

@@ -90,8 +90,9 @@ def _describe_quorum_loss(impact: QuorumImpact, lost: Collection[str]) -> str:
     members = impact.members
     remaining = len(impact.serving_during)
     already_lost = "" if len(impact.serving_before) >= members.quorum else " has already lost quorum and"
+    outages = _describe_outages(impact, lost)
     return (
-        f"{_describe_outages(impact, lost)}: {impact.group.name}{already_lost} would have {remaining} of {members.size} voters"
+        f"{outages}: {impact.group.name}{already_lost} would have {remaining} of {members.size} voters"
         f" and needs {members.quorum}: no quorum{_describe_consequences(impact.membership, {*impact.down, *lost})}"
     )
 
@@ -101,7 +102,8 @@ def _describe_thin_margin(impact: QuorumImpact, lost: Collection[str]) -> str:
     remedy = (
         f"bring back {join_names(unavailable)} first" if unavailable else "take the voters down one at a time"
     )
-    return f"{_describe_outages(impact, lost)}: {impact.group.name} would be one failure away from losing quorum; {remedy}"
+    outages = _describe_outages(impact, lost)
+    return f"{outages}: {impact.group.name} would be one failure away from losing quorum; {remedy}"
 
 
 def _describe_outages(impact: QuorumImpact, lost: Collection[str]) -> str:

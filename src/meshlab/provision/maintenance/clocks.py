@@ -46,8 +46,8 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
                 f"talos/clock-{machine.name}",
                 "talos.clock",
                 f"Wait for the clock of {machine.name} to synchronise",
-                f"The clock is {health[machine.name].clock_description}, which affects leases and certificates. Talos sets it at"
-                " boot.",
+                f"The clock is {health[machine.name].clock_description}, which affects leases and certificates."
+                " Talos sets it at boot.",
                 CALL_DURATION,
                 add_reboot_step(draft, machine, [recorded]),
                 settings={"address": machine.address},

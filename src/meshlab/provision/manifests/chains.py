@@ -126,8 +126,8 @@ _GETH = ChainContainer(
     8545,
     "/",
     # eth.syncing is also false if no consensus client has ever connected.
-    f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {MAX_HEAD_AGE_S}' /data/geth/geth.ipc"
-    " | grep -qx true",
+    f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {MAX_HEAD_AGE_S}'"
+    " /data/geth/geth.ipc | grep -qx true",
     peers=(("TCP", 30303), ("UDP", 30303)),
     share=0.75,
 )

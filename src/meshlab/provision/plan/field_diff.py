@@ -45,7 +45,9 @@ class FieldDiff:
             return f"{self.path} is not set"
         if isinstance(self.desired, Secret):
             return f"{self.path} differs (value hidden)"
-        return f"{self.path} is {_truncate(_format_value(self.current), _MAX_VALUE_CHARS)}, not {_truncate(_format_value(self.desired), _MAX_VALUE_CHARS)}"
+        current = _truncate(_format_value(self.current), _MAX_VALUE_CHARS)
+        desired = _truncate(_format_value(self.desired), _MAX_VALUE_CHARS)
+        return f"{self.path} is {current}, not {desired}"
 
     def lines(self) -> list[str]:
         """Return unified diff lines, removals first."""

@@ -24,8 +24,9 @@ RULING_DESCRIPTIONS = {
 
 def format_approval_summary(plan: Plan, verdicts: Mapping[str, GuardVerdict] | None = None) -> str:
     """Summarize a plan's changes by system, irreversible steps, cost and guard verdicts."""
+    duration = format_seconds(estimate_remaining_s(plan, ()))
     lines = [
-        f"{plan.name} on {plan.target}: {format_change_count(plan)}; about {format_seconds(estimate_remaining_s(plan, ()))}{_format_plan_cost(plan)}"
+        f"{plan.name} on {plan.target}: {format_change_count(plan)}; about {duration}{_format_plan_cost(plan)}"
     ]
     by_system: dict[str, list[Step]] = {}
     for step in plan.changes:

@@ -87,9 +87,8 @@ def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -
             f"the approval is for another plan ({approval.plan_hash[:8]}), not for {plan.short}: approve again"
         )
     if not journal.use_approval(approval.nonce, plan.hash, approval.purpose, run):
-        raise NotApproved(
-            f"the approval has expired or was already used: type `{format_approval_phrase(plan, approval.purpose)}` again"
-        )
+        phrase = format_approval_phrase(plan, approval.purpose)
+        raise NotApproved(f"the approval has expired or was already used: type `{phrase}` again")
     for number, disk in enumerate(approval.wipes):
         nonce = f"{approval.nonce}-{number}"
         purpose = f"wipe {disk}"

@@ -292,7 +292,7 @@ class Connections:
 
         Raises
         ------
-        StrongboxError
+        SecretStoreError
             There is no kubeconfig yet.
         KubernetesError
             The target's kubeconfig file cannot be read (reported as 403).

@@ -536,8 +536,8 @@ def read_record(row: tuple[Any, ...]) -> Record:
         raise JournalDamaged(f"row {row[0]} of the journal does not match its checksum")
     try:
         return Record(
-            row[0], row[1], row[2], RecordKind(row[3]), row[4], row[5], row[6], row[7], row[8], row[9], row[10], row[11],
-            json.loads(row[12]),
+            row[0], row[1], row[2], RecordKind(row[3]), row[4], row[5], row[6], row[7], row[8], row[9],
+            row[10], row[11], json.loads(row[12]),
         )  # fmt: skip
     except (ValueError, TypeError, RecursionError) as error:
         raise JournalDamaged(f"row {row[0]} of the journal is invalid: {error}") from None

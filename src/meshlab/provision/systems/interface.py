@@ -21,9 +21,10 @@ _MAX_LISTED_RESOURCES = 8
 def format_unowned_message(resources: Iterable[LiveResource]) -> str:
     """Return the error message for resources that are not owned, including how to proceed."""
     names = list(dict.fromkeys(map(str, resources)))
+    listed = ", ".join(names[:_MAX_LISTED_RESOURCES])
     more = f" and {len(names) - _MAX_LISTED_RESOURCES} more" if len(names) > _MAX_LISTED_RESOURCES else ""
     return (
-        f"refusing to touch what this meshlab state did not create or adopt: {', '.join(names[:_MAX_LISTED_RESOURCES])}{more}."
+        f"refusing to touch what this meshlab state did not create or adopt: {listed}{more}."
         " If meshlab created it, use that state's target or restore its backup. To take it over, run"
         " `meshlab apply SPEC --adopt` (Python: plan(adopt=True)). Otherwise check the credentials, or rename the"
         " cluster or the resource"

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 import meshlab
-from fakes.omni_site import wait_for_cleanup
+from fakes.omni_site import list_valid_token_ids, wait_for_cleanup
 from fakes.racks import DATA, HOSTS, SYSTEM, BareMetalSite, start_bare_metal_site
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.talos.api.errors import TalosRpcError
@@ -34,7 +34,6 @@ from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
 from meshlab.provision.state.records import Outcome
-from meshlab.provision.systems.omni.joining import list_valid_token_ids
 from meshlab.provision.systems.omni.rendering import render_template
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found

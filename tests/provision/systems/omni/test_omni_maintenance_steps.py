@@ -212,10 +212,10 @@ def test_vault_pods_are_unsealed_during_upgrade(
         def health(self) -> Any:
             return SimpleNamespace(sealed=self.pod in sealed, initialized=True)
 
-        def asks_for(self) -> tuple[int, int]:
+        def read_key_threshold(self) -> tuple[int, int]:
             return 1, 1
 
-        def forget_keys(self) -> None: ...
+        def reset_unseal(self) -> None: ...
 
         def unseal(self, keys: Any) -> bool:
             unsealed.append(self.pod)

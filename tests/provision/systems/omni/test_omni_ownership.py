@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from fakes.omni_site import wait_for_cleanup
+from fakes.omni_site import list_valid_token_ids, wait_for_cleanup
 from fakes.ownership_checks import make_single_step_plan
 from fakes.racks import HOSTS, BareMetalSite, start_bare_metal_site
 from meshlab.cli import app
@@ -30,7 +30,6 @@ from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.state.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.state.records import Outcome, RecordKind
 from meshlab.provision.systems.omni.differences import diff_resource
-from meshlab.provision.systems.omni.joining import list_valid_token_ids
 from meshlab.provision.systems.omni.ownership import OWNED_TYPES
 from meshlab.provision.systems.omni.rendering import build_extra_resources, render_template
 from meshlab.provision.systems.operations import create_operation

@@ -13,7 +13,7 @@ from uuid import uuid4
 
 import pytest
 
-from fakes.omni_site import OmniSite, start_omni_site, wait_for_cleanup
+from fakes.omni_site import OmniSite, list_valid_token_ids, start_omni_site, wait_for_cleanup
 from fakes.talos_site import call
 from meshlab.commands.bringup.media import media
 from meshlab.importers.table import import_text
@@ -33,7 +33,6 @@ from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.connections import TALOSCONFIG
-from meshlab.provision.systems.omni.joining import list_valid_token_ids
 from meshlab.provision.systems.omni.rendering import render_template
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed

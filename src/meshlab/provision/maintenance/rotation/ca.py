@@ -117,8 +117,8 @@ def _add_steps(component: CaComponent, draft: PlanBuilder, observed: ObservedSta
         return
     if target.clients is not None and component in target.clients.systems:
         raise CannotPlan(
-            f"the client passed as {component}= would lose access halfway through the rotation: bind without it, so that"
-            " the credentials in the secret store are used"
+            f"the client passed as {component}= would lose access halfway through the rotation: bind without it,"
+            " so that the credentials in the secret store are used"
         )
     if component == "kubernetes" and target.kubeconfig:
         raise CannotPlan(

@@ -225,8 +225,8 @@ class EndpointZone(AwsOperation):
 
         if resource.name != self.settings["name"]:
             raise StepFailed(
-                f"hosted zone {resource.id} is named {resource.name}, but the spec's endpoint is {self.settings['name']};"
-                " zones cannot be renamed, so delete it once no client uses the old name",
+                f"hosted zone {resource.id} is named {resource.name}, but the spec's endpoint is"
+                f" {self.settings['name']}; zones cannot be renamed, so delete it once no client uses the old name",
                 "needs-you",
             )
         aws = context.connections.aws

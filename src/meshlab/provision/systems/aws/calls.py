@@ -149,8 +149,8 @@ class AwsWaitOperation(WaitOperation):
 class AwsOperation(Operation):
     """An operation on one tagged AWS resource. `kind` is its EC2 resource type.
 
-    ``read_actions``, ``create_actions`` and ``delete_actions`` are the IAM actions needed to read, create and delete it. ``repair_actions`` are
-    the actions needed only to repair one that differs from the spec.
+    ``read_actions``, ``create_actions`` and ``delete_actions`` are the IAM actions needed to read, create and
+    delete it. ``repair_actions`` are the actions needed only to repair one that differs from the spec.
     """
 
     eventually_consistent = True

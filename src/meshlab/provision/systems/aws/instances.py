@@ -384,7 +384,8 @@ class CheckNoLeftovers(AwsWaitOperation):
             )
             return self.fail_if_persistent(context, StepFailed(text, "needs-you"))
         if untagged:
-            text = f"{', '.join(untagged)}: created for this cluster but no longer tagged {CLUSTER_TAG}; delete manually"
+            untagged_ids = ", ".join(untagged)
+            text = f"{untagged_ids}: created for this cluster but no longer tagged {CLUSTER_TAG}; delete manually"
             return self.fail_if_persistent(context, StepFailed(text, "needs-you"))
         message = "no AWS resource with the cluster's tag or in its journal remains"
         result = {

@@ -35,8 +35,8 @@ class VpcOperation(AwsOperation):
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         if resource.cidr != self.settings["cidr"]:
             raise StepFailed(
-                f"VPC {resource.id} has CIDR {resource.cidr}, but the spec has {self.settings['cidr']}; a VPC's CIDR cannot"
-                " be changed",
+                f"VPC {resource.id} has CIDR {resource.cidr}, but the spec has {self.settings['cidr']};"
+                " a VPC's CIDR cannot be changed",
                 "needs-you",
             )
         yield from ()
@@ -105,8 +105,8 @@ class SubnetOperation(AwsOperation):
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         if (resource.cidr, resource.zone) != (self.settings["cidr"], self.settings["zone"]):
             raise StepFailed(
-                f"subnet {resource.id} is {resource.cidr} in {resource.zone}, but the spec has {self.settings['cidr']} in"
-                f" {self.settings['zone']}; a subnet's CIDR and zone cannot be changed",
+                f"subnet {resource.id} is {resource.cidr} in {resource.zone}, but the spec has"
+                f" {self.settings['cidr']} in {self.settings['zone']}; a subnet's CIDR and zone cannot be changed",
                 "needs-you",
             )
         if resource.public != bool(self.settings["public"]):

@@ -29,8 +29,8 @@ def require_reachable_machines(draft: PlanBuilder, plan: Plan) -> None:
     network = next(site.network for site in draft.topology.sites if site.name == draft.cloud_machines[0].site)
     if not reach_rules:
         raise CannotPlan(
-            f"the {len(draft.cloud_machines)} machines on AWS ({names}) would be unreachable from here: they get private"
-            f' addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
+            f"the {len(draft.cloud_machines)} machines on AWS ({names}) would be unreachable from here: they get"
+            f' private addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
             + network
             + '", "by": "public"}; or use "jump" for an SSH bastion, "private" for a VPN (docs/bring-up.md)'
         )

@@ -422,7 +422,8 @@ def _add_removal_step(draft: PlanBuilder, step: Step, duration: StepDuration, *n
         natural_key=step.natural_key,
         effects=effects,
         cost=replace(step.cost),
-        caution=f"{_DATA_ENCRYPTED_BY_KEY[step.id]} become unreadable in {KEY_DELETION_DAYS} days, unless you run `aws kms cancel-key-deletion`"
+        caution=f"{_DATA_ENCRYPTED_BY_KEY[step.id]} become unreadable in {KEY_DELETION_DAYS} days,"
+        " unless you run `aws kms cancel-key-deletion`"
         if step.id in _DATA_ENCRYPTED_BY_KEY
         else "",
     )

@@ -18,9 +18,9 @@ def require_supported_design(draft: PlanBuilder) -> None:
         )
     if len(groups := list_scaling_groups(draft.topology)) > 1:
         raise CannotPlan(
-            f"per-zone Auto Scaling groups ({join_names(groups)}) would replace an instance on EC2 health checks, losing"
-            " its disk and address. Set `provision: true` to create them with replacement suspended, or remove them"
-            " from the spec; `meshlab apply` replaces lost instances"
+            f"per-zone Auto Scaling groups ({join_names(groups)}) would replace an instance on EC2 health checks,"
+            " losing its disk and address. Set `provision: true` to create them with replacement suspended,"
+            " or remove them from the spec; `meshlab apply` replaces lost instances"
         )
     for group in (
         candidate for candidate in draft.topology.get_components(MachineGroup) if candidate.provision

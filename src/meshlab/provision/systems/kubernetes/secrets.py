@@ -31,7 +31,7 @@ JWT = "ethereum jwt"
 class _SecretObject(Operation):
     """A Kubernetes Secret whose data is generated once and saved in the secret store, never in the plan.
 
-    Settings: `name`, `namespace`, and `is_stored`, the names of its secret store entries.
+    Settings: `name`, `namespace`, and `kept`, the names of its secret store entries.
     """
 
     repeatable = True

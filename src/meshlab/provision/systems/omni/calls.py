@@ -86,7 +86,7 @@ def get_machine_uuid(context: OperationContext, join_step: str) -> str:
 
     Raises
     ------
-    NothingToAsk
+    MissingPrerequisiteError
         The machine has not joined.
     """
     inspected = context.get_result_value(join_step.removesuffix("-joined") + "-inspected", "uuid")

@@ -222,11 +222,6 @@ def _list_valid_tokens(omni: OmniClient, cluster: str) -> list[Resource]:
     ]
 
 
-def list_valid_token_ids(omni: OmniClient, cluster: str) -> list[str]:
-    """Return the valid join tokens that any meshlab state created for a cluster of this name."""
-    return [token.id for token in _list_valid_tokens(omni, cluster)]
-
-
 def list_owned_tokens(context: OperationContext, omni: OmniClient) -> list[str]:
     """Return the valid join tokens that this state created, including those whose response was lost."""
     ownership = context.ownership

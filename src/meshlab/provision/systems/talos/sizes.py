@@ -24,7 +24,8 @@ def require_volume_sizes(draft: PlanBuilder) -> None:
     """Raise `CannotPlan` if a volume has no size, or one that cannot be created."""
     if unsized := [workload.name for workload in draft.topology.workloads if not workload.storage]:
         raise CannotPlan(
-            f"{join_truncated(unsized)}: the data volume has no size. Set `storage` on the workload, such as 10GiB for Vault"
+            f"{join_truncated(unsized)}: the data volume has no size."
+            " Set `storage` on the workload, such as 10GiB for Vault"
         )
     for machine in draft.cloud_machines:
         if any(disk.system and disk.size < GIB for disk in machine.disks):

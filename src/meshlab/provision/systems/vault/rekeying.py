@@ -88,8 +88,8 @@ class Rekey(VaultOperation):
         if keys.PENDING_KEYS not in store:
             if status.nonce and not self._has_unfinished_attempt(context):
                 raise StepFailed(
-                    f"{self.step.title}: another rekey is in progress ({status.keys_submitted} shares submitted): wait for it,"
-                    " or cancel it (`bao operator rotate-keys -cancel`, `vault operator rekey -cancel`)",
+                    f"{self.step.title}: another rekey is in progress ({status.keys_submitted} shares submitted):"
+                    " wait for it, or cancel it (`bao operator rotate-keys -cancel`, `vault operator rekey -cancel`)",
                     "needs-you",
                 )
             if status.nonce:

@@ -93,8 +93,8 @@ def _add_key_and_role(draft: PlanBuilder, *needs: str) -> str:
         "aws/vault-key",
         "aws.seal-key",
         "Create Vault's auto-unseal KMS key",
-        f"Vault pods unseal themselves after a restart. The key is deleted {KEY_DELETION_DAYS} days after a destroy, making"
-        " Vault's snapshots unreadable, unless you run `aws kms cancel-key-deletion`.",
+        f"Vault pods unseal themselves after a restart. The key is deleted {KEY_DELETION_DAYS} days after a destroy,"
+        " making Vault's snapshots unreadable, unless you run `aws kms cancel-key-deletion`.",
         AWS_CALL_DURATION,
         *needs,
         settings={"part": "vault-key", "alias": format_key_alias(draft.topology.name, "vault")},

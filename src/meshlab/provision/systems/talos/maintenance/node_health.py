@@ -55,7 +55,8 @@ class NodeHealthReport:
         """A phrase that completes "The clock is ..."."""
         if self.clock_offset_s is None:
             return "unverified because its time server is unreachable"
-        return f"{humanize_duration(abs(self.clock_offset_s))} {'ahead of' if self.clock_offset_s > 0 else 'behind'} its time server"
+        direction = "ahead of" if self.clock_offset_s > 0 else "behind"
+        return f"{humanize_duration(abs(self.clock_offset_s))} {direction} its time server"
 
 
 def read_node_health(context: OperationContext, address: str) -> NodeHealthReport:
