@@ -54,7 +54,8 @@ _JOURNAL_TESTS = (
 TESTS_BY_SOURCE = {
     "state/journal.py": _JOURNAL_TESTS,
     **{
-        f"guard/{name}.py": _GUARD_TESTS for name in ("case", "course", "gate", "guard", "membership", "rule")
+        f"guard/{name}.py": _GUARD_TESTS
+        for name in ("quorum_impact", "plan_evaluation", "gate", "guard", "membership", "rule")
     },
     **{f"run/{name}.py": _RUN_TESTS for name in ("attempt", "executor", "resolve")},
 }
