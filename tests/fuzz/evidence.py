@@ -37,9 +37,9 @@ MAX_GROWTH_BYTES = 1_000
 
 
 def _extract_samples() -> Iterator[str]:
-    """Yield the string literals and module-level constants of the parser tests."""
+    """Yield the string literals and module-level constants of the parser and detector tests."""
     sys.path += [str(TESTS / folder) for folder in ("", "incident")]
-    for folder in ("parse/parsers",):
+    for folder in ("parse/parsers", "detect"):
         for path in sorted((TESTS / "incident" / folder).rglob("test_*.py")):
             nodes = ast.walk(ast.parse(path.read_text(encoding="utf-8")))
             yield from (n.value for n in nodes if isinstance(n, ast.Constant) and isinstance(n.value, str))
@@ -120,7 +120,10 @@ def main() -> int:
                 print(f"--- --reader {reader!r} --case {case}\n{traceback.format_exc(-3)}", file=sys.stderr)
             case = case + 1
             slowest = max(slowest, time.process_time() - began)
-        summary = f"{read:,} bytes of {len(collect_valid_samples()[reader])} texts in {case} files, the slowest in {slowest:.1f} s"
+        summary = (
+            f"{read:,} bytes of {len(collect_valid_samples()[reader])} texts in {case} files, "
+            f"the slowest in {slowest:.1f} s"
+        )
         print(f"{reader}: {summary}", flush=True)
     print(f"{failed} tracebacks; at most {resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024} MiB")
     return int(failed > 0)

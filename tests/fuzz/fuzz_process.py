@@ -57,7 +57,7 @@ class FuzzCase:
 
 @dataclass(frozen=True)
 class FuzzOutcome:
-    """A case's resource use and status: ``answered``, ``refused``, ``traceback``, ``hang`` or ``memory_bytes``."""
+    """A case's resource use and status: ``answered``, ``refused``, ``traceback``, ``hang`` or ``memory``."""
 
     status: str
     text: str

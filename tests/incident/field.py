@@ -190,7 +190,10 @@ def main() -> int:
             result = evaluate_case(case, Path(folder) / "incident")
         results.append(result)
         in_time = "yes" if result.start_matches else "no"
-        columns = f"{result.parsed_fraction:.0%} | {in_time} | {'; '.join(result.missing_phrases)} | {'; '.join(result.forbidden_phrases)}"
+        columns = (
+            f"{result.parsed_fraction:.0%} | {in_time} | "
+            f"{'; '.join(result.missing_phrases)} | {'; '.join(result.forbidden_phrases)}"
+        )
         print(
             f"| {result.name} | {result.cause_rank or 'not ranked'} | {columns} | {'; '.join(result.missing_advice)} |"
         )

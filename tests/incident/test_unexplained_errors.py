@@ -11,7 +11,10 @@ TIMESTAMP_TEMPLATE = "2026-05-02T03:00:{:02}.000Z"
 
 
 def make_line(second: int, level: str, text: str) -> str:
-    return f'{{"level":"{level}","ts":"{TIMESTAMP_TEMPLATE.format(second)}","caller":"baker/oven.go:7","msg":"{text}"}}\n'
+    return (
+        f'{{"level":"{level}","ts":"{TIMESTAMP_TEMPLATE.format(second)}",'
+        f'"caller":"baker/oven.go:7","msg":"{text}"}}\n'
+    )
 
 
 def summarize_log(tmp_path: Path, *lines: str) -> dict[str, object]:

@@ -76,7 +76,7 @@ def test_second_replica_removes_machine_downtime() -> None:
 def test_growth_factor_matches_scaled_table(monkeypatch: pytest.MonkeyPatch) -> None:
     """Scaling time must equal multiplying every growth and wear rate, starting from the same sizes."""
     undated = {key: replace(row, day=None) for key, row in load_growth_table().items()}
-    monkeypatch.setitem(forecast.__globals__, "growth", lambda _: undated)
+    monkeypatch.setitem(forecast.__globals__, "load_growth_table", lambda _: undated)
     scaled = forecast_with_growth(reference(), horizon=5 * YEAR, growth=3.0, samples=2_000)
     table = {
         key: replace(row, low=3 * row.low, mid=3 * row.mid, high=3 * row.high)
@@ -84,7 +84,7 @@ def test_growth_factor_matches_scaled_table(monkeypatch: pytest.MonkeyPatch) -> 
         else row
         for key, row in undated.items()
     }
-    monkeypatch.setitem(forecast.__globals__, "growth", lambda _: table)
+    monkeypatch.setitem(forecast.__globals__, "load_growth_table", lambda _: table)
     for actual, expected in zip(scaled, forecast(reference(), horizon=5 * YEAR, samples=2_000), strict=True):
         assert actual.days_left.mid == pytest.approx(expected.days_left.mid, rel=1e-9)
         assert actual.within_horizon == pytest.approx(expected.within_horizon, abs=1 / 2_000)

@@ -406,7 +406,10 @@ def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str
 
 def _describe_conflict(key: str, first: Any, first_location: str, second: Any, second_location: str) -> str:
     name = key.replace("_", "-")
-    return f"{name}: {first_location} has {_format_value(key, first)}, {second_location} has {_format_value(key, second)}; using the first"
+    return (
+        f"{name}: {first_location} has {_format_value(key, first)}, "
+        f"{second_location} has {_format_value(key, second)}; using the first"
+    )
 
 
 def _format_value(key: str, value: Any) -> str:

@@ -144,7 +144,8 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         )
     if mounted := [w.name for w in movable if w.claims]:
         notes.append(
-            f"The network volumes of {join_truncated(mounted)} are assumed to need no detach, like NFS. A ReadWriteOnce block "
+            f"The network volumes of {join_truncated(mounted)} are assumed to need no detach, "
+            "like NFS. A ReadWriteOnce block "
             "volume stays attached to a failed node; set `volume: zonal` to model that."
         )
     if unplaced := [w.name for w in topology.applications if w.bound and not w.machines]:

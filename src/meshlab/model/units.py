@@ -90,11 +90,11 @@ def parse_with_unit(text: str | int | float, dimension: Dimension) -> float:
 
     Examples
     --------
-    >>> parse_with_unit("250ms", "humanize_duration")
+    >>> parse_with_unit("250ms", "duration")
     0.25
-    >>> parse_with_unit("1h30m", "humanize_duration")
+    >>> parse_with_unit("1h30m", "duration")
     5400.0
-    >>> parse_with_unit("4TiB", "humanize_bytes")
+    >>> parse_with_unit("4TiB", "size")
     4398046511104.0
     """
     if isinstance(text, bool):

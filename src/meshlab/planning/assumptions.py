@@ -19,5 +19,6 @@ def describe_assumed_fields(topology: Topology, description: str, *fields: str) 
         return ()
     remainder = [f"{len(components) - _MAX_LISTED_NAMES} more"] if len(components) > _MAX_LISTED_NAMES else []
     return (
-        f"{description} of {join_names([*components[:_MAX_LISTED_NAMES], *remainder])}: not in the design, assumed during import",
+        f"{description} of {join_names([*components[:_MAX_LISTED_NAMES], *remainder])}: "
+        "not in the design, assumed during import",
     )

@@ -133,7 +133,8 @@ def check_load_balancer_hairpin(topology: Topology) -> Iterator[Finding]:
             "load-balancer-hairpin",
             "warning",
             (balancer.name, *balancer.targets),
-            f"{join_names(balancer.targets)} {'may get' if by_default else 'get'} no response when {balancer.name} routes "
+            f"{join_names(balancer.targets)} {'may get' if by_default else 'get'} "
+            f"no response when {balancer.name} routes "
             "their requests back to themselves (hairpinning)",
             "With client IP preservation, a node drops the packet because it comes from its own address. With three "
             "control-plane nodes, about one request in three fails, affecting joins, first boots and webhooks. "

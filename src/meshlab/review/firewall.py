@@ -141,10 +141,12 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
         "node-ports-closed",
         "error",
         (*firewalls, *targets),
-        f"{join_names(list(firewalls))} block node-to-node traffic to {join_names([s.description for s in blocked])}, so {source.name} "
+        f"{join_names(list(firewalls))} block node-to-node traffic to "
+        f"{join_names([s.description for s in blocked])}, so {source.name} "
         f"cannot reach {target.name}"
         if len(firewalls) > 1
-        else f"{join_names(list(firewalls))} blocks node-to-node traffic to {join_names([s.description for s in blocked])}, so "
+        else f"{join_names(list(firewalls))} blocks node-to-node traffic "
+        f"to {join_names([s.description for s in blocked])}, so "
         f"{source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
         "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
@@ -257,7 +259,8 @@ def _check_wireguard_ingress(
             "wireguard-port-closed",
             "warning",
             (*name, *behind_nat),
-            f"{firewall.name} allows UDP {port} only from {join_names(sorted(sources))}, but {join_names(behind_nat)} are behind NAT",
+            f"{firewall.name} allows UDP {port} only from {join_names(sorted(sources))}, "
+            f"but {join_names(behind_nat)} are behind NAT",
             f"{reason} Their traffic arrives from the NAT's public address.",
             f"firewalls {firewall.name}: udp {port}; machines {join_names(behind_nat)}: nat true",
             "Allow the NAT's public address if it is static, otherwise 0.0.0.0/0; WireGuard ignores unknown peers.",

@@ -54,7 +54,8 @@ def check_below_talos_minimum(topology: Topology) -> Iterator[Finding]:
             if role == "control-plane"
             else "Talos, the kubelet and CNI pods use part of each node before any workload starts.",
             f"machines {join_names(machines)}: memory, cores",
-            f"Provide at least {_format_resources(*TALOS_REQUIREMENTS[role]['recommended'])}, plus capacity for your pods.",
+            f"Provide at least {_format_resources(*TALOS_REQUIREMENTS[role]['recommended'])}, "
+            "plus capacity for your pods.",
         )
 
 
@@ -101,7 +102,8 @@ def check_low_uptime(topology: Topology) -> Iterator[Finding]:
             f"the spec implies that {component.name} is down {unavailability:.0%} of the time, "
             f"{humanize_duration(repair_s)} per failure",
             "A wrong unit in `fails` or `repair` invalidates availability figures, forecasts and advice.",
-            f"{component.name}: fails {component.reliability.rate * 31_557_600:.3g}/y, repair {humanize_duration(repair_s)}",
+            f"{component.name}: fails {component.reliability.rate * 31_557_600:.3g}/y, "
+            f"repair {humanize_duration(repair_s)}",
             "Check the units of `fails` (failure rate) and `repair` (time to recover) in the spec.",
         )
 
@@ -188,7 +190,8 @@ def check_single_time_server(topology: Topology) -> Iterator[Finding]:
         tuple(internal) or tuple(machine.name for machine in topology.machines),
         f"the only time servers are the cluster's own machines, {join_names(internal)}"
         if not external_count
-        else f"all machines depend on one time server, {next(s for s in servers if not find_machine_by_host(topology, s))}",
+        else "all machines depend on one time server, "
+        f"{next(s for s in servers if not find_machine_by_host(topology, s))}",
         "Talos starts the kubelet and etcd only after time sync. After a power failure, "
         + (
             "the machines wait for each other indefinitely."
@@ -212,7 +215,8 @@ def check_host_overcommitted(topology: Topology) -> Iterator[Finding]:
                 "host-overcommitted",
                 "warning",
                 (host.name, *(machine.name for machine in guests)),
-                f"the machines on {host.name} have {humanize_bytes(total)} of memory, but the host has {humanize_bytes(host.memory)}",
+                f"the machines on {host.name} have {humanize_bytes(total)} of memory, "
+                f"but the host has {humanize_bytes(host.memory)}",
                 "kube-scheduler counts on all of a node's memory. When pods use it, the host swaps or kills a machine.",
                 f"hosts {host.name}: memory; machines: memory",
                 "Reduce the machines' memory, or move one to another host.",

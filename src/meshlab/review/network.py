@@ -336,7 +336,8 @@ def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
                 "underlay-mtu-too-small",
                 "warning",
                 (link.name, overlay.name),
-                f"tunnel packets of up to {overlay.mtu + WIREGUARD_OVERHEAD_BYTES} bytes exceed the MTU of {link.name} ({link.mtu})",
+                f"tunnel packets of up to {overlay.mtu + WIREGUARD_OVERHEAD_BYTES} "
+                f"bytes exceed the MTU of {link.name} ({link.mtu})",
                 "WireGuard adds up to 80 bytes. Oversized packets are fragmented or lost, so connections hang on "
                 "their first large packet, such as a TLS certificate or a snapshot.",
                 f"link {link.name}: mtu {link.mtu}; overlay {overlay.name}: mtu {overlay.mtu}",

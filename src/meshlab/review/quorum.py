@@ -81,7 +81,8 @@ def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
         f"giving it {len(control_plane)} voters, not {len(group.voters)}",
         f"Talos makes every control-plane node an etcd voter. With {len(control_plane)} voters, quorum is "
         f"{len(control_plane) // 2 + 1}, so results computed from the listed voters are wrong.",
-        f"raft-groups {group.name}: voters {join_names(group.voters)}; machines {join_names(unlisted)}: role control-plane",
+        f"raft-groups {group.name}: voters {join_names(group.voters)}; "
+        f"machines {join_names(unlisted)}: role control-plane",
         "List all control-plane nodes in etcd's `voters`, or make the unlisted nodes workers.",
     )
 

@@ -202,7 +202,10 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
             message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the disk size"
         elif group.quota > MAX_ETCD_QUOTA_BYTES:
             severity = "warning"
-            message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the recommended {humanize_bytes(MAX_ETCD_QUOTA_BYTES)}"
+            message = (
+                f"the {group.name} quota of {humanize_bytes(group.quota)} "
+                f"exceeds the recommended {humanize_bytes(MAX_ETCD_QUOTA_BYTES)}"
+            )
         else:
             severity = "info"
             message = (
@@ -271,7 +274,8 @@ def check_grace_period(topology: Topology) -> Iterator[Finding]:
             "grace-too-short",
             "warning",
             (workload.name,),
-            f"{workload.name} has a termination grace period of {humanize_duration(workload.grace_period)}, but may need "
+            f"{workload.name} has a termination grace period of "
+            f"{humanize_duration(workload.grace_period)}, but may need "
             f"{humanize_duration(shutdown_s)} to stop",
             "Blockchain clients flush gigabytes of state on SIGTERM. If killed first, they restart with a corrupt "
             "database that takes hours to repair.",

@@ -30,7 +30,8 @@ def check_autopilot_removes_too_soon(topology: Topology) -> Iterator[Finding]:
             "autopilot-removes-too-soon",
             "warning",
             (group.name, slowest),
-            f"{group.name} removes voters unreachable for {humanize_duration(group.dead_server_after)}, but {slowest} can take "
+            f"{group.name} removes voters unreachable for {humanize_duration(group.dead_server_after)}, "
+            f"but {slowest} can take "
             f"{humanize_duration(downtime_s)} to recover",
             "After autopilot's dead-server cleanup, a returning pod must be wiped before it can rejoin. Until then, "
             "the group tolerates fewer failures.",
@@ -148,7 +149,8 @@ def check_vault_voter_placement(topology: Topology) -> Iterator[Finding]:
             "vault-voters-elsewhere",
             "error",
             (group.name, *(workload.name for workload in pods), *sorted(set(machines) ^ set(group.voters))),
-            f"{group.name} lists voters on {join_names(sorted(group.voters))}, but its pods run on {join_names(machines)}",
+            f"{group.name} lists voters on {join_names(sorted(group.voters))}, "
+            f"but its pods run on {join_names(machines)}",
             "Each Vault voter is a pod. Availability is computed from `voters` and pods are deployed to `machines`, "
             "so the lists must match.",
             f"raft-groups {group.name}: voters; workloads {join_names([workload.name for workload in pods])}: machines",

@@ -38,7 +38,8 @@ def check_chain_client_too_old(topology: Topology) -> Iterator[Finding]:
             "chain-client-too-old",
             "error",
             (workload.name,),
-            f"{workload.name} runs {name} {format_version(version)}, but mainnet has required {format_version(row.lowest)} since "
+            f"{workload.name} runs {name} {format_version(version)}, "
+            f"but mainnet has required {format_version(row.lowest)} since "
             f"{row.since}",
             "An outdated client rejects the first block after a hard fork: it keeps responding but stops syncing, and "
             "may need a full resync.",
@@ -60,7 +61,8 @@ def check_image_not_published(topology: Topology) -> Iterator[Finding]:
             "image-not-published",
             "error",
             (workload.name,),
-            f"{workload.name} uses {workload.image}, but {repository} has no images after {format_version(row.highest)}",
+            f"{workload.name} uses {workload.image}, "
+            f"but {repository} has no images after {format_version(row.highest)}",
             "The pod will be stuck in ImagePullBackOff, which blocks bring-up.",
             f"workloads {workload.name}: image {workload.image}; source: {row.source}",
             "Build the image, push it to your registry and update `image`; see docs/bring-up.md.",
@@ -147,7 +149,8 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
             "kubernetes-talos-mismatch",
             "info" if assumed else "error",
             machines,
-            f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, only {format_version(row.lowest)} to "
+            f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, "
+            f"only {format_version(row.lowest)} to "
             f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
             reason,
             evidence + f"data/versions.csv: {row.source}",

@@ -23,7 +23,8 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
                 "budget-allows-outage",
                 "warning",
                 (workload.name,),
-                f"the disruption budget of {workload.name} allows evicting {budget.count_allowed_evictions(replicas)} of {replicas} "
+                f"the disruption budget of {workload.name} allows evicting "
+                f"{budget.count_allowed_evictions(replicas)} of {replicas} "
                 f"pods, but it needs {needed} to serve",
                 "Draining several nodes at once can stop the workload without violating its budget.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
@@ -70,7 +71,8 @@ def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding
             "placement-violates-constraints",
             "warning",
             (workload, *machines),
-            f"{workload} is placed on {'a node' if len(machines) == 1 else 'nodes'} {CAUSES[cause]}: {join_names(machines)}",
+            f"{workload} is placed on {'a node' if len(machines) == 1 else 'nodes'} {CAUSES[cause]}: "
+            f"{join_names(machines)}",
             "kube-scheduler will not put a replacement pod there. A pod with a local volume then stays Pending.",
             f"workloads {workload}: machines, {cause}",
             "Correct `machines`, the constraint, or the node's labels and taints.",

@@ -83,7 +83,8 @@ def test_cpu_and_network_faults_rank_first(tmp_path: Path) -> None:
     )
     infrastructure_scores = [entry for entry in scores if entry.category != "code"]
     print(
-        f"ECE {compute_calibration_error(scores):.3f}, without faults in code {compute_calibration_error(infrastructure_scores):.3f}"
+        f"ECE {compute_calibration_error(scores):.3f}, "
+        f"without faults in code {compute_calibration_error(infrastructure_scores):.3f}"
     )
     print(compute_reliability_bins(scores))
     assert compute_top_k_accuracy(infrastructure_scores, 1) > 0.8

@@ -52,7 +52,7 @@ def test_scaling_activities_stop_paging_at_start_time() -> None:
     fetched: list[int] = []
 
     class Session:
-        def each_row(self, *of: str, **params: Any) -> Iterator[dict[str, Any]]:
+        def iter_rows(self, *of: str, **params: Any) -> Iterator[dict[str, Any]]:
             yield {
                 "ActivityId": "stuck",
                 "StartTime": now - timedelta(days=1),

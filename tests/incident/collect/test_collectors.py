@@ -42,7 +42,7 @@ class FakeApiProbeClient:
         self._answers = answers
         self.requests: list[tuple[str, dict[str, str]]] = []
 
-    def ask(
+    def request(
         self, method: str, path: str, body: object = None, *, headers: Any = (), timeout_s: float = 0.0
     ) -> ApiProbeResponse:
         assert method == "GET" and body is None  # collection must be read-only
@@ -165,7 +165,10 @@ def test_vault_token_bypasses_api_proxy(cluster: Topology, tmp_path: Path) -> No
 def test_machine_name_without_digit_uses_address_folder(cluster: Topology, tmp_path: Path) -> None:
     machine = replace(cluster.machine("worker-1"), name="db")
     client = SimpleNamespace(
-        patient=lambda _: client, close=lambda: None, log_names=lambda: [], read_dmesg=lambda: [b"booted\n"]
+        set_timeout=lambda _: client,
+        close=lambda: None,
+        log_names=lambda: [],
+        read_dmesg=lambda: [b"booted\n"],
     )
     collect(LiveSources(Topology("one", [machine]), talos=lambda name: client), tmp_path)
     assert (tmp_path / machine.address / "dmesg.log").read_text() == "booted\n"
@@ -180,7 +183,10 @@ def test_log_listing_is_retried(cluster: Topology, tmp_path: Path) -> None:
         return []
 
     client = SimpleNamespace(
-        patient=lambda _: client, close=lambda: None, log_names=log_names, read_dmesg=lambda: [b"booted\n"]
+        set_timeout=lambda _: client,
+        close=lambda: None,
+        log_names=log_names,
+        read_dmesg=lambda: [b"booted\n"],
     )
     collect(LiveSources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path)
     assert (tmp_path / "worker-1" / "dmesg.log").read_text() == "booted\n"
@@ -196,7 +202,7 @@ def test_only_unregistered_log_error_counts_as_empty(
         raise TalosError("UNKNOWN", message, "worker-1")
 
     client = SimpleNamespace(
-        patient=lambda _: client, close=lambda: None, log_names=lambda: ["etcd"], read_log=read_log
+        set_timeout=lambda _: client, close=lambda: None, log_names=lambda: ["etcd"], read_log=read_log
     )
     result = collect(
         LiveSources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path
@@ -219,7 +225,7 @@ def test_slow_event_stream_is_read_for_longer(
         raise TalosError("DEADLINE_EXCEEDED", "the time is over", "master-1")
 
     client = SimpleNamespace(
-        patient=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
+        set_timeout=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
     )
     collect(LiveSources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client), tmp_path)
     assert len(read_json_lines(tmp_path / "machined-master-1.json")) == 3
@@ -231,7 +237,7 @@ def test_events_before_stream_failure_are_kept(cluster: Topology, tmp_path: Path
         raise TalosError("UNAVAILABLE", "reset", "master-1")
 
     client = SimpleNamespace(
-        patient=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
+        set_timeout=lambda _: client, close=lambda: None, log_names=lambda: [], events=events
     )
     sources = LiveSources(Topology("one", [cluster.machine("master-1")]), talos=lambda name: client)
     result = get_outcomes(collect(sources, tmp_path))

@@ -10,7 +10,8 @@ from meshlab.incident.detect import clocks
 def make_rejection(now: str, direction: str, limit: str) -> str:
     return (
         f'2026-05-02 {now}.250001 I | embed: rejected connection from "192.0.2.9:4" (error "tls: failed to verify '
-        f"certificate: x509: certificate has expired or is not yet valid: current time 2026-05-02T{now}Z is {direction} "
+        "certificate: x509: certificate has expired or is not yet valid: "
+        f"current time 2026-05-02T{now}Z is {direction} "
         f'{limit}", ServerName "one")\n'
     )
 

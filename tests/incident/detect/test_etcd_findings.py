@@ -196,7 +196,8 @@ def test_replayed_configuration_is_ignored() -> None:
     )
     log += make_line(
         6.1,
-        f"{MEMBER_1} switched to configuration voters=({DECIMAL_IDS[MEMBER_1]} {DECIMAL_IDS[MEMBER_2]} {DECIMAL_IDS[MEMBER_3]})",
+        f"{MEMBER_1} switched to configuration voters=({DECIMAL_IDS[MEMBER_1]} "
+        f"{DECIMAL_IDS[MEMBER_2]} {DECIMAL_IDS[MEMBER_3]})",
     )
     (finding,) = run_detectors(members.detect_zombie_voters, {"etcd-master-1.log": log})
     assert "known before" not in finding.text

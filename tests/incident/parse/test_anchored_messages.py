@@ -51,7 +51,8 @@ def test_the_literal_prefilter_misses_nothing(words):
         (parse_equals_pairs, "n=1,234 m=12i x=1.5 b=true e=", {"n": 1234, "m": 12, "x": 1.5, "b": True, "e": ""}),
         (parse_equals_pairs, 's="a \\"b\\" c=d" e=f', {"s": 'a "b" c=d', "e": "f"}),
         (parse_equals_pairs, "error=could not dial: refused slot=7", {"error": "could not dial: refused", "slot": 7}),
-        (parse_colon_pairs, 'a: "8", b: X { c: 1, d: "e, f: g" }, h: 2', {"a": 8, "b": 'X { c: 1, d: "e, f: g" }', "h": 2}),
+        (parse_colon_pairs, 'a: "8", b: X { c: 1, d: "e, f: g" }, h: 2',
+         {"a": 8, "b": 'X { c: 1, d: "e, f: g" }', "h": 2}),
     ],
 )  # fmt: skip
 def test_field_values_are_converted(parse, text, expected):

@@ -214,7 +214,10 @@ def test_omni_machine_log_explains_loss(tmp_path: Path, cluster: Topology) -> No
 
 def test_log_identifies_fault_that_is_not_simulated(tmp_path: Path, cluster: Topology) -> None:
     api_down = record_with_overrides({("kubernetes-api", "kubernetes-api"): REFUSED})
-    error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {format_timestamp(FAULT_START_S)}"
+    error = (
+        "x509: certificate has expired or is not yet valid: "
+        f"current time {{}} is after {format_timestamp(FAULT_START_S)}"
+    )
     records = (
         {
             "level": "warn",

@@ -93,12 +93,12 @@ def test_stalled_raft_index_is_detected_after_3_s(cluster):
     up, stalled = record_etcd(cluster, stalled_from=20.0)
     assert (up.state, stalled.state) == (State.UP, State.DEGRADED)
     assert 22.5 < stalled.start < 24.5
-    assert "master-3" in stalled.cause
+    assert "master-3 is stalled" in stalled.cause
 
 
 def test_idle_cluster_has_no_stalled_member(cluster):
     assert [i.state for i in record_etcd(cluster, stalled_from=20.0, writes_until=20.0)] == [State.UP]
     assert all(
-        "stands still" not in i.cause
+        "is stalled" not in i.cause
         for i in samples_to_timeline(record_leader_failure(), cluster).get_intervals("etcd")
     )

@@ -269,7 +269,7 @@ def test_report_without_spec_suggests_spec_flag(analyse_log: LogAnalyser) -> Non
 
 def test_report_with_spec_includes_simulations(analyse_log, cluster) -> None:
     result = analyse_log(NOSPACE_LOG, cluster)
-    page = log_report(result.incident, result.known)
+    page = log_report(result.incident, result.summary)
     blocks_by_title = {section.title: section.blocks for section in page.sections}
     assert blocks_by_title["Impact"][2].rows[0] == (
         "etcd",

@@ -110,7 +110,7 @@ def test_sequence_cites_trigger_and_recovery(analysis):
 
 
 def test_page_is_self_contained(page):
-    assert page.asked and all(source.startswith("data:image/png;base64,") for source in page.asked)
+    assert page.sources and all(source.startswith("data:image/png;base64,") for source in page.sources)
     assert all(link.startswith("#") for link in page.links)
     assert page.tags.count("script") == 2 and "link" not in page.tags  # the log data and its viewer
 

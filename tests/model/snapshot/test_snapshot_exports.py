@@ -105,7 +105,7 @@ def test_credentials_never_reach_a_record():
         )
     )
     assert [record.kind for record in snapshot] == ["HelmRelease", "Service.serving.knative.dev", "Pod"]
-    assert snapshot.of("HelmRelease")[0].health.state == "up"
+    assert snapshot.get_records("HelmRelease")[0].health.state == "up"
     assert "hunter2" not in json.dumps([record.data for record in snapshot])
 
 

@@ -115,12 +115,12 @@ def test_pod_row_carries_its_status(cells, health):
 
 def test_pod_that_may_be_on_a_failed_node_is_unknown():
     snapshot = parse(NODES + "a  NotReady  <none>  1d  v1.34.0", PODS + "web  1/1  Running  0  1d")
-    assert snapshot.health(snapshot.of("Pod")[0]).state == "unknown"
+    assert snapshot.health(snapshot.get_records("Pod")[0]).state == "unknown"
 
 
 def test_described_pod_with_multiline_messages():
     snapshot = parse(POD)
-    (pod,) = snapshot.of("Pod")
+    (pod,) = snapshot.get_records("Pod")
     (container,) = pod.status["containerStatuses"]
     assert pod.health[:2] == ("down", "CrashLoopBackOff")
     assert container["restartCount"] == 3
@@ -140,7 +140,7 @@ def test_described_node_does_not_show_the_state_of_its_pods():
     assert node.health == ("up", "Ready", "is ready", 1767225600)
     assert pod.health.state == "unknown"
     snapshot = parse(NODE, PODS + "web  0/1  ErrImagePull  0  1d")
-    (pod,) = snapshot.of("Pod")
+    (pod,) = snapshot.get_records("Pod")
     assert snapshot.health(pod).reason == "ErrImagePull"
 
 

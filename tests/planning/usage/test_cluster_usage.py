@@ -82,7 +82,7 @@ def test_denied_sources_become_notes(tmp_path):
 
 def test_an_invalid_quantity_is_not_counted_as_zero():
     damaged = snapshot()
-    pod = damaged.of("PodMetrics")[0]
+    pod = damaged.get_records("PodMetrics")[0]
     pod.data["containers"][0]["usage"]["memory"] = "lots"
     usage = read_usage(damaged, None, False)
     assert [series.name for series in usage.series if series.labels.get("pod") == pod.name] == [

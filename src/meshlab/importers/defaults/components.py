@@ -38,7 +38,7 @@ def build_component(
         The source of all remaining fields.
     part
         The specified fields.
-    defaults
+    missing
         Values for unspecified fields. None keeps the template's value. An empty gap marks a derived value.
     gaps
         Additional gaps.

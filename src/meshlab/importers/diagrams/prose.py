@@ -17,7 +17,10 @@ _CNI = {
     "calico": "calico",
     **dict.fromkeys(("antrea", "weave net", "canal", "kube-ovn", "kube-router"), "other"),
 }
-_NEGATION_BEFORE = r"\b(?:no|not|never|without|instead of|rather than|replac(?:es?|ing)|disabl(?:es?|ed|ing)|drop(?:s|ped)?)\b"
+_NEGATION_BEFORE = (
+    r"\b(?:no|not|never|without|instead of|rather than|"
+    r"replac(?:es?|ing)|disabl(?:es?|ed|ing)|drop(?:s|ped)?)\b"
+)
 _NEGATION_AFTER = r"\b(?:not|never|off|disabled|unused|removed|replaced|dropped|gone)\b"
 _VERSION = r"\s*(?:linux|os)?\s*(?:version|release)?\s*[-:=(|]?\s*v?(\d+\.\d+(?:\.\d+(?:-[a-z]+\.\d+)?)?)(?![\w.]*\d)"
 _SENTENCE = re.compile(r"(?<=[.;!?])\s+|\n\s*\n|\n\s*[-*#|]|\s+[-–—]\s+")

@@ -42,7 +42,10 @@ def detect_not_yet_valid_certificates(evidence: Evidence) -> Iterator[IncidentFi
             continue
         local_time = parse_iso_timestamp(str(machine_rows[0].keys["now"]))
         start = get_time_bounds(machine_rows[0])
-        text = f"the clock of {machine} is at least {humanize_duration(behind_s)} behind that of a certificate's issuer: "
+        text = (
+            f"the clock of {machine} is at least {humanize_duration(behind_s)} "
+            "behind that of a certificate's issuer: "
+        )
         if behind_s > YEAR_S:
             text = f"the clock of {machine} was not set: "
         text += (

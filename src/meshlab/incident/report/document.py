@@ -134,7 +134,10 @@ def _simulations(explanation: Explanation, how: str) -> dict[str, str]:
     return {
         RANKING: f"{explanation.simulations} simulations of {explanation.candidates} candidates, each compared with"
         " the recording; the scores are in explanation.json.",
-        REPLAY: f"The best-fitting candidate, simulated for {humanize_duration(scenario.horizon)}: {faults}{leaders}. {how}.",
+        REPLAY: (
+            "The best-fitting candidate, "
+            f"simulated for {humanize_duration(scenario.horizon)}: {faults}{leaders}. {how}."
+        ),
         OTHERWISE: f"The faults of the best candidate ({faults}), simulated with and without each change; seed 0.",
     }
 

@@ -339,7 +339,10 @@ def _well_and_luckily(incident: Incident, explanation: Explanation) -> list[Stat
             if not observed.downtime(near.group):
                 said = f"What went well: {near.group} stayed available after losing a voter."
                 found.append(Statement(said, _first_lines(lane[:1])))
-            said = f"Near miss: {near.group} was one failure from losing quorum for {humanize_duration(round(near.seconds))}."
+            said = (
+                f"Near miss: {near.group} was one failure from losing "
+                f"quorum for {humanize_duration(round(near.seconds))}."
+            )
             found.append(Statement(said, _first_lines(lane[:1])))
     lost = {one.group for one in compute_quorum_margins(incident.topology, observed) if one.spare < 0}
     return [] if lost or explanation.all_silent else found

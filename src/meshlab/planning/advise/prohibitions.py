@@ -50,7 +50,8 @@ def _prohibit_restarts(topology: Topology, status: GroupQuorumStatus) -> tuple[P
         return (
             Prohibition(
                 f"take {fatal_count} of {', '.join(status.up)} down at once",
-                f"{status.group.name} can lose only {status.margin} more; talosctl upgrade runs on all given nodes at once",
+                f"{status.group.name} can lose only {status.margin} more; "
+                "talosctl upgrade runs on all given nodes at once",
             ),
         )
     return ()
@@ -64,7 +65,8 @@ def _prohibit_additions(status: GroupQuorumStatus) -> tuple[Prohibition, ...]:
     quorum = total // 2 + 1
     if status.serving and len(status.up) < quorum:
         reason = (
-            f"{total} voters need a quorum of {quorum} and {len(status.up)} are up, so {status.group.name} is unavailable "
+            f"{total} voters need a quorum of {quorum} and {len(status.up)} are up, "
+            f"so {status.group.name} is unavailable "
             "until the new voter catches up (permanently if it never does)"
         )
     elif status.serving:
@@ -80,7 +82,8 @@ def _prohibit_removals(status: GroupQuorumStatus) -> tuple[Prohibition, ...]:
         return (
             Prohibition(
                 f"remove {join_alternatives(status.up)} from {status.group.name}",
-                f"removing a healthy voter leaves {len(status.up) - 1} of {total} up, and quorum needs {total // 2 + 1}",
+                f"removing a healthy voter leaves {len(status.up) - 1} of {total} up, "
+                f"and quorum needs {total // 2 + 1}",
             ),
         )
     return ()

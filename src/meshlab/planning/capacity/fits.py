@@ -101,7 +101,10 @@ def _check_other_requests(machine: Machine, placement: Placement) -> Iterator[Fi
                 resource if resource == "ephemeral-storage" else "extended-resources",
             )
         else:
-            reason = f"{machine.name} needs {format_resource_amount(resource, used)}, its limit is {format_resource_value(resource, limit)}"
+            reason = (
+                f"{machine.name} needs {format_resource_amount(resource, used)}, "
+                f"its limit is {format_resource_value(resource, limit)}"
+            )
             yield Fit(machine.name, resource, used, limit, used <= limit, reason if used > limit else "")
 
 
@@ -204,7 +207,8 @@ def _check_cpu_or_memory(
     reasons = [total.reason] if total.reason and total.used >= minimum else []
     if not reasons and available < minimum:
         reasons.append(
-            f"Talos needs {format_resource_amount(resource, minimum)}, {machine.name} has {format_resource_value(resource, available)}"
+            f"Talos needs {format_resource_amount(resource, minimum)}, "
+            f"{machine.name} has {format_resource_value(resource, available)}"
         )
     reasons += [
         f"{requirement.name} requests {format_resource_amount(resource, requirement.asked)} "
@@ -233,7 +237,10 @@ def _compare_with_capacity(
         for requirement in requirements
         if requirement.effective and requirement is not unlisted
     ]
-    shortfall = f"{format_users_need(users)} {format_resource_amount(resource, used)}, {subject} has {format_resource_value(resource, available)}"
+    shortfall = (
+        f"{format_users_need(users)} {format_resource_amount(resource, used)}, "
+        f"{subject} has {format_resource_value(resource, available)}"
+    )
     reason = "" if used <= available else shortfall
     recommended = round(
         sum(max(requirement.advised, requirement.effective) for requirement in requirements), 6
@@ -287,7 +294,8 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
     reasons = [fit.reason] if fit.reason else []
     if system is not None and system is not disk and system.size < talos_requirement.least:
         reasons.append(
-            f"Talos needs {humanize_bytes(talos_requirement.least)}, {machine.name}'s {system.name} has {humanize_bytes(system.size)}"
+            f"Talos needs {humanize_bytes(talos_requirement.least)}, "
+            f"{machine.name}'s {system.name} has {humanize_bytes(system.size)}"
         )
     recommendations = []
     unsized = []

@@ -69,7 +69,10 @@ class Resource:
 
         low, used, high = (show(value) for value in (self.used.low, self.used.mid, self.used.high))
         used += "" if low == high else f" ({low} to {high})"
-        return f"{format_users_need(self.users)} {used} {preposition}{self.resource}, {self.subject} has {show(self.limit)}"
+        return (
+            f"{format_users_need(self.users)} {used} {preposition}{self.resource}, "
+            f"{self.subject} has {show(self.limit)}"
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON-compatible data; infinite days become None."""

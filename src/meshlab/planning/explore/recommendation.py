@@ -333,7 +333,8 @@ def _find_regression(
             return f"{kind} could not sustain {tail.load:,g} requests per second"
         if tail.p99 > MAX_SLOWDOWN * baseline.latency[kind].p99:
             return (
-                f"{kind} p99 would rise from {humanize_duration(baseline.latency[kind].p99)} to {humanize_duration(tail.p99)}; set "
+                f"{kind} p99 would rise from {humanize_duration(baseline.latency[kind].p99)} "
+                f"to {humanize_duration(tail.p99)}; set "
                 f"--max-latency {kind}=... to accept this"
             )
     if candidate.exhaustion_quantile(0.5) < 0.99 * baseline.exhaustion_quantile(0.5):

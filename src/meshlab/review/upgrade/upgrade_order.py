@@ -68,7 +68,8 @@ def _validate_target(policy: UpgradePolicy, current: Version, version: Version) 
         return f"the spec does not specify the current {title} version", policy.missing_version_hint
     if version < current[: len(version)]:
         return (
-            f"{title} {format_version(version)} is older than the current {format_version(current)}: {policy.no_downgrade_reason}",
+            f"{title} {format_version(version)} is older than the current {format_version(current)}: "
+            f"{policy.no_downgrade_reason}",
             policy.source,
         )
     if version[:2] > policy.newest:

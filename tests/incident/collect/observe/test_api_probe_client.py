@@ -284,7 +284,7 @@ class FakeMtuLimitedClient:
     def __init__(self, large: tuple[str, ...], small: tuple[str, ...]) -> None:
         self._reached = {True: large, False: small}
 
-    def ask(self, method, path, body=None, *, headers, timeout_s) -> ApiProbeResponse:
+    def request(self, method, path, body=None, *, headers, timeout_s) -> ApiProbeResponse:
         if ("api" if path == "/livez" else "pod") not in self._reached[len(str(headers)) > 1500]:
             raise NoResponseError("no answer")
         return ApiProbeResponse("one", 200 if path == "/livez" else 405, b"")

@@ -22,7 +22,7 @@ from meshlab.parameters.calibration.timeline_file import parse_history
 
 
 def list_states(timeline, component):
-    return [str(interval.state) for interval in timeline.of(component)]
+    return [str(interval.state) for interval in timeline.get_intervals(component)]
 
 
 def test_outage_starts_midway_between_samples(cluster):
@@ -59,7 +59,9 @@ def test_leaderless_period_is_within_stated_uncertainty(cluster, at):
 
 
 def find_slow_writes(timeline) -> list[Interval]:
-    return [interval for interval in timeline.of("kubernetes-api") if interval.state is State.DEGRADED]
+    return [
+        interval for interval in timeline.get_intervals("kubernetes-api") if interval.state is State.DEGRADED
+    ]
 
 
 def test_write_longer_than_probe_interval_is_slow(cluster):

@@ -203,7 +203,8 @@ class _Converter:
             return [_WorkloadDraft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
         for draft in drafts if len(drafts) > 1 else ():
             draft.gaps.append(
-                f"variants: the pods of {normalize_name(group.name)} have different requests; each size is a separate workload"
+                f"variants: the pods of {normalize_name(group.name)} have different requests; "
+                "each size is a separate workload"
             )
         return drafts
 

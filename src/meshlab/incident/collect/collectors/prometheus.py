@@ -39,7 +39,10 @@ _MEAN = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2
 def _build_transit_time_query(labels: str, client_metric: str, server_metric: str, *selectors: str) -> str:
     """Build a query for network transit time: mean client latency minus mean server latency."""
     client_selector, server_selector = selectors or ("{}", "{}")
-    return f"{_MEAN.format(labels, client_metric, client_selector)} - {_MEAN.format(labels, server_metric, server_selector)}"
+    return (
+        f"{_MEAN.format(labels, client_metric, client_selector)} "
+        f"- {_MEAN.format(labels, server_metric, server_selector)}"
+    )
 
 
 _DERIVED_QUERIES = {

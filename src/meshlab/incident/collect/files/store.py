@@ -103,10 +103,16 @@ class EvidenceFileStore:
     def check_space(self, size: int) -> str:
         """Return why a file of `size` bytes does not fit, or an empty string if it does."""
         if size > self._remaining_bytes:
-            return f"needs {humanize_bytes(size)}, but only {humanize_bytes(self._remaining_bytes)} remain of {self._describe_limit()}"
+            return (
+                f"needs {humanize_bytes(size)}, "
+                f"but only {humanize_bytes(self._remaining_bytes)} remain of {self._describe_limit()}"
+            )
         free = shutil.disk_usage(self.folder).free
         if size + RESERVED_BYTES > free:
-            return f"needs {humanize_bytes(size)}, and the disk has {humanize_bytes(free)} left: free some space or write elsewhere"
+            return (
+                f"needs {humanize_bytes(size)}, and the disk has {humanize_bytes(free)} left: "
+                "free some space or write elsewhere"
+            )
         return ""
 
     @contextmanager

@@ -140,7 +140,8 @@ class Unpacker:
                     and self._unpacked_bytes > MAX_EXPANSION_RATIO * self._get_input_size()
                 ):
                     raise LimitExceeded(
-                        f"expands to more than {MAX_EXPANSION_RATIO:,} times its size, like a zip bomb: if trusted, {UNPACK_HINT}"
+                        f"expands to more than {MAX_EXPANSION_RATIO:,} times its size, "
+                        f"like a zip bomb: if trusted, {UNPACK_HINT}"
                     )
                 yield part
             if source.damage:

@@ -45,7 +45,10 @@ def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:
         ):
             rows = max(simultaneous, key=_get_duration_s)
             text = f"{describe_node(rows[0], node)} responds but is stuck at {rows[0].text}"
-            text += f"{format_time_suffix(rows[0], 'since')}, for at least {humanize_duration(round(_get_duration_s(rows)))}"
+            text += (
+                f"{format_time_suffix(rows[0], 'since')}, "
+                f"for at least {humanize_duration(round(_get_duration_s(rows)))}"
+            )
             head = max(get_int(row, "head") for row in rows)
             text += f"; the network is at {head}" if head > int(rows[0].text.split()[1]) else ""
             yield build_finding(

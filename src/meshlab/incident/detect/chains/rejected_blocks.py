@@ -169,7 +169,10 @@ def _describe_stall(rejection: _BlockRejection, rows: Sequence[EvidenceRow]) -> 
     last = rejection.rows[-1]
     stuck, rejects = ("was stuck", "rejected") if rejection.recovery else ("is stuck", "rejects")
     block = f"{rejection.unit} {rejection.block}"
-    text = f"{stuck} at {rejection.unit} {rejection.block - 1}{format_time_suffix(first, 'since')}: it {rejects} {block}"
+    text = (
+        f"{stuck} at {rejection.unit} {rejection.block - 1}{format_time_suffix(first, 'since')}: "
+        f"it {rejects} {block}"
+    )
     if rejection.is_repeated:
         restarted = any(
             row.kind == "started" and row.dated and first.time < row.time < last.time for row in rows

@@ -190,8 +190,8 @@ def format_long_duration(seconds: float) -> str:
 
     Examples
     --------
-    >>> format_long_duration(362_460), format_long_duration(86_400), format_long_duration(7_500), format_long_duration(50)
-    ('4 days 4 h', '1 day', '2 h 5 min', '50 s')
+    >>> [format_long_duration(seconds) for seconds in (362_460, 86_400, 7_500, 50)]
+    ['4 days 4 h', '1 day', '2 h 5 min', '50 s']
     """
     days = int(seconds // 86_400)
     hours = int(seconds // 3_600 % 24)

@@ -115,7 +115,10 @@ def _report_elections(evidence: Evidence, changed: Sequence[LeaderTerm]) -> Iter
         lost = _find_leader_loss(evidence, term)
         text = f"{term.leader} became etcd leader in term {term.number}"
         if term.previous_leader and term.previous_leader != term.leader:
-            text += f", replacing {term.previous_leader}{' by leadership transfer' * _was_transferred(evidence, elected)}"
+            text += (
+                ", replacing "
+                f"{term.previous_leader}{' by leadership transfer' * _was_transferred(evidence, elected)}"
+            )
         elif not term.previous_leader and (peers := _list_lost_peers(evidence, elected)):
             text += f", after losing contact with {join_names(peers)}"
         if lost is None:

@@ -33,7 +33,10 @@ def detect_transient_waits(evidence: Evidence) -> Iterator[IncidentFinding]:
     attached = {name: row for row in attaches for name in _VOLUME_PATTERN.findall(row.text)}
     pending = deduplicate_rows(evidence.select("pending"))
     if rows := _find_normal_scheduling_delays(evidence, pending):
-        text = f"scheduling of {summarize_names(sorted(set(map(get_pod_name, rows))), 2)} succeeded after a normal delay"
+        text = (
+            f"scheduling of {summarize_names(sorted(set(map(get_pod_name, rows))), 2)} "
+            "succeeded after a normal delay"
+        )
         yield IncidentFinding(
             "false-alarm", "pods", text, *get_time_span(rows), None, cite_rows(rows, len(rows))
         )

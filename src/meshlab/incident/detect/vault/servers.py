@@ -97,7 +97,10 @@ def _describe_interrupted_join(
         size_bytes = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in snapshots)
         text += f", while it received a snapshot{f' of {humanize_bytes(size_bytes)}' * bool(size_bytes)}"
         if transfer_s > elapsed_s:
-            text += f": the transfer took {humanize_duration(round(transfer_s))}, longer than autopilot's last-contact threshold"
+            text += (
+                f": the transfer took {humanize_duration(round(transfer_s))}, "
+                "longer than autopilot's last-contact threshold"
+            )
     return text, [added, *snapshots[-1:]]
 
 

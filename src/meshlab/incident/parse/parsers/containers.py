@@ -38,7 +38,10 @@ CRASH_LOOP_ATTEMPTS = 5
 _FULL_FRAGMENT_LENGTH = 16_000
 """Docker splits lines into fragments of 16 KiB."""
 
-_LOG_LINE_START = r"(?=[{\[]|[IWEF]\d{4} |\d{4}[-/]\d\d[-/]\d\d|(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
+_LOG_LINE_START = (
+    r"(?=[{\[]|[IWEF]\d{4} |\d{4}[-/]\d\d[-/]\d\d|"
+    r"(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
+)
 """A prefix that could be ordinary text counts as a wrapper only if a log line follows it."""
 _TIMESTAMP_PREFIX = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"

@@ -240,7 +240,8 @@ def explain(
     observed = with_parts(observed)
     looks = looks or fitted()
     left_out = tuple(
-        f"ignored {humanize_duration(end - start)} from +{humanize_duration(start)}: most control-plane nodes did not respond"
+        f"ignored {humanize_duration(end - start)} from +{humanize_duration(start)}: "
+        "most control-plane nodes did not respond"
         " to probes, but writes succeeded"
         for start, end in unheard(observed, topology)
     )

@@ -101,7 +101,10 @@ def members(summary: Summary) -> list[Entry]:
     times = Times(summary)
     for group in summary["members"]:
         voters = group["voters"]
-        text = f"{group['group']}: {format_count(len(voters), 'voter')} ({', '.join(voters)}), quorum {len(voters) // 2 + 1}"
+        text = (
+            f"{group['group']}: {format_count(len(voters), 'voter')} ({', '.join(voters)}), "
+            f"quorum {len(voters) // 2 + 1}"
+        )
         text += f"; learners: {', '.join(group['learners'])}" if group["learners"] else ""
         text += f"; last leader: {group['led_last']}" if group["led_last"] else ""
         entries.append(Entry(text, tuple(group["proof"][:2])))

@@ -106,7 +106,7 @@ def _down(number: float, digits: int) -> float:
 
 
 def _at_least(seconds: float) -> str:
-    """Gives seconds as `humanize_duration` does, by which minutes have whole seconds, and hours and days three digits."""
+    """Format like `humanize_duration`: minutes with whole seconds, hours and days with three digits."""
     if 60 <= seconds < 3600:
         return humanize_duration(math.floor(round(seconds, 3)))
     unit = 1 if seconds < 60 else 3600 if seconds < 2 * 86400 else 86400

@@ -170,7 +170,7 @@ def changed_since(incident: Incident, began: IncidentFinding) -> list[IncidentFi
 
 
 def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | NotSimulated:
-    """Plays the first cause of an incident that was read from files; `known` is what `gathered_in` gives of it."""
+    """Plays the first cause of an incident that was read from files; `known` is what `load_summary` gives of it."""
     first = trigger(incident, known)
     if not modelled(incident):
         return NotSimulated(NO_DESIGN)

@@ -1,4 +1,4 @@
-"""Accessors and one-line descriptions for the summary of imported logs (`Gathered.to_dict`).
+"""Accessors and one-line descriptions for the summary of imported logs (`PipelineResult.to_dict`).
 
 Times are UTC, corrected for clock offsets.
 """
