@@ -1,7 +1,8 @@
 """Compare the parser with Mermaid's recorded results, and with Mermaid itself if it is installed.
 
 To record new results, set ``MESHLAB_REWRITE=1`` and point ``MESHLAB_MERMAID`` at a folder in which ``npm
-install mermaid jsdom`` was run. Review every changed line before committing.
+install mermaid@11 jsdom`` was run. Review every changed line before committing.
+Mermaid 13 lacks the ``mermaidAPI`` object that ask.mjs uses.
 """
 
 from __future__ import annotations
