@@ -53,7 +53,7 @@ NEEDS = {
     "the provider for AWS": "conda install -c conda-forge terraform-provider-aws",
     "a real Omni": "MESHLAB_OMNI=https://…",
     "Go": "conda install -c conda-forge go",
-    "mermaid": "npm install mermaid jsdom",
+    "mermaid": "npm install mermaid@11 jsdom",
     "iam-simulate": "npm install @cloud-copilot/iam-simulate",
     "Linux": "kernel 5.5 or later",
     "sshd": "apt install openssh-server",

@@ -57,7 +57,10 @@ def test_sealed_pod_is_found_after_failed_pod_list(cluster: Topology) -> None:
         yield SimpleNamespace(health=lambda: SimpleNamespace(initialized=True, sealed=pod == "vault-1"))
 
     connections: Any = SimpleNamespace(
-        machines_down=lambda _: (), kubernetes=SimpleNamespace(pages=list_pods), vault=vault, strongbox=()
+        find_unreachable_machines=lambda _: (),
+        kubernetes=SimpleNamespace(pages=list_pods),
+        vault=vault,
+        secret_store=(),
     )
     connections.target = SimpleNamespace(clients=None)
     (group,) = [candidate for candidate in cluster.raft_groups if candidate.name == "vault"]
@@ -76,10 +79,10 @@ def test_sealed_pod_is_found_after_failed_pod_list(cluster: Topology) -> None:
 def test_pod_list_needs_etcd_quorum_or_ready_api(cluster, monkeypatch, down, idle, ready, lists):
     calls = []
     connections = SimpleNamespace(
-        machines_down=lambda _: down,
+        find_unreachable_machines=lambda _: down,
         kubernetes=SimpleNamespace(ready=lambda: ready, pages=lambda *call: calls.append(call) or []),
         target=SimpleNamespace(clients=None),
-        strongbox=(),
+        secret_store=(),
     )
     observed = MembershipObserver(cluster, connections)
     monkeypatch.setattr(

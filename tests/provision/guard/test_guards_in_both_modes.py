@@ -60,7 +60,7 @@ def check_undeclared_voters(cluster: Topology, target: Target, folder: Path) -> 
         assert "talos/etcd-after-cp-2" in {step.id for step in plan}
         assert not Guard(bare).refusals(plan) and Guard(bare, lambda: ["cp-3"]).refusals(plan)
         for make_plan in (destroy,) if groups else (plan_bringup, destroy):
-            assert not Guard(bare).refusals(make_plan(bare, target, looked=False))
+            assert not Guard(bare).refusals(make_plan(bare, target, compare_live=False))
 
 
 def check_retiring_machine_with_data(cluster: Topology, target: Target, folder: Path) -> None:

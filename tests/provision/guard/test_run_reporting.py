@@ -232,7 +232,7 @@ def test_approval_prompt_follows_plan_summary(
         def verdicts(self, plan: Plan) -> tuple[GuardVerdict, ...]:
             return ()
 
-        def insist(self, plan: Plan) -> None: ...
+        def require_safe(self, plan: Plan) -> None: ...
 
     monkeypatch.setattr(driving, "open_live_guard", lambda *_: Guard())
     monkeypatch.setattr(sys, "stdin", type("Terminal", (), {"isatty": lambda self: True})())

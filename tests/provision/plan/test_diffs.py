@@ -137,7 +137,7 @@ def test_kubernetes_secret_values_are_masked() -> None:
 
 def collect_secrets(bundle: SecretsBundle) -> set[str]:
     """Return every secret of a bundle, both raw and encoded as in a machine configuration."""
-    entries = [getattr(bundle, field.name) for field in fields(bundle) if field.name != "beside"]
+    entries = [getattr(bundle, field.name) for field in fields(bundle) if field.name != "secondary_cas"]
     entries += [entry.authority for entry in bundle.secondary_cas.values()]
     keys = [
         entry if isinstance(entry, Secret) else entry.key for entry in entries if not isinstance(entry, str)
@@ -189,4 +189,4 @@ def test_machine_config_diff_never_reveals_secrets() -> None:
 def test_vault_autopilot_drift_has_diff(cluster: Topology, target: Target) -> None:
     autopilot: Any = create_operation(plan_bringup(cluster, target, compare_live=False)["vault/autopilot"])
     client = SimpleNamespace(read=lambda path: {"min_quorum": 0, "cleanup_dead_servers": False})
-    assert format_lines(autopilot.differences(client, None)) == ["- min_quorum: 0", "+ min_quorum: 3"]
+    assert format_lines(autopilot.find_differences(client, None)) == ["- min_quorum: 0", "+ min_quorum: 3"]

@@ -237,7 +237,7 @@ def test_third_party_error_text_is_not_journaled(harness: ExecutorHarness, error
     is_meshlab_error = isinstance(error, LiveError)
     assert (
         str(error) in harness.outcome_text,
-        "unexpected ValueError at run/test_attempt.py" in harness.outcome_text,
+        "unexpected ValueError at test_attempt.py" in harness.outcome_text,
     ) == (
         is_meshlab_error,
         not is_meshlab_error,

@@ -91,14 +91,14 @@ from pathlib import Path
 from meshlab.provision.state.journal import Journal, JournalError
 from meshlab.provision.state.records import RecordKind
 journal = Journal(Path({str(workspace.journal)!r}))
-journal.seize(lambda stands_until: 0.0)
-journal.add("r", "first", Kind.INTENT)
+journal.acquire_lease(lambda stands_until: 0.0)
+journal.add("r", "first", RecordKind.INTENT)
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 size = Path({str(workspace.journal)!r} + "-wal").stat().st_size
 resource.setrlimit(resource.RLIMIT_FSIZE, (size + 100, size + 100))
 try:
     for _ in range(3):
-        journal.add("r", "second", Kind.INTENT, "x" * 5000)
+        journal.add("r", "second", RecordKind.INTENT, "x" * 5000)
 except JournalError as error:
     print(error)
     sys.stdout.flush()
@@ -157,7 +157,7 @@ with Lease(Workspace(Path({str(workspace.directory)!r})), 0.6) as journal:
     print("held", flush=True)
     sys.stdin.readline()
     try:
-        journal.add("r", "vpc", Kind.INTENT)
+        journal.add("r", "vpc", RecordKind.INTENT)
     except Fenced:
         print("fenced", flush=True)
 """
@@ -219,7 +219,7 @@ try:
     with Lease(workspace):
         print("took over")
 except Busy:
-    print("busy", runner_alive(workspace))
+    print("busy", is_runner_alive(workspace))
 """
     with Lease(workspace, lease_s=WAIT_TIMEOUT_S):
         process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)

@@ -317,6 +317,6 @@ def test_a_check_is_retried_after_a_slow_first_pass(target, monkeypatch) -> None
         calls.append(target.patience.retries + 1)
         yield verify.VerificationResult("slow", "", len(calls) > 1)
 
-    monkeypatch.setattr(verify, "SYSTEMS", [SimpleNamespace(claims=[slow])])
+    monkeypatch.setattr(verify, "SYSTEMS", [SimpleNamespace(checks=[slow])])
     monkeypatch.setattr(verify, "time", SimpleNamespace(monotonic=lambda: sum(calls)))
     assert [claim.holds for claim in verify.verify(make_api_context(target, None), EMPTY_SUBJECT)] == [True]

@@ -19,7 +19,7 @@ from support.message_values import extract_values
 def check_etcd_voters(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) -> Any:
     """Run the etcd voter check for nodes in these locations, of which the first `voters` vote."""
     members = [SimpleNamespace(hostname=f"m{n}", is_learner=n >= voters) for n in range(len(places))]
-    monkeypatch.setattr(verification, "list_etcd_members", lambda context, address, insist: members)
+    monkeypatch.setattr(verification, "list_etcd_members", lambda context, address, require_response: members)
     status = SimpleNamespace(etcd_status=lambda: SimpleNamespace(leader=1))
     context = SimpleNamespace(
         connections=SimpleNamespace(talos=lambda address, timeout_s: nullcontext(status))

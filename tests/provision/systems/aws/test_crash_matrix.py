@@ -27,10 +27,10 @@ from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.records import Outcome
 from support.clock import until
 from support.provision.aws_account import EmulatedAccount, account, build_aws_steps
-from support.provision.aws_crash_checks import EXPECTED_RESOURCE_COUNTS, count_resources
+from support.provision.aws_crash_checks import EXPECTED_RESOURCE_COUNTS, count_resources, retrying_account
 from support.provision.aws_designs import with_kms_and_egress, with_scaling_groups
 
-__all__ = ["account"]
+__all__ = ["account", "retrying_account"]
 
 RUNNER = (sys.executable, str(Path(fake_operations.__file__).parents[1] / "fake_runner.py"))
 BOUNDARIES = ("before-intent", "after-intent", "after-effect", "before-result", "after-result")
@@ -72,21 +72,24 @@ def test_killed_runner_leaves_no_orphan_or_duplicate(
     purpose: Purpose,
     step: str,
     boundary: str,
-    patient: EmulatedAccount,
+    retrying_account: EmulatedAccount,
     cluster: Topology,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     cluster = with_scaling_groups(with_kms_and_egress(cluster))
     if purpose == "destroy":
-        assert patient.execute(patient.plan(cluster)) is Outcome.DONE
-    patient.cloud.faults.api_faults = ApiFaultInjector(crc32(f"{step} {boundary}".encode()))
+        assert retrying_account.execute(retrying_account.plan(cluster)) is Outcome.DONE
+    retrying_account.cloud.faults.api_faults = ApiFaultInjector(crc32(f"{step} {boundary}".encode()))
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:{step}")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
 
-    assert run_to_completion(patient, cluster, patient.plan(cluster, purpose, serial=1)) is Outcome.DONE
+    assert (
+        run_to_completion(retrying_account, cluster, retrying_account.plan(cluster, purpose, serial=1))
+        is Outcome.DONE
+    )
 
     assert (tmp_path / "killed").exists()
-    patient.cloud.faults.api_faults = ApiFaultInjector()
+    retrying_account.cloud.faults.api_faults = ApiFaultInjector()
     wanted = EXPECTED_RESOURCE_COUNTS if purpose == "bring-up" else {}
-    until(lambda: count_resources(patient) == Counter(wanted), "what is there")
+    until(lambda: count_resources(retrying_account) == Counter(wanted), "what is there")

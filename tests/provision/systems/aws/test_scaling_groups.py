@@ -43,7 +43,7 @@ def terminate(account: EmulatedAccount, instance: str) -> None:
 
 def passes_verification(account: EmulatedAccount, cluster: Topology) -> bool:
     zones = {machine.name: machine.zone for machine in cluster.control_plane}
-    subject = SimpleNamespace(parts={"aws": list(zones)}, places=lambda _: sorted(zones.values()))
+    subject = SimpleNamespace(parts={"aws": list(zones)}, get_locations=lambda _: sorted(zones.values()))
     with account.acquire_runner() as (_, context):
         return all(claim.holds for claim in verification.check_instances(context, subject))
 
@@ -55,7 +55,7 @@ def test_groups_are_opt_in(cluster: Topology, target: Target) -> None:
             assert (
                 sum(
                     candidate.operation == "aws.scaling-group"
-                    for candidate in make(spec, target, looked=False)
+                    for candidate in make(spec, target, compare_live=False)
                 )
                 == wanted
             )

@@ -270,7 +270,7 @@ def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluste
     before = get_instances_by_group(instant)
     assert get_group_members(instant) == {group: [] for group in before}
 
-    assert instant.carry(plan_adoption(cluster, instant.target)) is Outcome.DONE
+    assert instant.execute(plan_adoption(cluster, instant.target)) is Outcome.DONE
     assert apply_changes(instant, cluster, 1) == {f"aws/group/{item.name}" for item in cluster.control_plane}
 
     assert get_group_members(instant) == get_instances_by_group(instant) == before

@@ -123,7 +123,7 @@ def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: 
     )
     clients = {cluster.machine("master-1").address: crashing}
     connections = SimpleNamespace(
-        api_ready=lambda _: False,
+        is_api_ready=lambda _: False,
         kubernetes=SimpleNamespace(readiness_error="CERTIFICATE_VERIFY_FAILED"),
         talos=lambda address, **_: nullcontext(clients.get(address, SimpleNamespace(list=lambda _: []))),
     )

@@ -192,7 +192,7 @@ def test_node_rejoins_after_stuck_learner_is_removed(tmp_path: Path, target: Tar
                 broken = await call(read_etcd_membership, context, addresses)
                 assert broken is not None and broken.voters == tuple(others)
                 learner_id = f"{stuck_learner.id:016x}"
-                assert broken.strangers == (
+                assert broken.unknown_members == (
                     UnknownEtcdMember(learner_id, learner_id, site.address(99), learner=True),
                 )
                 rejoin = create_operation(make_step("talos.rejoin", last))
@@ -203,6 +203,9 @@ def test_node_rejoins_after_stuck_learner_is_removed(tmp_path: Path, target: Tar
 
                 assert isinstance(await call(rejoin.probe, context), Found)
                 repaired = await call(read_etcd_membership, context, addresses)
-                assert repaired is not None and (repaired.voters, repaired.strangers) == ((*others, last), ())
+                assert repaired is not None and (repaired.voters, repaired.unknown_members) == (
+                    (*others, last),
+                    (),
+                )
 
     asyncio.run(scenario())

@@ -72,7 +72,7 @@ def test_a_full_etcd_writes_again(tmp_path: Path, target: Target, cluster: Topol
                 await client.disarm(DUMMY_ALARM)
 
         full = await call(read_etcd_usage, context, address)
-        assert full.full and full.is_fragmented and full.file > QUOTA / 2
+        assert full.nospace_alarm and full.is_fragmented and full.file_bytes > QUOTA / 2
         assert isinstance(await call(make_operation("talos.defragment").probe, context), Absent)
         await call(make_operation("talos.defragment").perform, context)
         assert isinstance(await call(make_operation("talos.defragment").probe, context), Found)
@@ -80,7 +80,7 @@ def test_a_full_etcd_writes_again(tmp_path: Path, target: Target, cluster: Topol
             await client.put(b"/a", b"the alarm stays")
         await call(make_operation("talos.disarm").perform, context)
         await client.put(b"/a", b"it writes")
-        assert (await call(read_etcd_usage, context, address)).file < full.file / 4
+        assert (await call(read_etcd_usage, context, address)).file_bytes < full.file_bytes / 4
 
     run_on_control_plane(tmp_path, target, configure, scenario)
 
