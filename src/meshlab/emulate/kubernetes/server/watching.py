@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import random
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -113,14 +114,14 @@ class WatchStream:
                         await response.write(self._encode_line("ADDED", item))
                 if send_initial and bookmarks:
                     await response.write(self._encode_bookmark(last_revision, initial_end=True))
-                next_bookmark_at = loop.time() + self._bookmark_every_s
+                next_bookmark_at = loop.time() + self._bookmark_every_s if bookmarks else math.inf
                 while (now := loop.time()) < deadline:
                     try:
                         wait_s = min(deadline, next_bookmark_at) - now
                         async with asyncio.timeout(max(0.0, wait_s)):
                             event = await subscription.queue.get()
                     except TimeoutError:
-                        if bookmarks and loop.time() >= next_bookmark_at and subscription.queue.empty():
+                        if loop.time() >= next_bookmark_at and subscription.queue.empty():
                             await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
                             next_bookmark_at = loop.time() + self._bookmark_every_s
                         continue
