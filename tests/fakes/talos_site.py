@@ -7,9 +7,11 @@ import contextlib
 import functools
 import re
 import subprocess
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+
+from google.protobuf.empty_pb2 import Empty
 
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.member import EtcdMember
@@ -19,14 +21,15 @@ from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos import pki as machine_pki
-from meshlab.emulate.talos.environment import NoHooks, Site
+from meshlab.emulate.talos.environment import MachineProcess, MachineProtocol, Site
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
 from meshlab.emulate.timings import KubeSpanTimings, Timings
 from meshlab.live.secret import Secret
-from meshlab.live.talos.client import TalosClient
+from meshlab.live.talos.client import TalosClient, _extract_proxy_error
 from meshlab.live.talos.config_schema.minors import MINORS, MinorVersion
+from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.resources import MEMBER
 from meshlab.live.talos.secrets_bundle import SecretsBundle
@@ -73,6 +76,65 @@ def require_talosctl_minor() -> MinorVersion:
     if number not in MINORS:
         skip("talosctl", f"this one is of {match[0]}x, which meshlab does not bring up")
     return number
+
+
+def fan_out(
+    client: TalosClient, method: str, nodes: Sequence[str], request: Any = None
+) -> dict[str, Any | TalosError]:
+    """Make a unary MachineService call on several nodes, like ``talosctl --nodes``. Return each reply or error."""
+    metadata = [("nodes", node) for node in nodes]
+    message = Empty() if request is None else request
+    reply = client._channel.call(client._machine, method, message, metadata=metadata)
+    result: dict[str, Any | TalosError] = {}
+    for item in reply.messages:
+        node = item.metadata.hostname or client.name
+        result[node] = _extract_proxy_error(item, node, method) or item
+    return result
+
+
+class NoHooks:
+    """Hooks that start no processes, for running a machine without etcd or Kubernetes."""
+
+    async def start_etcd(self, machine: MachineProtocol, bootstrap: bool) -> None:
+        """Do nothing."""
+
+    async def stop_etcd(self, machine: MachineProtocol, wipe: bool) -> None:
+        """Do nothing."""
+
+    def has_etcd_exited(self, machine: MachineProtocol) -> bool:
+        return False
+
+    def get_etcd_client(self, machine: MachineProtocol) -> EtcdClient | None:
+        return None
+
+    async def start_control_plane(self, machine: MachineProtocol) -> None:
+        """Do nothing."""
+
+    async def stop_control_plane(self, machine: MachineProtocol) -> None:
+        """Do nothing."""
+
+    async def list_objects(
+        self, machine: MachineProtocol, plural: str, namespace: str = ""
+    ) -> list[dict[str, Any]] | None:
+        return None
+
+    async def start_kubelet(self, machine: MachineProtocol) -> None:
+        """Do nothing."""
+
+    async def restart_kubelet(self, machine: MachineProtocol) -> None:
+        """Do nothing."""
+
+    def list_processes(self, machine: MachineProtocol) -> list[MachineProcess]:
+        return []
+
+    def sync_node(self, machine: MachineProtocol) -> None:
+        """Do nothing."""
+
+    async def stop_kubelet(self, machine: MachineProtocol) -> None:
+        """Do nothing."""
+
+    def get_service_log_path(self, machine: MachineProtocol, service: str) -> Path | None:
+        return None
 
 
 class EtcdHooks(NoHooks):

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from fakes import manifests, pki
-from meshlab.emulate.kubernetes.storage.store import MemoryStorage
+from fakes.memory_storage import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.api_faults import ApiFault
 from meshlab.live.errors import NoRouteError

@@ -9,9 +9,9 @@ from typing import Any
 
 from fakes import pki
 from fakes.kubelab import KubeLab, count_connections, wait_for
+from fakes.memory_storage import MemoryStorage
 from fakes.scripted_faults import ScriptedFaultInjector
 from meshlab.emulate.kubernetes.server.apiserver import ApiServer
-from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.live.kubernetes import KubernetesApi, Timeouts, connect
 from meshlab.live.secret import Secret
 from support.clock import WAIT_TIMEOUT_S

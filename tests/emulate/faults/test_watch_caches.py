@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from fakes.memory_storage import MemoryStorage
 from meshlab.emulate.kubernetes.storage import watchcache
 from meshlab.emulate.kubernetes.storage.store import (
-    MemoryStorage,
     RevisionCompacted,
     StorageChange,
     StorageUnavailable,

@@ -12,12 +12,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fakes.talos_site import TalosTestSite, call, shared_bundle, start_talos_site, until, with_kubernetes
+from fakes.talos_site import (
+    NoHooks,
+    TalosTestSite,
+    call,
+    shared_bundle,
+    start_talos_site,
+    until,
+    with_kubernetes,
+)
 from meshlab.emulate.cosi import xid
 from meshlab.emulate.processes import log_file
 from meshlab.emulate.talos.api.calls import MachineCalls
 from meshlab.emulate.talos.api.errors import TalosRpcError
-from meshlab.emulate.talos.environment import MachineProcess, NoHooks
+from meshlab.emulate.talos.environment import MachineProcess
 from meshlab.incident.parse.parsers.sidero.machine import decode_xid_time
 from meshlab.live._generated import common_pb2, machine_pb2
 from meshlab.live.talos.errors import TalosError

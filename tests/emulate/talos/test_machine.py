@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from fakes.talos_site import call, read_next, shared_bundle, start_talos_site, until
+from fakes.talos_site import call, fan_out, read_next, shared_bundle, start_talos_site, until
 from meshlab.emulate.faults.processes import stop_api_server
 from meshlab.emulate.talos.node_facts import to_host_path
 from meshlab.live.secret import Secret
@@ -160,7 +160,7 @@ def test_control_planes_join_as_learners_and_are_promoted(tmp_path: Path, bundle
             ]
             lines = await call(lambda: list(client.health_check(wait_s=int(WAIT_TIMEOUT_S))))
             assert lines[-1] == "waiting for all nodes to finish boot sequence: OK"
-            replies = await call(client.fan_out, "EtcdStatus", [site.address(12), site.address(13)])
+            replies = await call(fan_out, client, "EtcdStatus", [site.address(12), site.address(13)])
             leaders = {reply.member_status.leader for reply in replies.values()}
             assert leaders == {(await call(client.etcd_status)).leader}
             new_leader = await call(client.etcd_forfeit_leadership)
@@ -169,7 +169,7 @@ def test_control_planes_join_as_learners_and_are_promoted(tmp_path: Path, bundle
             assert len(snapshot) > 10_000
 
             await machines[2].power_off()
-            replies = await call(client.fan_out, "Version", [site.address(11), site.address(13)])
+            replies = await call(fan_out, client, "Version", [site.address(11), site.address(13)])
             unreachable = replies[site.address(13)]
             assert isinstance(unreachable, TalosError) and unreachable.code == "UNAVAILABLE"
             assert replies[site.address(11)].version.tag == "v1.13.9"

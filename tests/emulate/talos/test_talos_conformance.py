@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from fakes.talos_site import TalosTestSite, call, read_next, shared_bundle, start_talos_site, until
+from fakes.talos_site import TalosTestSite, call, fan_out, read_next, shared_bundle, start_talos_site, until
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.talos.api.calls import MachineCalls
 from meshlab.emulate.talos.api.errors import TalosRpcError
@@ -207,7 +207,7 @@ def test_only_kubelet_can_be_restarted(tmp_path: Path) -> None:
 
             async def restart(service: str) -> Any:
                 request = pb.ServiceRestartRequest(id=service)
-                return (await call(site.client(11).fan_out, "ServiceRestart", [node], request))[node]
+                return (await call(fan_out, site.client(11), "ServiceRestart", [node], request))[node]
 
             assert (await restart("kubelet")).resp == 'Service "kubelet" restarted'
             assert "doesn't support restart operation via API" in str(await restart("apid"))
@@ -251,7 +251,7 @@ def test_rollback_boots_previous_version(tmp_path: Path) -> None:
             client = site.client(21)
 
             async def rollback() -> Any:
-                return (await call(site.client(11).fan_out, "Rollback", [node], pb.RollbackRequest()))[node]
+                return (await call(fan_out, site.client(11), "Rollback", [node], pb.RollbackRequest()))[node]
 
             assert "previous UKI not found" in str(await rollback())
             await call(client.upgrade, "ghcr.io/siderolabs/installer:v1.13.10")

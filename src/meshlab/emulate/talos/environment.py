@@ -233,51 +233,6 @@ class MachineHooks(Protocol):
         """
 
 
-class NoHooks:
-    """Hooks that start no processes, for running a machine without etcd or Kubernetes."""
-
-    async def start_etcd(self, machine: MachineProtocol, bootstrap: bool) -> None:
-        """Do nothing."""
-
-    async def stop_etcd(self, machine: MachineProtocol, wipe: bool) -> None:
-        """Do nothing."""
-
-    def has_etcd_exited(self, machine: MachineProtocol) -> bool:
-        return False
-
-    def get_etcd_client(self, machine: MachineProtocol) -> EtcdClient | None:
-        return None
-
-    async def start_control_plane(self, machine: MachineProtocol) -> None:
-        """Do nothing."""
-
-    async def stop_control_plane(self, machine: MachineProtocol) -> None:
-        """Do nothing."""
-
-    async def list_objects(
-        self, machine: MachineProtocol, plural: str, namespace: str = ""
-    ) -> list[dict[str, Any]] | None:
-        return None
-
-    async def start_kubelet(self, machine: MachineProtocol) -> None:
-        """Do nothing."""
-
-    async def restart_kubelet(self, machine: MachineProtocol) -> None:
-        """Do nothing."""
-
-    def list_processes(self, machine: MachineProtocol) -> list[MachineProcess]:
-        return []
-
-    def sync_node(self, machine: MachineProtocol) -> None:
-        """Do nothing."""
-
-    async def stop_kubelet(self, machine: MachineProtocol) -> None:
-        """Do nothing."""
-
-    def get_service_log_path(self, machine: MachineProtocol, service: str) -> Path | None:
-        return None
-
-
 @dataclass
 class Site:
     """All machines of an emulated cluster, with the network and services that connect them.

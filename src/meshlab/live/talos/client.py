@@ -140,29 +140,6 @@ class TalosClient:
             return message
         raise TalosError("INTERNAL", "empty reply from the Talos API", self.name, method)
 
-    def fan_out(
-        self, method: str, nodes: Sequence[str], request: Any = None, *, timeout_s: float | None = None
-    ) -> dict[str, Any | TalosError]:
-        """Make a unary MachineService call on several machines through this one.
-
-        Returns
-        -------
-        dict
-            By node: its message, or the TalosError it ended in. A failed node does not fail the call.
-        """
-        from google.protobuf.empty_pb2 import Empty
-
-        metadata = [("nodes", node) for node in nodes]
-        message = Empty() if request is None else request
-        reply = self._channel.call(self._machine, method, message, metadata=metadata, timeout_s=timeout_s)
-        result: dict[str, Any | TalosError] = {}
-        for item in reply.messages:
-            node = item.metadata.hostname or self.name
-            result[node] = _extract_proxy_error(item, node, method) or item
-        for node in nodes:
-            result.setdefault(node, TalosError("INTERNAL", "Talos sent no reply for this node", node, method))
-        return result
-
     # --- machine information and logs
 
     def version(self, *, timeout_s: float | None = None) -> Any:
