@@ -84,10 +84,13 @@ def test_lost_node_is_tainted_and_its_pod_stays_terminating(cluster: KubeLab) ->
     others = [p for p in cluster.get("pods", "-n", "vault")["items"] if p["metadata"]["name"] != pods["n2"]]
     assert all(is_ready(p) for p in others)
 
+    def is_recreated() -> bool:
+        # List the pods, because a get fails with NotFound between the deletion and the re-creation.
+        listed = (pod["metadata"] for pod in cluster.get("pods", "-n", "vault")["items"])
+        return any(pod["name"] == pods["n2"] and pod["uid"] != original_uid for pod in listed)
+
     cluster.kubectl("taint", "node", "n2", "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
-    wait_for(
-        lambda: get_pod()["metadata"]["uid"] != original_uid, "the pod to be force-deleted and recreated"
-    )
+    wait_for(is_recreated, "the pod to be force-deleted and recreated")
     wait_for(lambda: get_pod()["status"]["phase"] == "Pending", "the new pod to wait for its volume's node")
 
 
