@@ -1,4 +1,8 @@
-"""A Vault and OpenBao client, with rekeying and snapshot validation. Start with `client`."""
+"""A Vault and OpenBao client, with rekeying and snapshot validation. Start with `client`.
+
+Sources: the source of hvac 2.4.0, the OpenBao documentation, and the Vault API documentation at
+developer.hashicorp.com (health, HA status and Raft).
+"""
 
 from meshlab.live.vault.client import (
     Autopilot,
