@@ -18,8 +18,8 @@ MODULE = "golang.zx2c4.com/wireguard"
 MISSING_GO_MESSAGE = (
     f"mesh validation needs WireGuard, but neither go nor {NAME} is on PATH. Install Go 1.23 or later (conda install "
     "-c conda-forge go; apt install golang-go; brew install go) and rerun to build the userspace wireguard-go once. "
-    f"Or build it elsewhere (go build -o {NAME} . in meshlab/validation/wireguard) and put it on PATH. No root access "
-    "or network device is needed"
+    f"Or build it elsewhere (go build -o {NAME} . in meshlab/validation/mesh/wireguard) and put it on PATH. No root "
+    "access or network device is needed"
 )
 
 
