@@ -79,9 +79,9 @@ def test_probability_and_derivatives_match_cudd(aralia: Path) -> None:
     manager = cudd.BDD()
     manager.configure(reordering=True)
     manager.declare(*circuit.events)
-    functions = [None, manager.correct, *(manager.var(name) for name in circuit.events)]
+    functions = [None, manager.true, *(manager.var(name) for name in circuit.events)]
     for gate in circuit.gates:
-        conjunction = manager.correct
+        conjunction = manager.true
         for arg in gate.args:
             conjunction &= functions[arg] if arg > 0 else ~functions[-arg]
         functions.append(conjunction)
@@ -91,8 +91,8 @@ def test_probability_and_derivatives_match_cudd(aralia: Path) -> None:
         cache: dict[int, float] = {}
 
         def visit(edge: object) -> float:
-            if edge == manager.correct or edge == manager.forbidden_phrases:
-                return float(edge == manager.correct)
+            if edge == manager.true or edge == manager.false:
+                return float(edge == manager.true)
             if int(edge) not in cache:
                 p = q[edge.var]
                 low, high = (~edge.low, ~edge.high) if edge.negated else (edge.low, edge.high)

@@ -15,13 +15,13 @@ from support.clock import WAIT_TIMEOUT_S
 CODE = """
 import sys
 from meshlab import cli
-from meshlab.availability.sampling import sampled
-original = sampled.wilson
+from meshlab.availability.sampling import estimate
+original = estimate.wilson_interval
 def announce(*args):
     print("drawn", flush=True)
-    sampled.wilson = original
+    estimate.wilson_interval = original
     return original(*args)
-sampled.wilson = announce
+estimate.wilson_interval = announce
 cli.main()
 """
 

@@ -27,9 +27,9 @@ def encode_segment(value):
 def test_only_valid_tokens_are_accepted(algorithm):
     issuer = create_signer(algorithm)
     claims = {"sub": "ops", "exp": 1}
-    token = issuer.token(claims)
+    token = issuer.sign(claims)
     header, payload, signature = token.split(".")
-    assert issuer.claims(token) == claims
+    assert issuer.verify(token) == claims
     assert json.loads(base64.urlsafe_b64decode(header + "==")) == {
         "alg": algorithm,
         "typ": "JWT",
@@ -43,8 +43,8 @@ def test_only_valid_tokens_are_accepted(algorithm):
     ]
     invalid = ["", "..", "a.b.c", "é.\udc80.é", token[:-4], f"{token}.x", f"{header}.{payload}."]
     invalid += [
-        create_signer(algorithm).token(claims),
+        create_signer(algorithm).sign(claims),
         f"{header}.{encode_segment({'sub': 'other'})}.{signature}",
     ]
     invalid += [f"{encode_segment(other)}.{payload}.{end}" for other in headers for end in (signature, "")]
-    assert [text for text in invalid if issuer.claims(text) != {}] == []
+    assert [text for text in invalid if issuer.verify(text) != {}] == []

@@ -206,8 +206,8 @@ from pathlib import Path
 from meshlab.live.access.jump import JumpHostAccess
 from meshlab.live.target import ReachRule, Target
 target = Target.for_loopback(Path({str(tmp_path)!r}))
-way = Jump(ReachRule("10.0.0.0/8", "jump", {bastion!r}), target, "hybrid")
-print(way.address("{network(9)}.1.12"), flush=True)
+access = JumpHostAccess(ReachRule("10.0.0.0/8", "jump", {bastion!r}), target, "hybrid")
+print(access.address("{network(9)}.1.12"), flush=True)
 input()
 """
     with spawn_python(code) as runner:
@@ -215,7 +215,7 @@ input()
         local_address = runner.stdout.readline().strip()
         assert is_listening(local_address, PORTS[0])
         runner.kill()
-        until(lambda: not is_listening(local_address, PORTS[0]), "the end of the way")
+        until(lambda: not is_listening(local_address, PORTS[0]), "the tunnel to close")
 
 
 def test_ssh_login_error_is_reported(bastion: str, tmp_path: Path) -> None:

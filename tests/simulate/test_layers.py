@@ -426,7 +426,8 @@ def test_new_peer_is_unknown_then_down_after_15_s() -> None:
         assert track.at(ready + 15.1) in ("down", "up") and track.values[-1] == "up"
         states.append(track.at(ready + 15.1))
     assert "down" in states
-    assert [classify_peer(e, h) for e, h in ((276.0, 274.0), (276.0, 276.0), (14.0, 15.0), (15.0, 16.0), (15.0, 3.0))] == [
+    ages = ((276.0, 274.0), (276.0, 276.0), (14.0, 15.0), (15.0, 16.0), (15.0, 3.0))
+    assert [classify_peer(e, h) for e, h in ages] == [
         "up", "down", "unknown", "down", "up",
     ]  # fmt: skip
 

@@ -70,7 +70,8 @@ faults = st.one_of(
         st.sampled_from(LOCATIONS), st.sampled_from(LOCATIONS), times, spans, st.sampled_from(["both", "forward"]),
     ),
     st.builds(
-        Fault.degrade, st.sampled_from(LOCATIONS), st.sampled_from(LOCATIONS), times, st.floats(0, 2), st.floats(0, 1), spans
+        Fault.degrade, st.sampled_from(LOCATIONS), st.sampled_from(LOCATIONS), times,
+        st.floats(0, 2), st.floats(0, 1), spans,
     ),
 )  # fmt: skip
 

@@ -63,6 +63,6 @@ def test_incident_page_is_up_to_date() -> None:
     assert spec is not None and spec.loader is not None
     script = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(script)
-    assert script.PAGE.read_text(encoding="utf-8") == script.page(
+    assert script.PAGE.read_text(encoding="utf-8") == script.render_page(
         [(incident, predict_cached(incident)) for incident in INCIDENTS]
     )

@@ -31,7 +31,7 @@ def crews(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     ids=["2, exact arithmetic", "4, exact arithmetic", "16, by three ways"],
 )
 def test_premium_availability_matches_published_values(n: int, premium: float, crews: ModuleType) -> None:
-    down = solve_crew_chain(*crews.cluster(n)).unavailability
+    down = solve_crew_chain(*crews.build_model(n)).unavailability
     assert 1 - down.value == pytest.approx(premium, abs=1e-12)
     assert down.low - 1e-13 <= 1 - premium <= down.high + 1e-13
     assert down.high - down.low < 1e-12
@@ -42,7 +42,7 @@ def test_interval_coverage_with_few_outages(crews: ModuleType) -> None:
 
     With 95 % coverage, a count below 270 has probability 1e-4.
     """
-    circuit, parts, crew = crews.cluster(2)
+    circuit, parts, crew = crews.build_model(2)
     exact = solve_crew_chain(circuit, parts, crew).unavailability.value
     intervals = [
         sample_mission(circuit, parts, begin=200, end=1200, crews=crew, samples=512, seed=seed).interval
@@ -52,7 +52,7 @@ def test_interval_coverage_with_few_outages(crews: ModuleType) -> None:
 
 
 def test_upper_bound_is_positive_without_outages(crews: ModuleType) -> None:
-    circuit, parts, crew = crews.cluster(2)
+    circuit, parts, crew = crews.build_model(2)
     result = sample_mission(circuit, parts, end=0.1, crews=crew, samples=256)
     assert result.unavailability == 0
     assert result.interval[1] > 0

@@ -103,8 +103,8 @@ class FakeLoggingCluster(SimpleNamespace):
             pods=SimpleNamespace(containers=self._containers),
             hooks=SimpleNamespace(
                 api_servers=lambda: ("master-1",),
-                admin=lambda machine: self.api,
-                etcd_log=lambda machine: self.touch_file(f"etcd-{machine.name}.log"),
+                create_admin_client=lambda machine: self.api,
+                get_etcd_log_path=lambda machine: self.touch_file(f"etcd-{machine.name}.log"),
             ),
             base_policy=lambda a, b: LinkPolicy(),
             fabric=SimpleNamespace(link=lambda a, b: LinkPolicy()),

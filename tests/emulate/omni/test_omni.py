@@ -214,7 +214,7 @@ def test_audit_and_machine_logs_are_retained(tmp_path: Path) -> None:
             yesterday = date.today() - timedelta(days=1)
             author = (await call(read_authors, env.client))[types.MACHINE_SET_NODE.name, uuid]
             assert (
-                author.who == env.account.identity
+                author.user == env.account.identity
                 and abs(author.time.timestamp() - time.time()) < WAIT_TIMEOUT_S
             )
             events = [json.loads(line) for line in await call(read, env.client.audit_log(yesterday))]

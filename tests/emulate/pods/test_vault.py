@@ -66,7 +66,7 @@ def rewrite_config(text: str, **changes: Any) -> Any:
         "namespace": "vault",
         "environment": {"HOSTNAME": "vault-0", "POD_IP": "10.244.1.5"},
         "address_of": lambda key: f"10.244.9.{int(key[-1])}" if key.startswith("vault/") else "10.244.8.8",
-        "hidden_port": lambda: next(ports),
+        "allocate_port": lambda: next(ports),
     } | changes
     return build_local_config(text, **arguments)
 

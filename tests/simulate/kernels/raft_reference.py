@@ -195,7 +195,7 @@ class ReferenceRaft:
             actor = getattr(self, f"on_{kind}")(*rest)
             if actor is not None:
                 self.ready(actor)
-                if self.s.early and self.serving < math.inf:
+                if self.s.stop_early and self.serving < math.inf:
                     break
         return self
 
@@ -239,7 +239,7 @@ class ReferenceRaft:
             if member.term_at(index) == member.term and member.term_at(index - 1) != member.term:
                 self.record(i, "committed")
                 if self.new == (i, member.term):
-                    self.serving = self.now - self.s.mark
+                    self.serving = self.now - self.s.measure_from
         for index in range(member.applied + 1, upto + 1):
             c = self.owner.get(index)
             if c is not None and self.waiting[c] == index:
@@ -316,7 +316,7 @@ class ReferenceRaft:
         for c, pending_index in enumerate(self.waiting):
             if pending_index is not None:
                 self.waiting[c] = None
-                self.add(max(self.now, self.asked[c] + self.s.patience), 256 + c, "request", c)
+                self.add(max(self.now, self.asked[c] + self.s.client_timeout), 256 + c, "request", c)
 
     def on_request(self, c: int) -> int | None:
         i = self.find_leader()
@@ -334,7 +334,7 @@ class ReferenceRaft:
         return i
 
     def on_reply(self, c: int) -> None:
-        if self.asked[c] >= self.s.warm:
+        if self.asked[c] >= self.s.warm_up:
             self.samples.append(self.now - self.asked[c])
         self.asked[c] = self.now
         self.add(self.now + quantile(self.tables[-1], self.clients[c]()), 256 + c, "request", c)
@@ -389,7 +389,7 @@ class ReferenceRaft:
         member.base, member.timeout = self.tick(member), self.draw_timeout(member)
         member.granted, member.refused = {i}, set()
         self.record(i, "stood")
-        self.campaigns += self.now >= self.s.mark
+        self.campaigns += self.now >= self.s.measure_from
         if self.n == 1:
             self.become_leader(i)
             return
@@ -407,7 +407,7 @@ class ReferenceRaft:
 
     def record_split_vote(self, i: int) -> None:
         self.record(i, "split")
-        self.splits += self.now >= self.s.mark
+        self.splits += self.now >= self.s.measure_from
 
     def become_leader(self, i: int) -> None:
         member = self.members[i]
@@ -419,8 +419,8 @@ class ReferenceRaft:
         member.must_write = True
         member.progress[i].match = len(member.log)
         self.record(i, "leader")
-        if self.now >= self.s.mark and self.new is None:
-            self.new, self.elected = (i, member.term), self.now - self.s.mark
+        if self.now >= self.s.measure_from and self.new is None:
+            self.new, self.elected = (i, member.term), self.now - self.s.measure_from
         self.advance_commit(i)
         self.append_to_all(i)
         self.next_beat(i, self.tick(member) + 1)

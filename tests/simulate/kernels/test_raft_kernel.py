@@ -41,8 +41,9 @@ def make_tables(spread: float) -> np.ndarray:
 
 def make_settings(**overrides: object) -> x.KernelSettings:
     defaults = x.KernelSettings(
-        tick=TICK, ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3, horizon=40.0, measure_from=2.0, stop_early=False,
-        skip=False, max_delay=0.12, first=-1, client_timeout=3.0, backoff=0.05, warm_up=0.0, apply=0.0001,
+        tick=TICK, ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3, horizon=40.0, measure_from=2.0,
+        stop_early=False, skip=False, max_delay=0.12, first=-1, client_timeout=3.0, backoff=0.05,
+        warm_up=0.0, apply=0.0001,
     )  # fmt: skip
     return defaults._replace(**overrides)  # type: ignore[arg-type]
 
@@ -106,7 +107,7 @@ def test_kernel_matches_reference(
         (at, kind, a % members if a >= 0 else a, b % members if b >= 0 else b) for at, kind, a, b in faults
     ]
     config = make_settings(
-        prevote=prevote, check_quorum=check_quorum, skip=skip and not clients, early=early,
+        prevote=prevote, check_quorum=check_quorum, skip=skip and not clients, stop_early=early,
         horizon=6.0 if clients else 40.0,
     )  # fmt: skip
     arrays, times, counts = run_kernel(key, members, config, faults, slow, spread, clients)
@@ -132,7 +133,7 @@ def test_skipping_idle_periods_changes_nothing(members: int) -> None:
     for key in range(20):
         results = []
         for skip in (False, True):
-            config = make_settings(horizon=2500.0, mark=900.0, skip=skip, bound=0.06)
+            config = make_settings(horizon=2500.0, measure_from=900.0, skip=skip, max_delay=0.06)
             arrays, times, counts = run_kernel(key, members, config, faults, [], 1.0, 0)
             results.append(
                 (arrays.history[: arrays.tally[x.HISTORY_ROWS]].tolist(), times.tolist(), counts[:5].tolist())
@@ -143,7 +144,7 @@ def test_skipping_idle_periods_changes_nothing(members: int) -> None:
 
 def test_idle_year_counts_skipped_messages() -> None:
     _, _, counts = run_kernel(
-        1, 5, make_settings(horizon=31_557_600.0, skip=True, bound=0.06), [], [], 1.0, 0
+        1, 5, make_settings(horizon=31_557_600.0, skip=True, max_delay=0.06), [], [], 1.0, 0
     )
     assert counts[4] == pytest.approx(8 * 315_576_000, rel=1e-7)
     assert counts[5] < 1000

@@ -21,7 +21,8 @@ class QuorumRunner:
         values = directive.keys.get("idx" if directive.command == "committed" else "votes", [])
         if len(values) != len(order):
             formatted = f"map[{' '.join(f'{voter}:{{}}' for voter in sorted(order))}]"
-            return f"error: mismatched input (explicit or _) for voters {formatted}: [{' '.join(map(_encode_value, values))}]"
+            encoded = " ".join(map(_encode_value, values))
+            return f"error: mismatched input (explicit or _) for voters {formatted}: [{encoded}]"
         known = {voter: value for voter, value in zip(order, values, strict=True) if value != "_"}
         if directive.command == "vote":
             votes = {voter: value == "y" for voter, value in known.items()}

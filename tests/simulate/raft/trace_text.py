@@ -53,7 +53,8 @@ def format_membership(members: Membership) -> str:
 
 def format_message(message: RaftMessage, indent: str = "") -> str:
     sender, to = (_NAMES.get(member, f"{member:x}") for member in (message.sender, message.to))
-    text = f"{indent}{sender}->{to} {MESSAGE_NAMES[message.kind]} Term:{message.term} Log:{message.log_term}/{message.index}"
+    kind = MESSAGE_NAMES[message.kind]
+    text = f"{indent}{sender}->{to} {kind} Term:{message.term} Log:{message.log_term}/{message.index}"
     if message.reject:
         text += f" Rejected (Hint: {message.hint})"
     if message.commit:

@@ -174,8 +174,8 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
     if unrated := list(dict.fromkeys(name for result in answers.values() for name in result.unrated)):
         affected = [name for name, result in answers.items() if result.unrated]
         notes.append(
-            f"No failure rate for {join_truncated(unrated)}. Components without a rate are treated as never failing, so "
-            f"the downtime of {join_truncated(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
+            f"No failure rate for {join_truncated(unrated)}. Components without a rate are treated as never failing, "
+            f"so the downtime of {join_truncated(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
             "for example `fails: 0.5/y` and `repair: 30m`."
         )
     if perfect := [
@@ -186,8 +186,8 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
         )
     if always_down := [name for name, result in answers.items() if result.unavailability == 1]:
         notes.append(
-            f"Unavailable even with no failures: {join_truncated(always_down)}. Check the links, NAT and MTU between the "
-            "machines, and for Pending pods; see `meshlab review`."
+            f"Unavailable even with no failures: {join_truncated(always_down)}. Check the links, NAT and MTU between "
+            "the machines, and for Pending pods; see `meshlab review`."
         )
     return tuple(notes)
 

@@ -347,7 +347,7 @@ class Container:
             namespace=context.namespace,
             environment=context.variables,
             address_of=context.address_of,
-            hidden_port=free_port,
+            allocate_port=free_port,
         )
         vault_limits.validate_config(config.text, [context.scratch, *(folder for _, folder in mounted)])
         config_path = context.scratch / "config.hcl"

@@ -90,7 +90,7 @@ def build_local_config(
     namespace: str,
     environment: Mapping[str, str],
     address_of: Callable[[str], str],
-    hidden_port: Callable[[], int],
+    allocate_port: Callable[[], int],
 ) -> LocalConfig:
     """Rewrite a server configuration to run on the host.
 
@@ -119,8 +119,8 @@ def build_local_config(
     ports: list[PortMapping] = []
 
     def rebind_listener(block: str) -> str:
-        block, port = _rebind(block, "address", API_PORT, hidden_port, ports)
-        block, _ = _rebind(block, "cluster_address", port + 1, hidden_port, ports)
+        block, port = _rebind(block, "address", API_PORT, allocate_port, ports)
+        block, _ = _rebind(block, "cluster_address", port + 1, allocate_port, ports)
         return block
 
     text = _edit_blocks(text, r'listener\s+"tcp"', rebind_listener)

@@ -12,7 +12,10 @@ from pathlib import Path
 
 from meshlab.emulate.pods.hcl import HclSetting, parse_settings
 
-_TLS_SETTINGS = "tls_disable tls_cert_file tls_key_file tls_client_ca_file tls_min_version tls_max_version tls_cipher_suites"
+_TLS_SETTINGS = (
+    "tls_disable tls_cert_file tls_key_file tls_client_ca_file "
+    "tls_min_version tls_max_version tls_cipher_suites"
+)
 _RAFT_SETTINGS = (
     "path node_id performance_multiplier trailing_logs snapshot_threshold snapshot_interval max_entry_size "
     "max_transaction_size autopilot_reconcile_interval autopilot_update_interval max_batch_entries max_batch_size"

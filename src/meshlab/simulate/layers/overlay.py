@@ -147,8 +147,9 @@ def describe_black_hole(topology: Topology, link: Link) -> str:
         return ""
     max_mtu = link.mtu - OVERHEAD_BYTES
     return (
-        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {OVERHEAD_BYTES} bytes of overhead exceeds "
-        f"the link MTU {link.mtu} (set the mesh's mtu to {max_mtu}); KubeSpan peers are up, but TLS connections hang"
+        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {OVERHEAD_BYTES} bytes of "
+        f"overhead exceeds the link MTU {link.mtu} (set the mesh's mtu to {max_mtu}); "
+        "KubeSpan peers are up, but TLS connections hang"
     )
 
 
@@ -201,7 +202,8 @@ def _build_mesh_outages(
         for start, end, value, _ in faults.get_broken(topology.discovery.name).spans(FOREVER):
             if value and end < FOREVER and end - start > ttl:
                 drop = parameters.distribution("discovery.empty-drop").sample(streams.get("discovery/drop"))
-                cause = f"{topology.discovery.name} restarted with no peer records after {humanize_duration(end - start)}"
+                downtime = humanize_duration(end - start)
+                cause = f"{topology.discovery.name} restarted with no peer records after {downtime}"
                 windows.append((end, end + float(drop), cause))
     from meshlab.simulate.layers.faults import merge_windows
 

@@ -211,7 +211,8 @@ def _schedule_unseals(
                 wait = parameters.distribution("vault.unseal-by-people").sample(streams.get("vault/people"))
                 arrival = started_at + float(wait)
             at = arrival
-            reason = f"operators unsealed the pod on {member} {humanize_duration(arrival - started_at)} after it started"
+            sealed_for = humanize_duration(arrival - started_at)
+            reason = f"operators unsealed the pod on {member} {sealed_for} after it started"
         unseals[started_at, member] = (at, reason)
         if at < horizon:
             pods.events.append(Event(at, "vault", reason, "unseal"))

@@ -289,8 +289,8 @@ class RaftMemberState:
                 continue
             if self.logger:
                 self.emit(
-                    f"{self.id:x} [logterm: {last_term}, index: {last}] sent {MESSAGE_NAMES[kind]} request to {voter:x} "
-                    f"at term {self.term}"
+                    f"{self.id:x} [logterm: {last_term}, index: {last}] sent {MESSAGE_NAMES[kind]} request "
+                    f"to {voter:x} at term {self.term}"
                 )
             self.send(
                 RaftMessage(
@@ -309,7 +309,8 @@ class RaftMemberState:
         if self.logger:
             refusal = "" if granted else " rejection"
             self.emit(
-                f"{self.id:x} received {MESSAGE_NAMES[message.kind]}{refusal} from {message.sender:x} at term {self.term}"
+                f"{self.id:x} received {MESSAGE_NAMES[message.kind]}{refusal} "
+                f"from {message.sender:x} at term {self.term}"
             )
         self.votes.setdefault(message.sender, granted)
         if self.logger:

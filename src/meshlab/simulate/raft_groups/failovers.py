@@ -307,9 +307,9 @@ def _build_kernel_settings(
     steady = 2 * max_delay + 3 * group.heartbeat < ticks * group.heartbeat
     return KernelSettings(
         tick=float(group.heartbeat), ticks=ticks, prevote=group.prevote, check_quorum=group.check_quorum,
-        fast_forward=min(group.fast_forward, ticks - 1), horizon=float(horizon), measure_from=float(mark), stop_early=early,
-        skip=steady and not apply and math.isfinite(mark), max_delay=float(max_delay), first=-1, client_timeout=7.0, backoff=0.1,
-        warm_up=1.0, apply=float(apply),
+        fast_forward=min(group.fast_forward, ticks - 1), horizon=float(horizon), measure_from=float(mark),
+        stop_early=early, skip=steady and not apply and math.isfinite(mark), max_delay=float(max_delay),
+        first=-1, client_timeout=7.0, backoff=0.1, warm_up=1.0, apply=float(apply),
     )  # fmt: skip
 
 

@@ -38,8 +38,8 @@ class Prediction:
         ]
         if down:
             notes.append(
-                f"Still down when the simulation ends at {self.horizon:g} s: {join_truncated(down)}. That downtime is a "
-                "lower bound. To see the recovery, use a longer horizon and give every fault a duration."
+                f"Still down when the simulation ends at {self.horizon:g} s: {join_truncated(down)}. That downtime is "
+                "a lower bound. To see the recovery, use a longer horizon and give every fault a duration."
             )
         if degraded := [name for name, outlook in self.services.items() if outlook.still_degraded]:
             notes.append(

@@ -281,7 +281,8 @@ def build_forbidden_error(user: KubeUser, access: AccessAttributes) -> ApiError:
             details={},
         )
     scope = f' in the namespace "{access.namespace}"' if access.namespace else " at the cluster scope"
-    message = f'User "{user.name}" cannot {access.verb} resource "{access.resource}" in API group "{access.group}"{scope}'
+    resource = f'resource "{access.resource}" in API group "{access.group}"'
+    message = f'User "{user.name}" cannot {access.verb} {resource}{scope}'
     return status.forbidden(access.resource.partition("/")[0], access.group, access.name, message)
 
 

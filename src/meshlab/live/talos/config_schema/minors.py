@@ -121,8 +121,8 @@ def explain_unmanaged_version(software: str, version: str) -> str:
         return ""
     name = software.capitalize()
     return (
-        f"meshlab manages {name} {format_version(supported.lowest)} to {format_version(supported.highest)}. On {name} {version},"
-        " `meshlab apply` could no longer replace a machine or unseal Vault"
+        f"meshlab manages {name} {format_version(supported.lowest)} to {format_version(supported.highest)}."
+        f" On {name} {version}, `meshlab apply` could no longer replace a machine or unseal Vault"
     )
 
 

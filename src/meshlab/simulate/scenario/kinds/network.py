@@ -119,7 +119,8 @@ class Degrade(NetworkFaultKind):
             yield text, "name two different sites, zones or machines"
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
-        cause = f"slow path since {humanize_duration(fault.at)}: +{humanize_duration(fault.latency)}, {fault.loss:.3g} loss"
+        latency = humanize_duration(fault.latency)
+        cause = f"slow path since {humanize_duration(fault.at)}: +{latency}, {fault.loss:.3g} loss"
         effects.paths.append(
             PathFault(fault.groups, False, fault.latency, fault.loss, (fault.at, fault.until, cause))
         )
