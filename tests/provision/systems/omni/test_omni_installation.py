@@ -33,7 +33,9 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Plan, sort_topologically
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.state.approval import NotApproved
+from meshlab.provision.state.ownership import OWNER_ANNOTATION
 from meshlab.provision.state.records import Outcome
+from meshlab.provision.systems.omni.ownership import add_owner_annotation
 from meshlab.provision.systems.omni.rendering import render_template
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.outcome import Found
@@ -80,10 +82,18 @@ def swap_machine(site: BareMetalSite, old: Machine, system: DiskSpec) -> Machine
     return new
 
 
+def get_owner_id(site: BareMetalSite) -> str:
+    with open_context(site.target, "lab") as context:
+        return context.ownership.owner_id()
+
+
 def sync_unguarded(site: BareMetalSite) -> None:
+    """Create the cluster as this state, without checking any precondition."""
     machines = {name: site.site.site.machines[name].hardware.uuid for name in HOSTS}
     text = render_template(site.plan()["omni/cluster"].settings, machines)
-    clusters.sync(site.client, clusters.diff_template(site.client, text), wait_for_cleanup)
+    owner = get_owner_id(site)
+    changes = [add_owner_annotation(change, owner) for change in clusters.diff_template(site.client, text)]
+    clusters.sync(site.client, changes, wait_for_cleanup)
 
 
 @pytest.mark.parametrize("stored", [False, pytest.param(True, marks=NIGHTLY)])
@@ -351,13 +361,16 @@ def test_crash_at_any_point_leaves_one_cluster(
     assert len(site.client.resources(types.MACHINE_SET_NODE)) == 2 and not list_valid_token_ids(
         site.client, "lab"
     )
+    owner = get_owner_id(site)
     removal = destroy(site.topology, site.target, compare_live=False)
     finish(replace(removal, steps=(replace(removal["remove/omni/cluster"], needs=()),)))
     assert not clusters.list_cluster_resources(site.client, "lab") and not machine_labels.list_managed(
         site.client, "lab"
     )
     if version == "v1.11.0":
-        assert [dict(item.annotations) for item in site.client.resources(types.INSTALL_DISK)] == [{}, {}]
+        # Selections outlive the cluster. They keep the owner id, so that this state can change them later.
+        selections = site.client.resources(types.INSTALL_DISK)
+        assert [dict(item.annotations) for item in selections] == [{OWNER_ANNOTATION: owner}] * 2
     assert len(seen) > 40
 
 
