@@ -51,6 +51,10 @@ POST_MORTEM = "03-incident-post-mortem"
 DAY_TWO = "05-day-two"
 DRILL = ("DRILL = False", "DRILL = True")
 ROOT = Path(__file__).resolve().parents[2]
+# A /readyz request that times out counts as "not ready", so its step is pending rather than unverified.
+PROBE_TIMED_OUT = re.compile(
+    r"could not be verified|“Wait for (the|all) Kubernetes API( servers)?” needs to run"
+)
 
 
 @dataclass
@@ -212,11 +216,14 @@ def bring_up_in_browser(server: JupyterLabServer, observations: BringUpObservati
         def rerun_and_verify() -> bool:
             """Probes can time out on a busy host, in which case the notebook must be rerun."""
             run_all(tab)
-            return not any("could not be verified" in error for error in get_tracebacks(tab))
+            return not any(PROBE_TIMED_OUT.search(error) for error in get_tracebacks(tab))
 
         before = count_mutating_calls()
         wait_until(
-            rerun_and_verify, 2 * WAIT_TIMEOUT_S, "an answer to every look", lambda: str(get_tracebacks(tab))
+            rerun_and_verify,
+            2 * WAIT_TIMEOUT_S,
+            "a response to every probe",
+            lambda: str(get_tracebacks(tab)),
         )
         observations.calls = (before, count_mutating_calls())
         assert get_tracebacks(tab) == []
