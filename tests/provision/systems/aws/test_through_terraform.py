@@ -43,12 +43,12 @@ def with_kms_seal(cluster: Topology) -> Topology:
 
 
 def with_irregular_nodes(cluster: Topology) -> Topology:
-    """Return five Graviton nodes with different disks, one zone without public IPs, and unusual names and rules."""
+    """Return five Graviton nodes with different disks, two without Elastic IPs, and unusual names and rules."""
     first, second, third = (replace(machine, instance_type="m7g.xlarge") for machine in cluster.control_plane)
     masters = (
         replace(first, disks=(Disk("xvda", 200 * GIB, "gp3", system=True, iops=6000, throughput=250 * MIB),)),
         replace(second, elastic_ip=False),
-        replace(third, public_address=False, elastic_ip=False),
+        replace(third, elastic_ip=False),
         replace(first, name="4th.master", address="10.20.1.12"),
         replace(
             second,
