@@ -8,7 +8,7 @@ from typing import ClassVar, Literal
 
 from meshlab.model.constraints import DisruptionBudget, Labels, PodAffinity, TopologySpread, Volume, tolerates
 from meshlab.model.distribution import Distribution
-from meshlab.model.profiles import PROFILES
+from meshlab.model.profiles import PROFILES, is_managed_role
 
 Medium = Literal["nvme", "ssd", "hdd", "gp2", "gp3", "io1", "io2", "st1", "sc1", "standard", "unknown"]
 Controller = Literal["deployment", "statefulset", "daemonset", "job", "static", "none"]
@@ -319,7 +319,12 @@ class Workload(Component):
     @property
     def is_blockchain(self) -> bool:
         """Whether its profile describes a blockchain node."""
-        return self.role in PROFILES and PROFILES[self.role].block_interval > 0
+        return self.role in PROFILES and PROFILES[self.role].is_blockchain
+
+    @property
+    def is_managed(self) -> bool:
+        """Whether meshlab deploys it and simulates it in detail. Other workloads are ordinary pods."""
+        return is_managed_role(self.role)
 
     @property
     def bound(self) -> tuple[str, ...]:
@@ -349,7 +354,7 @@ class Workload(Component):
         standard_volumes = (
             Volume(name, size, self.volume)
             for name, size in sizes.items()
-            if size or (self.role and name == "data")
+            if size or (self.is_managed and name == "data")
         )
         return (*standard_volumes, *self.extra_volumes)
 

@@ -58,7 +58,7 @@ def find_failover_blocker(workload: Workload) -> str:
         return "local-volume"
     if not workload.evictable:
         return "not-evicted"
-    if workload.controller == "statefulset" or workload.role:
+    if workload.controller == "statefulset" or workload.is_managed:
         return "statefulset"
     return "attached-volume" if mobility == "zone" else ""
 

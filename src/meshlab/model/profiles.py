@@ -47,6 +47,15 @@ class Profile:
     resync_effort: str = ""
     disk_advice: str = ""
 
+    @property
+    def is_blockchain(self) -> bool:
+        return self.block_interval > 0
+
+    @property
+    def is_managed(self) -> bool:
+        """Whether meshlab has manifests and a detailed simulation model for this software."""
+        return self.is_blockchain or self.name == "vault"
+
 
 PROFILES = {
     profile.name: profile
@@ -101,5 +110,10 @@ PROFILES = {
         ),
     )
 }
-CHAINS = tuple(name for name, profile in PROFILES.items() if profile.block_interval)
+CHAINS = tuple(name for name, profile in PROFILES.items() if profile.is_blockchain)
 """The names of the blockchain profiles."""
+
+
+def is_managed_role(role: str | None) -> bool:
+    """Return whether a workload's `role` names a profile that meshlab deploys."""
+    return role in PROFILES and PROFILES[role].is_managed

@@ -107,7 +107,9 @@ def compute_scope(topology: Topology) -> Scope:
                 gaps.append((key, reason.strip() or f"`gaps` lists {key}"))
     # A designed Vault or blockchain workload gets its namespace only when it is deployed.
     namespaces = {
-        workload.namespace for workload in topology.all_workloads if workload.labels or not workload.role
+        workload.namespace
+        for workload in topology.all_workloads
+        if workload.labels or not workload.is_managed
     }
     return Scope(
         nodes=len(topology.machines),

@@ -182,7 +182,7 @@ class Topology:
             *roles["api"],
             *(endpoint.name for endpoint in self.get_components(LoadBalancer) if endpoint.targets),
             *(name for name, engine in engines.items() if engine != "etcd"),
-            *(w.name for w in self.workloads if w.role != "vault"),
+            *(w.name for w in self.workloads if w.is_blockchain),
             *roles["mesh"],
             *roles["management"],
             *(
@@ -194,13 +194,13 @@ class Topology:
 
     @cached_property
     def workloads(self) -> tuple[Workload, ...]:
-        """The workloads that have a profile. Provisioning deploys only these."""
-        return tuple(workload for workload in self.all_workloads if workload.role)
+        """Vault and the blockchain nodes. Provisioning deploys only these."""
+        return tuple(workload for workload in self.all_workloads if workload.is_managed)
 
     @cached_property
     def applications(self) -> tuple[Workload, ...]:
-        """The workloads that have no profile."""
-        return tuple(workload for workload in self.all_workloads if not workload.role)
+        """The ordinary workloads, which are analysed but not deployed."""
+        return tuple(workload for workload in self.all_workloads if not workload.is_managed)
 
     @cached_property
     def all_workloads(self) -> tuple[Workload, ...]:

@@ -301,7 +301,7 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
         machine = workload.bound[0] or "its node"
         recovery = (
             f"resync: {PROFILES[workload.role].resync_effort}"
-            if workload.role
+            if workload.is_managed
             else "be restored from a backup"
         )
         yield Finding(
@@ -314,4 +314,4 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
             f"workloads {workload.name}: replicas 1, volume local on {machine}",
             "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
             "and a spare machine on site, and document the recovery time.",
-        ).on(*([] if workload.role else [(workload, "volume")]))
+        ).on(*([] if workload.is_managed else [(workload, "volume")]))

@@ -53,12 +53,14 @@ class _FormulaBuilder(Conditions[Formula]):
         )
 
     def nodes_of(self, component: Component) -> Sequence[str]:
-        if isinstance(component, Workload) and not component.role:
+        if isinstance(component, Workload) and not component.is_managed:
             return self._rescheduling.nodes[component.name]
         return super().nodes_of(component)
 
     def pods_ready(self, workload: Workload) -> Formula:
-        return super().pods_ready(workload) if workload.role else self._rescheduling.pods_ready(workload)
+        return (
+            super().pods_ready(workload) if workload.is_managed else self._rescheduling.pods_ready(workload)
+        )
 
     def all_of(self, parts: Iterable[Formula]) -> Formula:
         return all_of(parts)

@@ -60,7 +60,7 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     pods = {
         status.name: status
         for status in compute_workload_states(topology, failed)
-        if not topology.workload(status.name).role
+        if not topology.workload(status.name).is_managed
     }
     formulas = structure(topology, complete=True, only=(s for s in topology.service_names if s not in pods))
     fixed |= {

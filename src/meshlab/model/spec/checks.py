@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 
 from meshlab.model.errors import Problem
+from meshlab.model.profiles import is_managed_role
 from meshlab.model.spec import value_checks, workload_checks
 from meshlab.model.spec.build import default_link_name
 from meshlab.model.spec.placeholders import PlaceholderPaths
@@ -373,7 +374,7 @@ def check_etcd_timeouts(spec: Spec) -> Iterator[SpecViolation]:
 def check_replica_machines(spec: Spec) -> Iterator[SpecViolation]:
     """A workload with a profile must list one machine per replica, which locates its local volume."""
     for i, workload in enumerate(spec.workloads):
-        if workload.role and len(workload.machines) != workload.replicas:
+        if is_managed_role(workload.role) and len(workload.machines) != workload.replicas:
             yield SpecViolation(
                 ("workloads", i, "replicas" if workload.replicas != 1 else "machines"),
                 f"{workload.name} has {workload.replicas} replicas but {len(workload.machines)} machines",

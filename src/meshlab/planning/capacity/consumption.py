@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
+from meshlab.model.profiles import is_managed_role
 from meshlab.planning.capacity.fits import find_data_disk, get_data_disk_bytes
 from meshlab.planning.capacity.requirements import ETCD, RequirementCalculator
 from meshlab.planning.clients import RowSelector, build_row_selector
@@ -227,7 +228,7 @@ def _sample_disk_space(
             tuple(dict.fromkeys(text for use in parts for text in use.growth_sources)),
             all(use.measured for use in parts),
         )
-        has_chain_node = any(consumer.kind.role for consumer in consumers)
+        has_chain_node = any(is_managed_role(consumer.kind.role) for consumer in consumers)
         effect = (
             "the chain node stops and must be resynced on a larger disk"
             if has_chain_node
@@ -291,7 +292,7 @@ def _sample_requests(
         "cores": "the chain node falls behind",
         "memory": "the chain node is OOM-killed and must catch up",
     }
-    is_chain = any(w.role and not w.group for w in pods)
+    is_chain = any(w.is_blockchain for w in pods)
     effect = chain_effects[resource] if is_chain else "pods move to another node or stay Pending"
     daily = sum(rates, start=np.zeros(sampler.count))
     source = "; ".join(dict.fromkeys([*minimum_sources, *sources]))
@@ -317,7 +318,7 @@ def _sample_traffic(
         daily,
         limit,
         "the chain nodes fall behind"
-        if any(consumer.kind.role for consumer in consumers)
+        if any(is_managed_role(consumer.kind.role) for consumer in consumers)
         else "the link is saturated",
         tuple(dict.fromkeys(consumer.name for consumer in consumers)),
         "; ".join(sampler.format_sources(consumer.kind, "traffic") for consumer in consumers),
@@ -399,7 +400,7 @@ def _sample_databases_and_volumes(
             yield use.to_consumption(group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE)
     for workload in topology.all_workloads:
         # A chain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
-        bounded = workload.group or not workload.role or workload.volume != "local"
+        bounded = workload.group or not workload.is_managed or workload.volume != "local"
         limit = workload.claims[0].size if workload.claims else 0.0
         if bounded and limit and (use := _sample_data_size(consumers_by_name[workload.name].kind, sampler)):
             effect = "writes fail because Raft cannot append to its log" if workload.group else _VOLUME_FULL

@@ -9,7 +9,7 @@ from datetime import date
 from ipaddress import ip_network
 
 from meshlab.model import Disk, Machine, Topology, Workload
-from meshlab.model.profiles import CHAINS, PROFILES
+from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
 from meshlab.model.scheduling.compiled import UNREAD
 from meshlab.model.scheduling.placement import place_on_ready_nodes
@@ -288,7 +288,7 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
     largest = max(
         (c.size for workload, _ in loads for c in workload.claims if c.type == "local"), default=0.0
     )
-    pooled = 0 < largest <= disk.size and not any(workload.role for workload, _ in loads)
+    pooled = 0 < largest <= disk.size and not any(workload.is_managed for workload, _ in loads)
     available = sum(member.size for member in find_data_disks(machine)) if pooled else disk.size
     fit = _compare_with_capacity(machine.name, "storage", available, [*shared, *requirements])
     reasons = [fit.reason] if fit.reason else []
@@ -385,7 +385,7 @@ def _check_bandwidth(
         for q in quantities
         if (requirement := needs.for_workload(workload, q, count)).known
     ]
-    if not available and (requirements or any(workload.role in CHAINS for workload, _ in loads)):
+    if not available and (requirements or any(workload.is_blockchain for workload, _ in loads)):
         description, key = (
             ("network speed", "network-rate")
             if resource == "network"

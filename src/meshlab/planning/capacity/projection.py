@@ -118,7 +118,7 @@ def iter_growing_demands(topology: Topology, day: Date, quantile: float = 0.5) -
     for workload in topology.all_workloads:
         name = workload.name
         selector = build_row_selector(workload, topology)
-        scalable = workload.controller in ("deployment", "statefulset") and not workload.role
+        scalable = workload.controller in ("deployment", "statefulset") and not workload.is_managed
         for resource in ("cores", "memory", *(("replicas",) if scalable else ())):
             rows = [row for _, row in selector.select_rows(table, f"{resource}-growth")]
             stated = any(row.origin for row in rows)

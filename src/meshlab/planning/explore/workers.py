@@ -108,7 +108,7 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
         topology, _ = add_worker(topology, replace(current, zone=template.zone, host=template.host))
     for _n in range(delta - len(like)):
         topology, _ = add_worker(topology, pick_least_crowded(topology, pool))
-    stateful = (w for w in topology.all_workloads if w.role or any(c.type == "local" for c in w.claims))
+    stateful = (w for w in topology.all_workloads if w.is_managed or any(c.type == "local" for c in w.claims))
     protected = {n for w in stateful if w.controller != "daemonset" for n in w.machines}
     protected |= {voter for group in topology.raft_groups for voter in group.voters}
     for _n in range(-delta):

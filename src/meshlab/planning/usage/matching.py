@@ -222,7 +222,7 @@ class SeriesMatcher:
             return self._find_workload(self._vault, namespace)
         # A chain on several machines has one StatefulSet per machine, so its pods are named like solana-1-0.
         workload = self._find_workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
-        return workload if workload and workload.role else None
+        return workload if workload and workload.is_managed else None
 
     def _find_workload(self, names: Iterable[str], namespace: str) -> Workload | None:
         for name in names:

@@ -64,7 +64,7 @@ def apply_dependencies(
     @cache
     def get_nodes(name: str) -> Track[tuple[str, ...]]:
         component = topology[name]
-        if pod_nodes and isinstance(component, Workload) and not component.role:
+        if pod_nodes and isinstance(component, Workload) and not component.is_managed:
             return pod_nodes(component)
         return Track(tuple(serving_machines(topology, component)))
 

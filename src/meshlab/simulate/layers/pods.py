@@ -120,7 +120,7 @@ class PodSimulation:
     def _iter_node_pods(self, machine: str) -> Iterator[tuple[Pod, Workload]]:
         for pod in self._state.pods[self._cluster.node_index[machine]]:
             workload = self._cluster.workloads[pod[0]]
-            if not workload.role and workload.controller != "static":
+            if not workload.is_managed and workload.controller != "static":
                 yield pod, workload
 
     def _evict(self, outage: NodeOutage, delay: float, now: float) -> None:

@@ -218,7 +218,11 @@ def _explain_workload(failures: _Failures, workload: Workload, available: dict[s
                 return "dependency", f"{client} has no network path to {need}"
     if all(failures.get_ready_nodes(workload)):
         return "", ""
-    bound = failures.get_initial_nodes(workload) if workload.role else failures.placement.nodes[workload.name]
+    bound = (
+        failures.get_initial_nodes(workload)
+        if workload.is_managed
+        else failures.placement.nodes[workload.name]
+    )
     if lost := next((node for node in bound if node and not failures.running(node)), ""):
         cause = find_failover_blocker(workload) or (
             "evictions-suspended" if failures.scheduling else "control-plane"
@@ -284,7 +288,7 @@ class _Failures(BooleanConditions):
 
     def get_initial_nodes(self, workload: Workload) -> Sequence[str]:
         """Return the machine of each pod before the failures."""
-        if not workload.role:
+        if not workload.is_managed:
             return self._failover.initial.nodes[workload.name]
         joined = replica_hosts(self.topology, workload)
         return [name if name in joined else "" for name in workload.machines[: workload.replicas]]
@@ -292,7 +296,7 @@ class _Failures(BooleanConditions):
     def nodes_of(self, component: Component) -> Sequence[str]:
         if not isinstance(component, Workload):
             return super().nodes_of(component)
-        if component.role:
+        if component.is_managed:
             return self.get_initial_nodes(component)
         # A node that is only cut off does not learn of the eviction, so its pod keeps running.
         pods = zip(self.placement.nodes[component.name], self.get_initial_nodes(component), strict=True)

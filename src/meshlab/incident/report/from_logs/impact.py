@@ -125,7 +125,7 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
     known = topology.service_names if modelled(incident) else ()
     spells: dict[str, list[OutagePeriod]] = {name: [] for name in known}
     troubles: dict[str, list[IncidentFinding]] = {}
-    several = {one.name for one in topology.workloads if one.replicas > 1 and one.role != "vault"}
+    several = {one.name for one in topology.workloads if one.replicas > 1 and one.is_blockchain}
     for one in found:
         name = "vault" if one.kind == "audit-blocked" else one.component  # only who leads writes an audit log
         name = called.get(name, name) if known else name
@@ -197,7 +197,7 @@ def _by_their_machines(
         (one.name, one.voters, one.quorum, off if one.engine == "etcd" else off + sealed)
         for one in topology.raft_groups
     ]
-    needs += [(one.name, one.machines, 1, off) for one in topology.workloads if one.role != "vault"]
+    needs += [(one.name, one.machines, 1, off) for one in topology.workloads if one.is_blockchain]
     for name, machines, needed, losses in needs:
         own = [one for one in losses if one.component in machines and one.start != UNKNOWN_TIME]
         for some in combinations(own, len(machines) - needed + 1):

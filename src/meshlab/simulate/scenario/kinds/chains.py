@@ -22,7 +22,7 @@ class Halt(FaultKind):
     name = "halt"
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
-        if isinstance(component, Workload) and component.role not in ("", "vault"):
+        if isinstance(component, Workload) and component.is_blockchain:
             return None
         chains = [w.name for w in topology.workloads if w.is_blockchain]
         return (
@@ -61,7 +61,7 @@ class Rewind(FaultKind):
         return None if fields is None else {**fields, "lasts": 0.0, "back": item.duration("by")}
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
-        if isinstance(component, Workload) and component.role not in ("", "vault"):
+        if isinstance(component, Workload) and component.is_blockchain:
             return None
         chains = [w.name for w in topology.workloads if w.is_blockchain]
         return (
