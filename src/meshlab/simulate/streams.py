@@ -1,4 +1,4 @@
-"""Reproducible random streams, keyed by seed, replicate and component."""
+"""Reproducible random streams, keyed by seed, component and replicate (one random repetition of a simulation)."""
 
 from __future__ import annotations
 

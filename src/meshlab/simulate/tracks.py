@@ -78,13 +78,13 @@ class Track(Generic[V]):
 
 def union_tracks(*tracks: Track[bool]) -> Track[bool]:
     """Return the logical OR of the tracks. The cause comes from the first track that is true."""
-    changing = [track for track in tracks if not track.constant or track.values[0]]
-    if len(changing) < 2:
-        return changing[0] if changing else tracks[0]
+    relevant_tracks = [track for track in tracks if not track.constant or track.values[0]]
+    if len(relevant_tracks) < 2:
+        return relevant_tracks[0] if relevant_tracks else tracks[0]
     union: Track[bool] = Track(False)
-    for time in collect_change_times(changing):
-        active = next((track for track in changing if track.at(time)), None)
-        union.set(time, active is not None, (active or changing[0]).cause_at(time))
+    for time in collect_change_times(relevant_tracks):
+        true_track = next((track for track in relevant_tracks if track.at(time)), None)
+        union.set(time, true_track is not None, (true_track or relevant_tracks[0]).cause_at(time))
     return union
 
 

@@ -1,4 +1,9 @@
-"""Availability with limited repair crews: solved exactly if the chain is small enough, otherwise sampled."""
+"""Service availability when failed components must wait for one of a limited number of repair crews.
+
+The Markov chain is solved exactly if it is small enough, and sampled otherwise. The service is given as a
+circuit, which is its fault tree in compiled form. A mission is a finite period that starts with all components
+up.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,7 @@ if TYPE_CHECKING:
     from meshlab.model import Reliability
 
 DEFAULT_HISTORIES = 1 << 14
-"""Number of histories to sample if the chain is too large."""
+"""Number of simulated failure histories to sample if the Markov chain is too large to solve."""
 
 
 @dataclass(frozen=True)
@@ -65,14 +70,14 @@ class CrewAvailability:
     mission: CrewMission | None
 
     def to_dict(self) -> dict[str, Any]:
-        steady = self.unavailability
+        steady_state = self.unavailability
         return {
             "count": self.crews.count,
             "order": self.crews.order.value,
             "method": self.method,
             "why": self.why,
-            "unavailability": steady.mid if steady else None,
-            "interval": [steady.low, steady.high] if steady else None,
+            "unavailability": steady_state.mid if steady_state else None,
+            "interval": [steady_state.low, steady_state.high] if steady_state else None,
             "mission": self.mission.to_dict() if self.mission else None,
         }
 
@@ -113,8 +118,8 @@ def availability_with_crews(
     if end is not None:
         result = sample_mission(circuit, parts, end=end, crews=crews, **sampling)
         return CrewAvailability(crews, "sampled", reason, None, _to_crew_mission(result))
-    begin = _estimate_warmup_s(circuit, parts, crews)
-    result = sample_mission(circuit, parts, begin=begin, end=3 * begin, crews=crews, **sampling)
+    warmup_s = _estimate_warmup_s(circuit, parts, crews)
+    result = sample_mission(circuit, parts, begin=warmup_s, end=3 * warmup_s, crews=crews, **sampling)
     return CrewAvailability(
         crews, "sampled", reason, _to_sampled_estimate(result.unavailability, result.interval), None
     )
@@ -133,9 +138,9 @@ def _to_exact_result(crews: Crews, result: ChainSolution, end: float | None) -> 
         reason += f", up to {result.depth} components down at once"
     mission = None
     if end is not None and result.mission is not None:
-        down, outages, unreliability = result.mission
+        unavailability, outages, unreliability = result.mission
         mission = CrewMission(
-            end, _to_proven_estimate(down), outages.value, _to_proven_estimate(unreliability)
+            end, _to_proven_estimate(unavailability), outages.value, _to_proven_estimate(unreliability)
         )
     return CrewAvailability(crews, "exact", reason, _to_proven_estimate(result.unavailability), mission)
 

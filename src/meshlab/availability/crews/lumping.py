@@ -1,4 +1,8 @@
-"""Lump interchangeable components into groups, so that a state needs only the failure count of each group."""
+"""Shrink the repair-crew Markov chain by merging ("lumping") interchangeable components into groups.
+
+A state then needs only the failure count of each group. The service is given as a circuit (a compiled fault
+tree), whose top event is the outage of the service.
+"""
 
 from __future__ import annotations
 
@@ -49,30 +53,34 @@ class LumpedCircuit:
         """Evaluate the top event for each row of failure counts (one column per group)."""
         if not down.shape[1]:
             return self._evaluate_block(down)
-        _, first, inverse = np.unique(pack_rows(down), return_index=True, return_inverse=True)
-        blocks = [first[i : i + _BLOCK_ROWS] for i in range(0, first.size, _BLOCK_ROWS)]
+        _, unique_row_indices, inverse = np.unique(pack_rows(down), return_index=True, return_inverse=True)
+        blocks = [
+            unique_row_indices[i : i + _BLOCK_ROWS] for i in range(0, unique_row_indices.size, _BLOCK_ROWS)
+        ]
         return np.concatenate([self._evaluate_block(down[block]) for block in blocks])[inverse]
 
     def _evaluate_block(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
         circuit = self.circuit
         # Each event takes the failed fraction of its group as its value. All members of a group feed the same
         # gates, so the fractions sum to the failure count.
-        value: list[NDArray[np.float64]] = [np.zeros(len(down)), np.ones(len(down))]
-        share = {m: down[:, i] / group.size for i, group in enumerate(self.groups) for m in group.members}
-        value += [share.get(name, value[0]) for name in circuit.events]
+        values: list[NDArray[np.float64]] = [np.zeros(len(down)), np.ones(len(down))]
+        failed_fraction = {
+            member: down[:, i] / group.size for i, group in enumerate(self.groups) for member in group.members
+        }
+        values += [failed_fraction.get(name, values[0]) for name in circuit.events]
 
         def evaluate_literal(literal: int) -> NDArray[np.float64]:
-            return value[literal] if literal > 0 else 1 - value[-literal]
+            return values[literal] if literal > 0 else 1 - values[-literal]
 
         for gate in circuit.gates:
             true_count = np.rint(sum(map(evaluate_literal, gate.args), np.zeros(len(down))))
             match gate.op:
                 case "and":
-                    value.append((true_count == len(gate.args)).astype(float))
+                    values.append((true_count == len(gate.args)).astype(float))
                 case "atleast":
-                    value.append((true_count >= gate.k).astype(float))
+                    values.append((true_count >= gate.k).astype(float))
                 case "xor":
-                    value.append(true_count % 2)
+                    values.append(true_count % 2)
         return evaluate_literal(circuit.top) > 0.5
 
 
@@ -92,26 +100,39 @@ def lump_components(circuit: Circuit, parts: Mapping[str, Reliability], crews: C
     even if the top event does not depend on it.
     """
     simple_circuit = simplify_circuit(circuit)
-    repairable = set(remove_unused_gates(circuit).used_events())
+    repairable_events = set(remove_unused_gates(circuit).used_events())
     gate_uses: dict[int, list[tuple[int, int]]] = defaultdict(list)
-    for number, gate in enumerate(simple_circuit.gates):
+    for gate_index, gate in enumerate(simple_circuit.gates):
         for arg in gate.args:
-            gate_uses[abs(arg)].append((number, np.sign(arg)))
+            gate_uses[abs(arg)].append((gate_index, np.sign(arg)))
     gate_uses[abs(simple_circuit.top)].append((len(simple_circuit.gates), 1))
     members_by_signature: dict[object, list[str]] = defaultdict(list)
     for i, name in enumerate(simple_circuit.events):
-        part = parts.get(name)
-        if name in repairable and part is not None and part.rate > 0 and part.repair.mean > 0:
-            rate_parameters = (part.rate, part.repair.kind, part.repair.a, part.repair.b, part.repair.c)
+        reliability = parts.get(name)
+        if (
+            name in repairable_events
+            and reliability is not None
+            and reliability.rate > 0
+            and reliability.repair.mean > 0
+        ):
+            rate_parameters = (
+                reliability.rate,
+                reliability.repair.kind,
+                reliability.repair.a,
+                reliability.repair.b,
+                reliability.repair.c,
+            )
             members_by_signature[
                 (*rate_parameters, crews.rank(name), crews.place(name), *sorted(gate_uses[i + 2]))
             ].append(name)
     groups = []
     for members in members_by_signature.values():
-        part = parts[members[0]]
+        reliability = parts[members[0]]
         name = members[0]
-        repair = fit_phase_type(part.repair)
+        repair = fit_phase_type(reliability.repair)
         if crews.inspection and crews.order is not RepairOrder.SEARCH:
             repair = repair.prepend_stage(crews.inspection)
-        groups.append(ComponentGroup(tuple(members), part.rate, repair, crews.rank(name), crews.place(name)))
+        groups.append(
+            ComponentGroup(tuple(members), reliability.rate, repair, crews.rank(name), crews.place(name))
+        )
     return LumpedCircuit(simple_circuit, tuple(groups))

@@ -1,4 +1,7 @@
-"""Transient rewards of a Markov chain over a mission that starts with all components up."""
+"""Expected totals of a Markov chain over a mission: a finite period that starts with all components up.
+
+A reward is a quantity that accrues at a state-dependent rate, such as downtime or the number of outages.
+"""
 
 from __future__ import annotations
 
@@ -53,11 +56,12 @@ def accumulate_rewards(
             if progress:
                 progress(k / max_steps)
             if k < mean_steps - 12 * np.sqrt(mean_steps):
-                reached = next_distribution > _MIN_PROBABILITY
+                is_reached = next_distribution > _MIN_PROBABILITY
                 with np.errstate(divide="ignore"):
-                    factors = next_distribution[reached] / distribution[reached]
+                    factors = next_distribution[is_reached] / distribution[is_reached]
                 low, high = (
-                    _sum_geometric_tail(float(f), k, mean_steps) for f in (factors.min(), factors.max())
+                    _sum_geometric_tail(float(factor), k, mean_steps)
+                    for factor in (factors.min(), factors.max())
                 )
                 if high - low <= _TAIL_TOLERANCE * low:
                     return np.asarray((total + (low + high) / 2 * (distribution @ rewards)) / uniform_rate)

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from meshlab.model import Distribution
 
 MAX_STAGES = 8
-"""Limit for nearly constant repair times. With eight stages the standard deviation is at least 35 % of the mean."""
+"""Most stages used to fit a nearly constant repair time. With eight, the standard deviation is at least 35 % of
+the mean.
+"""
 
 
 @dataclass(frozen=True)
@@ -51,10 +53,12 @@ class PhaseType:
     def prepend_stage(self, mean_s: float) -> PhaseType:
         """Return a copy that starts with an additional exponential stage."""
         entry_stages = tuple((i + 1, probability) for i, probability in enumerate(self.start) if probability)
-        shifted = tuple(
-            tuple((j + 1, probability) for j, probability in following) for following in self.successors
+        shifted_successors = tuple(
+            tuple((j + 1, probability) for j, probability in next_stages) for next_stages in self.successors
         )
-        return PhaseType((1.0, *[0.0] * len(self.start)), (1 / mean_s, *self.rates), (entry_stages, *shifted))
+        return PhaseType(
+            (1.0, *[0.0] * len(self.start)), (1 / mean_s, *self.rates), (entry_stages, *shifted_successors)
+        )
 
 
 def fit_phase_type(repair: Distribution) -> PhaseType:
@@ -71,26 +75,26 @@ def fit_phase_type(repair: Distribution) -> PhaseType:
     Johnson and Taaffe, Matching moments to phase distributions, Stochastic Models 5, 1989. Two moments: Tijms,
     A First Course in Stochastic Models, 2003, appendix B.
     """
-    mean, (second, third) = repair.mean, compute_normalized_moments(repair)
+    mean, (second_moment, third_moment) = repair.mean, compute_normalized_moments(repair)
     if repair.kind == "exponential":
         return PhaseType((1.0,), (1 / mean,), ((),))
     for k in range(1, MAX_STAGES // 2 + 1):
         m1 = 1 / k
-        m2 = second / (k * (k + 1))
-        m3 = third / (k * (k + 1) * (k + 2))
+        m2 = second_moment / (k * (k + 1))
+        m3 = third_moment / (k * (k + 1) * (k + 2))
         if m2 > m1 * m1 and m3 * m1 > m2 * m2:
             root_sum = (m3 - m1 * m2) / (m2 - m1 * m1)
             root_gap = math.sqrt(root_sum * root_sum - 4 * (root_sum * m1 - m2))
-            slow = (root_sum + root_gap) / 2
-            fast = (root_sum - root_gap) / 2
-            p = (m1 - fast) / root_gap
-            rates = (1 / (slow * mean),) * k + (1 / (fast * mean),) * k
+            slow_stage_mean = (root_sum + root_gap) / 2
+            fast_stage_mean = (root_sum - root_gap) / 2
+            p = (m1 - fast_stage_mean) / root_gap
+            rates = (1 / (slow_stage_mean * mean),) * k + (1 / (fast_stage_mean * mean),) * k
             return PhaseType(
                 (p, *[0.0] * (k - 1), 1 - p, *[0.0] * (k - 1)),
                 rates,
                 _link_in_series(k) + _link_in_series(k, k),
             )
-    squared_cv = max(second - 1, 1 / MAX_STAGES)
+    squared_cv = max(second_moment - 1, 1 / MAX_STAGES)
     k = math.ceil(1 / squared_cv - 1e-9)
     p_skip_first = max(
         0.0,
@@ -120,11 +124,11 @@ def compute_normalized_moments(repair: Distribution) -> tuple[float, float]:
         case "gamma":
             return 1 + 1 / b, (1 + 1 / b) * (1 + 2 / b)
         case "uniform":
-            second = (a * a + a * b + b * b) / 3
-            third = (a + b) * (a * a + b * b) / 4
+            second_moment = (a * a + a * b + b * b) / 3
+            third_moment = (a + b) * (a * a + b * b) / 4
         case "triangular":
-            second = (a * a + b * b + c * c + a * b + a * c + b * c) / 6
-            third = ((a + b + c) * (a * a + b * b + c * c) + a * b * c) / 10
+            second_moment = (a * a + b * b + c * c + a * b + a * c + b * c) / 6
+            third_moment = ((a + b + c) * (a * a + b * b + c * c) + a * b * c) / 10
         case _:
             return 1.0, 1.0
-    return second / repair.mean**2, third / repair.mean**3
+    return second_moment / repair.mean**2, third_moment / repair.mean**3

@@ -1,4 +1,8 @@
-"""Repair queue disciplines, encoded as columns of a Markov state."""
+"""The order in which failed components get a repair crew: by priority, or first come, first served.
+
+Each Markov state is a row of integers, and the queue occupies some of its columns. A group is a set of
+interchangeable components.
+"""
 
 from __future__ import annotations
 
@@ -44,8 +48,8 @@ class PriorityRepairQueue:
 
     def dispatch_probabilities(self, rows: NDArray[np.uint16]) -> NDArray[np.float64]:
         ranks = np.where(rows > 0, self._ranks, np.iinfo(np.int64).max)
-        urgent = np.where(ranks == ranks.min(axis=1, keepdims=True), rows, 0)
-        return np.asarray(urgent / urgent.sum(axis=1, keepdims=True))
+        top_priority_counts = np.where(ranks == ranks.min(axis=1, keepdims=True), rows, 0)
+        return np.asarray(top_priority_counts / top_priority_counts.sum(axis=1, keepdims=True))
 
     def enqueue(self, rows: NDArray[np.uint16], group: int) -> None:
         rows[:, group] += 1
@@ -68,8 +72,8 @@ class FifoRepairQueue:
         return np.asarray(rows[:, :1] == np.arange(1, self._group_count + 1), float)
 
     def enqueue(self, rows: NDArray[np.uint16], group: int) -> None:
-        last = (rows > 0).sum(axis=1)
-        rows[np.arange(len(rows)), last] = group + 1
+        first_free_slot = (rows > 0).sum(axis=1)
+        rows[np.arange(len(rows)), first_free_slot] = group + 1
 
     def dequeue(self, rows: NDArray[np.uint16], group: int) -> None:
         rows[:, :-1] = rows[:, 1:]

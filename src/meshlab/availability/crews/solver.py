@@ -1,4 +1,8 @@
-"""Solve the repair-crew Markov chain, truncated to as many simultaneous failures as the accuracy requires."""
+"""Solve the Markov chain of a service whose failed components wait for a repair crew.
+
+The chain omits states with more than `depth` simultaneous failures, and the depth grows until the error bounds
+are narrow enough. The service is given as a circuit, which is its fault tree in compiled form.
+"""
 
 from __future__ import annotations
 
@@ -130,18 +134,26 @@ def bound_recovery_time(groups: tuple[ComponentGroup, ...], crews: Crews, failed
     """
     inspection_s = crews.inspection if crews.order is RepairOrder.SEARCH else 0.0
     load = sum(group.size * group.failure_rate * (group.repair.mean + inspection_s) for group in groups)
-    longest = sorted(
-        (max(k.repair.mean_remaining_s) + inspection_s for k in groups for _ in k.members), reverse=True
+    descending_repair_times_s = sorted(
+        (max(group.repair.mean_remaining_s) + inspection_s for group in groups for _ in group.members),
+        reverse=True,
     )
-    return sum(longest[:failed_count]) / (1 - load) if load < 1 else math.inf
+    return sum(descending_repair_times_s[:failed_count]) / (1 - load) if load < 1 else math.inf
 
 
 def _solve_without_failures(lumped: LumpedCircuit, end: float | None) -> ChainSolution:
     """Return the constant solution of a circuit in which no component can fail."""
-    down = float(lumped.evaluate(np.zeros((1, 0), np.int64))[0])
-    always = BoundedValue(down, down, down)
-    never = BoundedValue(0.0, 0.0, 0.0)
-    return ChainSolution(1, 0, True, always, never, None if end is None else (always, never, always))
+    unavailability = float(lumped.evaluate(np.zeros((1, 0), np.int64))[0])
+    exact_unavailability = BoundedValue(unavailability, unavailability, unavailability)
+    exact_zero = BoundedValue(0.0, 0.0, 0.0)
+    return ChainSolution(
+        1,
+        0,
+        True,
+        exact_unavailability,
+        exact_zero,
+        None if end is None else (exact_unavailability, exact_zero, exact_unavailability),
+    )
 
 
 def _iter_depths(first: int, component_count: int) -> Iterator[int]:
@@ -198,15 +210,15 @@ class _ServiceChain:
                 progress(f"computing outage risk over the period: {done:.0%}")
 
         chain = self.chain
-        up = ~self.down
+        is_up = ~self.down
         rewards = np.stack([self.down.astype(float), self.outage_rates, chain.truncation_rates], axis=1)
         downtime_s, outages, p_truncated = accumulate_rewards(
             chain.rates, chain.exits, rewards, end, report_progress
         )
         unreliability = 1.0
-        if up[0]:
+        if is_up[0]:
             until_first_outage = accumulate_rewards(
-                chain.rates[up][:, up], chain.exits[up], rewards[up], end, report_progress
+                chain.rates[is_up][:, is_up], chain.exits[is_up], rewards[is_up], end, report_progress
             )
             unreliability = float(until_first_outage[1])
         return (

@@ -34,7 +34,8 @@ class MarkovChain:
     """A continuous-time Markov chain. In state 0 all components are up.
 
     ``rates[s, t]`` is the rate per second from s to t. ``truncation_rates[s]`` is the rate from s into states
-    that were omitted for having too many failures. ``down[s, k]`` counts the failed components of group k in s.
+    that were omitted for having too many failures. ``failed_counts[s, k]`` counts the failed components of
+    group k in s.
     """
 
     rates: csr_array
@@ -75,15 +76,15 @@ class RepairShop:
         self.groups = groups
         self.crews = crews
         self.depth = depth
-        self.stage_offsets = np.concatenate([[0], np.cumsum([len(k.repair.rates) for k in groups])]).astype(
-            int
-        )
+        self.stage_offsets = np.concatenate(
+            [[0], np.cumsum([len(group.repair.rates) for group in groups])]
+        ).astype(int)
         self.stages = int(self.stage_offsets[-1])
         self.queue: RepairQueue
         if crews.order is RepairOrder.FIRST_COME and len(groups) > 1:
             self.queue = FifoRepairQueue(len(groups), depth)
         else:
-            self.queue = PriorityRepairQueue([k.rank for k in groups])
+            self.queue = PriorityRepairQueue([group.rank for group in groups])
 
     @property
     def columns(self) -> int:
@@ -106,40 +107,42 @@ class RepairShop:
 
     def expand(self, rows: NDArray[np.uint16]) -> tuple[TransitionBatch, NDArray[np.float64]]:
         """Return the transitions out of each state, and its rate into states with more than `depth` failures."""
-        down = self.count_failed(rows)
-        at_max_depth = down.sum(axis=1) >= self.depth
+        failed_counts = self.count_failed(rows)
+        at_max_depth = failed_counts.sum(axis=1) >= self.depth
         truncation_rates = np.zeros(len(rows))
         batches = []
-        for k, group in enumerate(self.groups):
-            rate = (group.size - down[:, k]) * group.failure_rate
+        for group_index, group in enumerate(self.groups):
+            rate = (group.size - failed_counts[:, group_index]) * group.failure_rate
             truncation_rates += np.where(at_max_depth, rate, 0.0)
             transitions = _select_enabled(rows, np.where(at_max_depth, 0.0, rate))
-            self.queue.enqueue(transitions.rows[:, self.stages :], k)
+            self.queue.enqueue(transitions.rows[:, self.stages :], group_index)
             batches.append(transitions)
-            batches.extend(self._complete_stages(rows, k))
-        changed = TransitionBatch.concatenate(batches)
+            batches.extend(self._complete_stages(rows, group_index))
+        failures_and_repairs = TransitionBatch.concatenate(batches)
         if self.crews.order is RepairOrder.SEARCH:
-            return TransitionBatch.concatenate([changed, *self._complete_inspections(rows)]), truncation_rates
-        return self._dispatch_crews(changed), truncation_rates
+            return TransitionBatch.concatenate(
+                [failures_and_repairs, *self._complete_inspections(rows)]
+            ), truncation_rates
+        return self._dispatch_crews(failures_and_repairs), truncation_rates
 
     def _complete_stages(self, rows: NDArray[np.uint16], k: int) -> list[TransitionBatch]:
-        """Return the transitions that complete a repair stage of group `k`."""
+        """Return the transitions that complete a repair stage of one group."""
         batches = []
         repair = self.groups[k].repair
         for i, rate in enumerate(repair.rates):
             stage = self.stage_offsets[k] + i
-            for following, probability in repair.successors[i] or ((None, 1.0),):
+            for next_stage, probability in repair.successors[i] or ((None, 1.0),):
                 transitions = _select_enabled(rows, rows[:, stage].astype(np.float64) * (rate * probability))
                 transitions.rows[:, stage] -= 1
-                if following is not None:
-                    transitions.rows[:, self.stage_offsets[k] + following] += 1
+                if next_stage is not None:
+                    transitions.rows[:, self.stage_offsets[k] + next_stage] += 1
                 batches.append(transitions)
         return batches
 
     def _dispatch_crews(self, transitions: TransitionBatch) -> TransitionBatch:
         """Start the next repair in each target state that has a free crew and a waiting component."""
-        free = transitions.rows[:, : self.stages].sum(axis=1) < self.crews.count
-        can_dispatch = free & (transitions.rows[:, self.stages :] > 0).any(axis=1)
+        has_free_crew = transitions.rows[:, : self.stages].sum(axis=1) < self.crews.count
+        can_dispatch = has_free_crew & (transitions.rows[:, self.stages :] > 0).any(axis=1)
         if not can_dispatch.any():
             return transitions
         dispatched = TransitionBatch(
@@ -157,24 +160,24 @@ class RepairShop:
 
     def _complete_inspections(self, rows: NDArray[np.uint16]) -> list[TransitionBatch]:
         """Return the transitions that complete an inspection. Every free crew inspects each location with a failure."""
-        free = self.crews.count - rows[:, : self.stages].sum(axis=1).astype(int)
-        waiting = self.queue.count_waiting(rows[:, self.stages :])
+        free_crews = self.crews.count - rows[:, : self.stages].sum(axis=1).astype(int)
+        waiting_counts = self.queue.count_waiting(rows[:, self.stages :])
         places = [group.place for group in self.groups]
         same_place = np.array([[a == b for b in places] for a in places], int)
-        share = waiting / np.maximum(waiting @ same_place, 1)
+        share = waiting_counts / np.maximum(waiting_counts @ same_place, 1)
         identity = TransitionBatch(np.arange(len(rows)), np.ones(len(rows)), rows)
-        return self._start_repairs(identity, share * (free / self.crews.inspection)[:, None])
+        return self._start_repairs(identity, share * (free_crews / self.crews.inspection)[:, None])
 
     def _start_repairs(
         self, transitions: TransitionBatch, rates: NDArray[np.float64]
     ) -> list[TransitionBatch]:
         """Return the transitions that start a repair at the given rates (one column per group)."""
         batches = []
-        for k, group in enumerate(self.groups):
+        for group_index, group in enumerate(self.groups):
             for i, probability in enumerate(group.repair.start):
-                started = _select_enabled(transitions.rows, rates[:, k] * probability)
-                self.queue.dequeue(started.rows[:, self.stages :], k)
-                started.rows[:, self.stage_offsets[k] + i] += 1
+                started = _select_enabled(transitions.rows, rates[:, group_index] * probability)
+                self.queue.dequeue(started.rows[:, self.stages :], group_index)
+                started.rows[:, self.stage_offsets[group_index] + i] += 1
                 batches.append(
                     TransitionBatch(transitions.source[started.source], started.rate, started.rows)
                 )
@@ -209,7 +212,9 @@ def build_chain(
     while blocks:
         block = blocks.popleft()
         transitions, truncation_rates = shop.expand(block)
-        keys, first, inverse = np.unique(pack_rows(transitions.rows), return_index=True, return_inverse=True)
+        keys, unique_row_indices, inverse = np.unique(
+            pack_rows(transitions.rows), return_index=True, return_inverse=True
+        )
         known_count = len(state_index)
         indices = np.array([state_index.setdefault(key, len(state_index)) for key in keys.tolist()], np.int64)
         if len(state_index) > state_limit:
@@ -226,7 +231,7 @@ def build_chain(
                 shop.count_steps_to_recovery(block),
             )
         )
-        new_states = transitions.rows[first[indices >= known_count]]
+        new_states = transitions.rows[unique_row_indices[indices >= known_count]]
         blocks.extend(new_states[i : i + _BLOCK_STATES] for i in range(0, len(new_states), _BLOCK_STATES))
     return _assemble_chain(explored_blocks)
 
@@ -254,5 +259,5 @@ def _assemble_chain(blocks: list[_ExploredBlock]) -> MarkovChain:
     targets = np.concatenate([block.targets for block in blocks])
     rates = np.concatenate([block.rates for block in blocks])
     matrix = coo_array((rates, (new_index[sources], new_index[targets])), (order.size, order.size)).tocsr()
-    leaving, down = (np.concatenate([block[i] for block in blocks]) for i in (3, 4))
-    return MarkovChain(matrix, leaving[order], down[order])
+    truncation_rates, failed_counts = (np.concatenate([block[i] for block in blocks]) for i in (3, 4))
+    return MarkovChain(matrix, truncation_rates[order], failed_counts[order])

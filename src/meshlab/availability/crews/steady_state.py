@@ -1,4 +1,7 @@
-"""Steady-state rewards of a Markov chain, with rigorous error bounds."""
+"""Long-run averages of the repair-crew Markov chain, with rigorous error bounds.
+
+A reward is a quantity that accrues at a state-dependent rate, such as downtime or the number of outages.
+"""
 
 from __future__ import annotations
 
@@ -77,18 +80,18 @@ def _iter_solvers(chain: MarkovChain) -> Iterator[tuple[int, Solver]]:
 
 def _bound_residual(chain: MarkovChain, rewards: Columns, solution: Columns) -> Columns:
     """Return an upper bound on the residual of each state's equation."""
-    exits = chain.exits[:, None]
-    entries = np.diff(chain.rates.indptr)[:, None]
-    rounding = 2 * (entries + 4) * _MACHINE_EPSILON * exits * solution
-    return np.asarray(np.abs(rewards + chain.rates @ solution - exits * solution) + rounding)
+    exit_rates = chain.exits[:, None]
+    entries_per_row = np.diff(chain.rates.indptr)[:, None]
+    rounding = 2 * (entries_per_row + 4) * _MACHINE_EPSILON * exit_rates * solution
+    return np.asarray(np.abs(rewards + chain.rates @ solution - exit_rates * solution) + rounding)
 
 
 def _is_valid_error_bound(
     chain: MarkovChain, regeneration_state: int, error: Columns, residual: Columns
 ) -> bool:
-    exits = chain.exits[:, None]
-    entries = np.diff(chain.rates.indptr)[:, None]
-    product = exits * error * (1 - 2 * (entries + 4) * _MACHINE_EPSILON) - chain.rates @ error
+    exit_rates = chain.exits[:, None]
+    entries_per_row = np.diff(chain.rates.indptr)[:, None]
+    product = exit_rates * error * (1 - 2 * (entries_per_row + 4) * _MACHINE_EPSILON) - chain.rates @ error
     product[regeneration_state] = residual[regeneration_state]
     return bool(np.isfinite(error).all() and (product >= residual).all())
 
@@ -98,12 +101,12 @@ def _make_gauss_seidel_solver(chain: MarkovChain) -> Solver:
     from meshlab.availability.crews.kernels.sweeps import sweep
 
     rates = chain.rates
-    exits = chain.exits
+    exit_rates = chain.exits
 
     def solve(rewards: Columns, tolerance: float) -> Columns | None:
         solution = np.zeros_like(rewards)
         for _ in range(_MAX_SWEEPS):
-            change = sweep(rates.indptr, rates.indices, rates.data, exits, rewards, solution)
+            change = sweep(rates.indptr, rates.indices, rates.data, exit_rates, rewards, solution)
             if change <= tolerance:
                 return solution
         return None
@@ -137,17 +140,17 @@ def _make_lu_solver(chain: MarkovChain) -> tuple[int, Solver]:
 
 def _find_frequent_state(chain: MarkovChain) -> int:
     """Return the state in which a random walk spends the most time. Any state that is not rare would do."""
-    starts = chain.rates.indptr.tolist()
+    row_starts = chain.rates.indptr.tolist()
     targets = chain.rates.indices.tolist()
     cumulative_rates = np.cumsum(chain.rates.data)
-    exits = chain.exits.tolist()
+    exit_rates = chain.exits.tolist()
     time_in_state = np.zeros(chain.states)
     state = 0
     for draw in np.random.default_rng(0).random(_RANDOM_WALK_STEPS).tolist():
-        time_in_state[state] += 1 / exits[state]
-        begin = starts[state]
-        end = starts[state + 1]
-        before = cumulative_rates[begin - 1] if begin else 0.0
-        offset = int(np.searchsorted(cumulative_rates[begin:end], before + draw * exits[state]))
+        time_in_state[state] += 1 / exit_rates[state]
+        begin = row_starts[state]
+        end = row_starts[state + 1]
+        preceding_total = cumulative_rates[begin - 1] if begin else 0.0
+        offset = int(np.searchsorted(cumulative_rates[begin:end], preceding_total + draw * exit_rates[state]))
         state = targets[min(begin + offset, end - 1)]
     return int(time_in_state.argmax())

@@ -1,4 +1,8 @@
-"""A BDD manager with a node limit, which another thread can monitor and cancel."""
+"""Build binary decision diagrams (BDDs) under a node limit. Another thread can monitor and cancel the work.
+
+A BDD represents a Boolean function as a graph. Each node tests one variable and has a low (false) and a high
+(true) edge. This module owns the arrays, and `bdd_kernels` has the compiled loops.
+"""
 
 from __future__ import annotations
 
@@ -136,9 +140,9 @@ class BddManager:
 
     def _grow(self, first: int = 1) -> None:
         size = 2 * len(self._nodes)
-        old = self._nodes
+        old_nodes = self._nodes
         self._allocate_nodes(size)
-        self._nodes[: len(old)] = old
+        self._nodes[: len(old_nodes)] = old_nodes
         self._rehash(_TABLE_SLOTS_PER_NODE * size, first)
         if len(self._cache) < min(int(size * self._cache_ratio), MAX_CACHE_ENTRIES):
             self._cache = _allocate_triples(2 * len(self._cache))
@@ -170,26 +174,23 @@ class BddManager:
 
         if f < 2:
             return f
-        last = f >> 1
-        levels, lows, highs = (array[: last + 1] for array in self.nodes_arrays)
-        p_true = np.empty((last + 1, 1))
-        p_false = np.empty((last + 1, 1))
+        last_node = f >> 1
+        levels, lows, highs = (array[: last_node + 1] for array in self.nodes_arrays)
+        p_true = np.empty((last_node + 1, 1))
+        p_false = np.empty((last_node + 1, 1))
         sweep_probabilities(levels, lows, highs, q, p_true, p_false)
-        loss = np.zeros((last + 1, 2))
+        loss = np.zeros((last_node + 1, 2))
         compute_pruning_losses(
-            f, levels, lows, highs, q, p_true, p_false, monotone, round_up, np.zeros((last + 1, 2)), loss
+            f, levels, lows, highs, q, p_true, p_false, monotone, round_up, np.zeros((last_node + 1, 2)), loss
         )
         reachable_losses = loss[loss > 0]
         if reachable_losses.size <= max_nodes:
             return f
-        threshold = float(
-            np.partition(reachable_losses, reachable_losses.size - max_nodes)[
-                reachable_losses.size - max_nodes
-            ]
-        )
+        pruned_count = reachable_losses.size - max_nodes
+        threshold = float(np.partition(reachable_losses, pruned_count)[pruned_count])
         new_edges = np.zeros(loss.shape, np.int64)
         node = 1
-        while node <= last:
+        while node <= last_node:
             arrays = (
                 *self.nodes_arrays,
                 loss,
@@ -200,10 +201,10 @@ class BddManager:
                 self._table,
                 self.control,
             )
-            node = int(prune_nodes(node, last, *arrays))
-            if node <= last:
+            node = int(prune_nodes(node, last_node, *arrays))
+            if node <= last_node:
                 self.handle_status(int(self.control[3]))
-        return int(new_edges[last, f & 1])
+        return int(new_edges[last_node, f & 1])
 
     def collect_garbage(self, roots: Iterable[int]) -> list[int]:
         """Free the nodes that are unreachable from `roots`, and return the roots' new edges in order."""

@@ -1,4 +1,6 @@
-"""Compiled BDD kernels: conjunction under a node limit, and sweeps over a finished diagram.
+"""Compiled loops for binary decision diagrams (BDDs): logical AND under a node limit, and probability sweeps.
+Throughout, ``q[level, column]`` is the probability that the variable at a level is true, with one column per
+case evaluated.
 
 An edge is ``2 * node + complement``. Node 0 is the false terminal, so edge 0 is false and edge 1 is true. Low
 edges are never complemented, which makes the representation canonical. In a monotone function only edges to the
@@ -100,7 +102,7 @@ def conjoin(
     stack[0, 1] = g
     stack[0, 2] = 0
     result = np.int64(0)
-    ticks = 0
+    cache_misses = 0
     while depth >= 0:
         stage = stack[depth, 2]
         if stage == 0:
@@ -121,44 +123,44 @@ def conjoin(
                 result = np.int64(cache[slot, 2])
                 depth -= 1
                 continue
-            ticks += 1
-            if ticks & 0xFFFF == 0 and control[STOP] != 0:
+            cache_misses += 1
+            if cache_misses & 0xFFFF == 0 and control[STOP] != 0:
                 return np.int64(STOPPED)
-            na = a >> 1
-            nb = b >> 1
-            la = levels[na]
-            lb = levels[nb]
-            level = min(la, lb)
-            if la == level:
-                a0 = np.int64(lows[na]) ^ (a & 1)
-                a1 = np.int64(highs[na]) ^ (a & 1)
+            node_a = a >> 1
+            node_b = b >> 1
+            level_a = levels[node_a]
+            level_b = levels[node_b]
+            level = min(level_a, level_b)
+            if level_a == level:
+                a_low = np.int64(lows[node_a]) ^ (a & 1)
+                a_high = np.int64(highs[node_a]) ^ (a & 1)
             else:
-                a0 = a
-                a1 = a
-            if lb == level:
-                b0 = np.int64(lows[nb]) ^ (b & 1)
-                b1 = np.int64(highs[nb]) ^ (b & 1)
+                a_low = a
+                a_high = a
+            if level_b == level:
+                b_low = np.int64(lows[node_b]) ^ (b & 1)
+                b_high = np.int64(highs[node_b]) ^ (b & 1)
             else:
-                b0 = b
-                b1 = b
+                b_low = b
+                b_high = b
             stack[depth, 0] = a
             stack[depth, 1] = b
             stack[depth, 2] = 1
-            stack[depth, 3] = a1
-            stack[depth, 4] = b1
+            stack[depth, 3] = a_high
+            stack[depth, 4] = b_high
             stack[depth, 5] = level
             depth += 1
-            stack[depth, 0] = a0
-            stack[depth, 1] = b0
+            stack[depth, 0] = a_low
+            stack[depth, 1] = b_low
             stack[depth, 2] = 0
         elif stage == 1:
             stack[depth, 6] = result
             stack[depth, 2] = 2
-            a1 = stack[depth, 3]
-            b1 = stack[depth, 4]
+            a_high = stack[depth, 3]
+            b_high = stack[depth, 4]
             depth += 1
-            stack[depth, 0] = a1
-            stack[depth, 1] = b1
+            stack[depth, 0] = a_high
+            stack[depth, 1] = b_high
             stack[depth, 2] = 0
         else:
             result = _find_or_add_node(
@@ -224,23 +226,23 @@ def sweep_probabilities(
     Both are stored because computing the smaller one as 1 - p would lose precision.
     """
     columns = q.shape[1]
-    for c in range(columns):
-        p_true[0, c] = 0.0
-        p_false[0, c] = 1.0
+    for column in range(columns):
+        p_true[0, column] = 0.0
+        p_false[0, column] = 1.0
     for node in range(1, levels.size):
         level = levels[node]
         low = lows[node] >> 1
         high = highs[node] >> 1
         if highs[node] & 1:
-            for c in range(columns):
-                p = q[level, c]
-                p_true[node, c] = (1.0 - p) * p_true[low, c] + p * p_false[high, c]
-                p_false[node, c] = (1.0 - p) * p_false[low, c] + p * p_true[high, c]
+            for column in range(columns):
+                p = q[level, column]
+                p_true[node, column] = (1.0 - p) * p_true[low, column] + p * p_false[high, column]
+                p_false[node, column] = (1.0 - p) * p_false[low, column] + p * p_true[high, column]
         else:
-            for c in range(columns):
-                p = q[level, c]
-                p_true[node, c] = (1.0 - p) * p_true[low, c] + p * p_true[high, c]
-                p_false[node, c] = (1.0 - p) * p_false[low, c] + p * p_false[high, c]
+            for column in range(columns):
+                p = q[level, column]
+                p_true[node, column] = (1.0 - p) * p_true[low, column] + p * p_true[high, column]
+                p_false[node, column] = (1.0 - p) * p_false[low, column] + p * p_false[high, column]
 
 
 @compiled
@@ -263,24 +265,24 @@ def sweep_derivatives(
     reach[:] = 0.0
     out[:] = 0.0
     sign = -1.0 if root & 1 else 1.0
-    for c in range(columns):
-        reach[root >> 1, c] = sign
+    for column in range(columns):
+        reach[root >> 1, column] = sign
     for node in range(levels.size - 1, 0, -1):
         level = levels[node]
         low = lows[node] >> 1
         high = highs[node] >> 1
         if highs[node] & 1:
-            for c in range(columns):
-                r = reach[node, c]
-                reach[low, c] += r * (1.0 - q[level, c])
-                reach[high, c] -= r * q[level, c]
-                out[level, c] += r * (p_false[high, c] - p_true[low, c])
+            for column in range(columns):
+                p_reach = reach[node, column]
+                reach[low, column] += p_reach * (1.0 - q[level, column])
+                reach[high, column] -= p_reach * q[level, column]
+                out[level, column] += p_reach * (p_false[high, column] - p_true[low, column])
         else:
-            for c in range(columns):
-                r = reach[node, c]
-                reach[low, c] += r * (1.0 - q[level, c])
-                reach[high, c] += r * q[level, c]
-                out[level, c] += r * (p_true[high, c] - p_true[low, c])
+            for column in range(columns):
+                p_reach = reach[node, column]
+                reach[low, column] += p_reach * (1.0 - q[level, column])
+                reach[high, column] += p_reach * q[level, column]
+                out[level, column] += p_reach * (p_true[high, column] - p_true[low, column])
 
 
 @compiled
@@ -309,16 +311,16 @@ def compute_pruning_losses(
         high = highs[node] >> 1
         p_high = p_false[high, 0] if highs[node] & 1 else p_true[high, 0]
         for complement in range(2):
-            r = reach[node, complement]
-            if r > 0.0:
-                reach[low, complement] += max((1.0 - p) * r, 1e-290)
-                reach[high, (highs[node] & 1) ^ complement] += max(p * r, 1e-290)
+            p_reach = reach[node, complement]
+            if p_reach > 0.0:
+                reach[low, complement] += max((1.0 - p) * p_reach, 1e-290)
+                reach[high, (highs[node] & 1) ^ complement] += max(p * p_reach, 1e-290)
                 if monotone:
                     share = 1.0 - p if round_up != (complement == 1) else p
                     difference = share * abs(p_high - p_true[low, 0])
                 else:
                     difference = p_false[node, 0] if round_up != (complement == 1) else p_true[node, 0]
-                loss[node, complement] = max(r * difference, 1e-300)
+                loss[node, complement] = max(p_reach * difference, 1e-300)
 
 
 @compiled

@@ -1,4 +1,9 @@
-"""Compile a circuit to one BDD per independent module, for repeated probability queries."""
+"""Compile a fault tree to binary decision diagrams (BDDs), for repeated probability queries.
+
+The input is a circuit: the tree as numbered events and gates, whose top event is the failure being analysed.
+Each module (a subtree that shares no event with the rest) gets a separate BDD. A budget is a limit on BDD
+nodes.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +38,9 @@ _FIRST_BUDGET = 30_000
 _BUDGET_GROWTH = 8
 _LARGE_BUDGET = _FIRST_BUDGET * _BUDGET_GROWTH**3
 _CLEAR_LEAD_RATIOS = (1.4, 1.2)
-"""For each early round, the lead in gates built over the runner-up that earns an order the large budget."""
+"""One ratio per early round. A variable order gets the large budget at once if it built this many times more
+gates than the runner-up.
+"""
 _SMALL_MODULE_EVENTS = 24
 _CACHE_ENTRIES_PER_NODE = 1 / 8
 """Tuned on the Aralia trees. At 2, CPU cache misses slow das9701 by 20 %. At 1/16, recomputation makes edfpa14r
@@ -66,7 +73,7 @@ class CompiledCircuit:
 
     @property
     def nodes(self) -> int:
-        return sum(part.diagram.nodes for part in self.parts)
+        return sum(module.diagram.nodes for module in self.parts)
 
 
 @dataclass
@@ -138,19 +145,19 @@ def compile_modules(circuit: Circuit, limits: SolverLimits, solve: ModuleSolver)
             )
         ] * 2
     variable_by_root = {root: event_count + i for i, root in enumerate(decomposition.roots)}
-    parts: list[list[CompiledModule]] = []
+    variants_by_module: list[list[CompiledModule]] = []
     for i, root in enumerate(decomposition.roots):
         module = decomposition.extract_module(root)
         diagrams, order = solve(root, module)
         leaves = [int(module.events[node - 2]) for node in order]
         variables = tuple(node - 2 if node - 2 < event_count else variable_by_root[node] for node in leaves)
         monotone = is_coherent(module)
-        parts.append([CompiledModule(diagram, variables, monotone) for diagram in diagrams])
+        variants_by_module.append([CompiledModule(diagram, variables, monotone) for diagram in diagrams])
         if limits.progress:
             limits.progress(f"module {i + 1} of {len(decomposition.roots)}", diagrams[0].nodes)
     return [
         CompiledCircuit(circuit.events, variant, decomposition.negated, coherent)
-        for variant in zip(*parts, strict=True)
+        for variant in zip(*variants_by_module, strict=True)
     ]
 
 
@@ -204,47 +211,47 @@ def is_coherent(circuit: Circuit) -> bool:
 
 
 def _evaluate_all_up(circuit: Circuit) -> list[bool]:
-    value = [False, True, *(False for _ in circuit.events)]
+    values = [False, True, *(False for _ in circuit.events)]
     for gate in circuit.gates:
-        true_count = sum(value[arg] if arg > 0 else not value[-arg] for arg in gate.args)
+        true_count = sum(values[arg] if arg > 0 else not values[-arg] for arg in gate.args)
         match gate.op:
             case "and":
-                value.append(true_count == len(gate.args))
+                values.append(true_count == len(gate.args))
             case "atleast":
-                value.append(true_count >= gate.k)
+                values.append(true_count >= gate.k)
             case "xor":
-                value.append(true_count % 2 == 1)
-    return value
+                values.append(true_count % 2 == 1)
+    return values
 
 
 def _extract_subcircuit(
     circuit: Circuit, root: int, module_roots: frozenset[int], all_up_values: list[bool]
 ) -> Circuit:
-    inside: set[int] = set()
+    inner_gates: set[int] = set()
     leaves: dict[int, None] = {}
     stack = [root]
     while stack:
         node = stack.pop()
-        if node in inside or node in leaves:
+        if node in inner_gates or node in leaves:
             continue
         if circuit.is_gate(node) and (node == root or node not in module_roots):
-            inside.add(node)
+            inner_gates.add(node)
             stack.extend(abs(arg) for arg in reversed(circuit.gate(node).args))
         else:
             leaves[node] = None
-    number = {node: i + 2 for i, node in enumerate(leaves)}
-    number |= {node: len(leaves) + 2 + i for i, node in enumerate(sorted(inside))}
+    new_number = {node: i + 2 for i, node in enumerate(leaves)}
+    new_number |= {node: len(leaves) + 2 + i for i, node in enumerate(sorted(inner_gates))}
 
     def map_literal(literal: int) -> int:
         node = abs(literal)
         positive = (literal > 0) != (node in leaves and circuit.is_gate(node) and all_up_values[node])
-        return number[node] if positive else -number[node]
+        return new_number[node] if positive else -new_number[node]
 
     gates = tuple(
         circuit.gate(node)._replace(args=tuple(map(map_literal, circuit.gate(node).args)))
-        for node in sorted(inside)
+        for node in sorted(inner_gates)
     )
-    return Circuit(tuple(str(node) for node in leaves), gates, number[root])
+    return Circuit(tuple(str(node) for node in leaves), gates, new_number[root])
 
 
 def compile_module(module: Circuit, limits: SolverLimits) -> tuple[Diagram, tuple[int, ...]]:
@@ -306,9 +313,9 @@ def _build_diagram(module: Circuit, order: tuple[int, ...], budget: int, limits:
     manager = BddManager(len(order), budget, _CACHE_ENTRIES_PER_NODE)
     level = {node: i for i, node in enumerate(order)}
     edges = {TRUE: TRUE_EDGE} | {node: manager.variable(i) for node, i in level.items()}
-    uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
-    uses[abs(module.top)] += 1
-    collect_at = _GC_THRESHOLD_NODES
+    remaining_uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
+    remaining_uses[abs(module.top)] += 1
+    gc_threshold = _GC_THRESHOLD_NODES
 
     def get_edge(literal: int) -> int:
         return edges[literal] if literal > 0 else edges[-literal] ^ 1
@@ -333,12 +340,12 @@ def _build_diagram(module: Circuit, order: tuple[int, ...], budget: int, limits:
                         f"the fault tree is too large to solve exactly within {budget:,} table entries", i
                     ) from None
             for arg in gate.args:
-                uses[abs(arg)] -= 1
-                if not uses[abs(arg)] and module.is_gate(abs(arg)):
+                remaining_uses[abs(arg)] -= 1
+                if not remaining_uses[abs(arg)] and module.is_gate(abs(arg)):
                     edges.pop(abs(arg), None)
-            if manager.nodes > collect_at:
+            if manager.nodes > gc_threshold:
                 edges = dict(zip(edges, manager.collect_garbage(edges.values()), strict=True))
-                collect_at = max(_GC_THRESHOLD_NODES, 2 * manager.nodes)
+                gc_threshold = max(_GC_THRESHOLD_NODES, 2 * manager.nodes)
                 if limits.progress:
                     limits.progress(f"gate {i + 1} of {len(module.gates)}", manager.nodes)
         return manager.extract_diagram(get_edge(module.top))
@@ -355,11 +362,13 @@ def apply_gate(manager: BddManager, op: str, k: int, args: list[int]) -> int:
             a, b = args
             return manager.apply_or(manager.apply_and(a, b ^ 1), manager.apply_and(a ^ 1, b))
         case _:
-            reached = [TRUE_EDGE] + [FALSE_EDGE] * k
+            at_least_edges = [TRUE_EDGE] + [FALSE_EDGE] * k
             for arg in args:
                 for j in range(k, 0, -1):
-                    reached[j] = manager.apply_or(reached[j], manager.apply_and(arg, reached[j - 1]))
-            return reached[k]
+                    at_least_edges[j] = manager.apply_or(
+                        at_least_edges[j], manager.apply_and(arg, at_least_edges[j - 1])
+                    )
+            return at_least_edges[k]
 
 
 class DeadlineWatchdog:
@@ -380,8 +389,8 @@ class DeadlineWatchdog:
 
     def _watch(self) -> None:
         while not self._done.wait(0.05):
-            late = time.monotonic() > self._limits.deadline
-            if late or (self._limits.stop is not None and self._limits.stop.is_set()):
+            is_past_deadline = time.monotonic() > self._limits.deadline
+            if is_past_deadline or (self._limits.stop is not None and self._limits.stop.is_set()):
                 self._manager.stop()
                 return
 

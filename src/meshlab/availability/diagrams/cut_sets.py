@@ -1,4 +1,8 @@
-"""Minimal cut sets of a compiled circuit: count them without enumeration, or list them by probability."""
+"""Count the minimal cut sets of a fault tree without enumerating them, or list them by probability.
+
+A minimal cut set is a set of component failures that causes the top event (the outage) and has no redundant
+member. The argument `down` maps each component to its probability of being down.
+"""
 
 from __future__ import annotations
 
@@ -51,8 +55,8 @@ class CutSets:
     def count(self) -> int:
         """Return the exact number of cut sets without enumerating them."""
         counts: list[int] = [1] * len(self.compiled.events)
-        for part, family in zip(self.compiled.parts, self.families, strict=True):
-            weights = [counts[v] for v in part.variables]
+        for module, family in zip(self.compiled.parts, self.families, strict=True):
+            weights = [counts[v] for v in module.variables]
             estimate = _compute_weighted_sum(family, np.array(weights, np.float64))
             if estimate < _INT64_SAFE_LIMIT:
                 counts.append(int(_compute_weighted_sum(family, np.array(weights, np.int64))))
@@ -63,8 +67,10 @@ class CutSets:
     def rare_event_sum(self, down: Mapping[str, float]) -> float:
         """Return the sum of the cut set probabilities, an upper bound on the top event of a coherent circuit."""
         values = [down.get(name, 0.0) for name in self.compiled.events]
-        for part, family in zip(self.compiled.parts, self.families, strict=True):
-            values.append(float(_compute_weighted_sum(family, np.array([values[v] for v in part.variables]))))
+        for module, family in zip(self.compiled.parts, self.families, strict=True):
+            values.append(
+                float(_compute_weighted_sum(family, np.array([values[v] for v in module.variables])))
+            )
         return values[-1]
 
     def most_probable_first(self, down: Mapping[str, float]) -> Iterator[RankedCutSet]:
@@ -77,55 +83,63 @@ class CutSets:
 
         events = self.compiled.events
         probabilities = [down.get(name, 0.0) for name in events]
-        best: list[NDArray[np.float64]] = []
-        for part, family in zip(self.compiled.parts, self.families, strict=True):
-            out = np.empty(max(family.levels.size, 2))
+        best_products: list[NDArray[np.float64]] = []
+        for module, family in zip(self.compiled.parts, self.families, strict=True):
+            products = np.empty(max(family.levels.size, 2))
             sweep_max_product(
                 family.levels,
                 family.lows,
                 family.highs,
-                np.array([max(probabilities[v], 0.0) for v in part.variables]),
-                out,
+                np.array([max(probabilities[v], 0.0) for v in module.variables]),
+                products,
             )
-            best.append(out)
-            probabilities.append(float(out[family.root]))
+            best_products.append(products)
+            probabilities.append(float(products[family.root]))
         if probabilities[-1] < 0:
             return
-        last = len(self.families) - 1
+        top_index = len(self.families) - 1
         tie_breaker = 0
         heap: list[tuple[float, int, float, tuple[int, ...], tuple[tuple[int, int], ...]]] = [
-            (-probabilities[-1], 0, 1.0, (), ((last, self.families[last].root),))
+            (-probabilities[-1], 0, 1.0, (), ((top_index, self.families[top_index].root),))
         ]
         while heap:
-            _, _, probability, chosen, pending = heappop(heap)
+            _, _, probability, chosen_events, pending = heappop(heap)
             while pending:
-                (i, node), pending = pending[-1], pending[:-1]
+                (module_index, node), pending = pending[-1], pending[:-1]
                 if node == 1:
                     continue
-                family = self.families[i]
+                family = self.families[module_index]
                 low = int(family.lows[node])
-                variable = self.compiled.parts[i].variables[family.levels[node]]
-                best_with = probabilities[variable] * best[i][family.highs[node]]
+                variable = self.compiled.parts[module_index].variables[family.levels[node]]
+                best_with = probabilities[variable] * best_products[module_index][family.highs[node]]
                 other_factors = probability
-                for j, n in pending:
-                    other_factors *= best[j][n]
-                best_without = float(best[i][low])
-                pending_with = (*pending, (i, int(family.highs[node])))
+                for pending_module, pending_node in pending:
+                    other_factors *= best_products[pending_module][pending_node]
+                best_without = float(best_products[module_index][low])
+                pending_with = (*pending, (module_index, int(family.highs[node])))
                 if variable < len(events):
-                    included = (probability * probabilities[variable], (*chosen, variable), pending_with)
+                    included = (
+                        probability * probabilities[variable],
+                        (*chosen_events, variable),
+                        pending_with,
+                    )
                 else:
-                    inner = variable - len(events)
-                    included = (probability, chosen, (*pending_with, (inner, self.families[inner].root)))
+                    inner_index = variable - len(events)
+                    included = (
+                        probability,
+                        chosen_events,
+                        (*pending_with, (inner_index, self.families[inner_index].root)),
+                    )
                 if low == 0:
-                    probability, chosen, pending = included
+                    probability, chosen_events, pending = included
                     continue
-                excluded = (probability, chosen, (*pending, (i, low)))
-                (probability, chosen, pending), deferred = (
+                excluded = (probability, chosen_events, (*pending, (module_index, low)))
+                (probability, chosen_events, pending), deferred = (
                     (included, excluded) if best_with >= best_without else (excluded, included)
                 )
                 tie_breaker += 1
                 heappush(heap, (-other_factors * min(best_with, best_without), tie_breaker, *deferred))
-            yield RankedCutSet(probability, tuple(sorted(events[v] for v in chosen)))
+            yield RankedCutSet(probability, tuple(sorted(events[v] for v in chosen_events)))
 
 
 def minimal_cut_sets(compiled: CompiledCircuit, limits: SolverLimits | None = None) -> CutSets:
@@ -150,15 +164,15 @@ def minimal_cut_sets(compiled: CompiledCircuit, limits: SolverLimits | None = No
     """
     limits = limits or SolverLimits()
     families = []
-    for i, part in enumerate(compiled.parts):
+    for i, module in enumerate(compiled.parts):
         limits.check()
-        top = i == len(compiled.parts) - 1
-        diagram = part.diagram
-        if top and compiled.negated:
+        is_top_module = i == len(compiled.parts) - 1
+        diagram = module.diagram
+        if is_top_module and compiled.negated:
             diagram = Diagram(
                 diagram.levels, diagram.lows, diagram.highs, diagram.root ^ 1, diagram.variables
             )
-        if not part.monotone or (top and compiled.negated):
+        if not module.monotone or (is_top_module and compiled.negated):
             diagram = coherent_hull(diagram, limits)
         families.append(_build_cut_set_family(diagram, limits))
     return CutSets(compiled, tuple(families))
@@ -170,19 +184,21 @@ def coherent_hull(diagram: Diagram, limits: SolverLimits) -> Diagram:
 
     if diagram.root < 2:
         return diagram
-    n = diagram.nodes
+    node_count = diagram.nodes
     manager = BddManager.from_diagram(diagram, limits.max_nodes)
-    reachable = np.zeros((n, 2), np.bool_)
+    reachable = np.zeros((node_count, 2), np.bool_)
     reachable[diagram.root >> 1, diagram.root & 1] = True
     mark_reachable(diagram.lows, diagram.highs, reachable)
-    hull_edges = np.zeros((n, 2), np.int64)
+    hull_edges = np.zeros((node_count, 2), np.int64)
     node = 1
     with DeadlineWatchdog(manager, limits):
-        while node < n:
+        while node < node_count:
             node = int(
-                build_hull(node, n, *manager.nodes_arrays, reachable, hull_edges, *manager.work_arrays)
+                build_hull(
+                    node, node_count, *manager.nodes_arrays, reachable, hull_edges, *manager.work_arrays
+                )
             )
-            if node < n:
+            if node < node_count:
                 manager.handle_status(int(manager.control[3]))
     return manager.extract_diagram(int(hull_edges[diagram.root >> 1, diagram.root & 1]))
 

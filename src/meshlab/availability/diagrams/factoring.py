@@ -1,4 +1,8 @@
-"""Factor common gates out of disjunctions, to avoid large intermediate BDDs."""
+"""Factor common gates out of the OR gates of a fault tree, to avoid large intermediate binary decision diagrams
+(BDDs).
+
+The tree is given as a circuit of numbered nodes. A literal is a node number, negative if the node is negated.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ def factor_circuit(circuit: Circuit) -> Circuit:
     def map_literal(literal: int) -> int:
         return new_literals[literal] if literal > 0 else -new_literals[-literal]
 
-    def is_alternative(arg: int) -> bool:
+    def is_unshared_term(arg: int) -> bool:
         return arg < 0 and circuit.is_gate(-arg) and fanout[-arg] == 1 and circuit.gate(-arg).op == "and"
 
     for node, gate in enumerate(circuit.gates, circuit.first_gate):
@@ -34,9 +38,9 @@ def factor_circuit(circuit: Circuit) -> Circuit:
                 terms = [
                     list(map(map_literal, circuit.gate(-arg).args))
                     for arg in gate.args
-                    if is_alternative(arg)
+                    if is_unshared_term(arg)
                 ]
-                others = [map_literal(arg) for arg in gate.args if not is_alternative(arg)]
+                others = [map_literal(arg) for arg in gate.args if not is_unshared_term(arg)]
                 new_literals[node] = builder.all_of(
                     [*others, *(-literal for literal in _factor_terms(terms, builder))]
                 )
@@ -53,16 +57,18 @@ def _factor_terms(terms: list[Term], builder: CircuitBuilder, depth: int = _MAX_
     counts = Counter(literal for term in terms for literal in term if abs(literal) >= first_gate)
     groups: dict[int, list[Term]] = {}
     for term in terms:
-        commonest = max(term, key=lambda literal: (counts[literal], abs(literal)), default=TRUE)
-        groups.setdefault(commonest, []).append(term)
+        most_common_literal = max(term, key=lambda literal: (counts[literal], abs(literal)), default=TRUE)
+        groups.setdefault(most_common_literal, []).append(term)
     disjuncts: list[int] = []
-    for common, group in groups.items():
-        if len(group) == 1 or not counts[common] or not depth:
+    for common_literal, group in groups.items():
+        if len(group) == 1 or not counts[common_literal] or not depth:
             disjuncts += map(builder.all_of, group)
             continue
-        shared = set(group[0]).intersection(*group)
-        remainders = [[literal for literal in term if literal not in shared] for term in group]
+        shared_literals = set(group[0]).intersection(*group)
+        remainders = [[literal for literal in term if literal not in shared_literals] for term in group]
         disjuncts.append(
-            builder.all_of([*sorted(shared), builder.any_of(_factor_terms(remainders, builder, depth - 1))])
+            builder.all_of(
+                [*sorted(shared_literals), builder.any_of(_factor_terms(remainders, builder, depth - 1))]
+            )
         )
     return disjuncts

@@ -1,4 +1,7 @@
-"""Create additional modules by grouping the unshared arguments of a gate under a new gate."""
+"""Create additional modules in a fault tree by grouping the unshared arguments of a gate under a new gate.
+
+A module is a subtree that shares no event with the rest, so it can be solved separately.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +30,15 @@ def group_private_arguments(circuit: Circuit) -> Circuit:
         node = circuit.first_gate + i
         match gate.op:
             case "and":
-                private = {
+                private_args = {
                     arg
                     for arg in gate.args
                     if fanout[abs(arg)] == 1 and (not circuit.is_gate(abs(arg)) or abs(arg) in module_roots)
                 }
-                if 1 < len(private) < len(gate.args):
-                    group = builder.all_of(map_literal(arg) for arg in gate.args if arg in private)
+                if 1 < len(private_args) < len(gate.args):
+                    group = builder.all_of(map_literal(arg) for arg in gate.args if arg in private_args)
                     new_literals[node] = builder.all_of(
-                        [group, *(map_literal(arg) for arg in gate.args if arg not in private)]
+                        [group, *(map_literal(arg) for arg in gate.args if arg not in private_args)]
                     )
                 else:
                     new_literals[node] = builder.all_of(map(map_literal, gate.args))

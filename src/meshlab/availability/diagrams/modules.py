@@ -1,4 +1,4 @@
-"""Find modules: subcircuits that share no event with the rest and can be solved independently."""
+"""Find the modules of a fault tree: subtrees that share no event with the rest and can be solved independently."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def find_modules(circuit: Circuit) -> frozenset[int]:
     time = 0
     stack: list[tuple[int, bool]] = [(abs(circuit.top), False)]
     while stack:
-        node, leaving = stack.pop()
+        node, is_exit = stack.pop()
         time += 1
         last_visit[node] = time
-        if leaving:
+        if is_exit:
             exit_time[node] = time
             continue
         if node in first_visit:
@@ -36,17 +36,20 @@ def find_modules(circuit: Circuit) -> frozenset[int]:
         if circuit.is_gate(node):
             stack.append((node, True))
             stack.extend((abs(arg), False) for arg in reversed(circuit.gate(node).args))
-    low: dict[int, int] = {}
-    high: dict[int, int] = {}
+    subtree_first_visit: dict[int, int] = {}
+    subtree_last_visit: dict[int, int] = {}
     roots: set[int] = set()
     for node in sorted(first_visit):
         if not circuit.is_gate(node):
-            low[node], high[node] = first_visit[node], last_visit[node]
+            subtree_first_visit[node], subtree_last_visit[node] = first_visit[node], last_visit[node]
             continue
         children = [abs(arg) for arg in circuit.gate(node).args]
-        lowest = min(low[n] for n in children)
-        highest = max(high[n] for n in children)
-        if lowest > first_visit[node] and highest < exit_time[node]:
+        earliest_visit = min(subtree_first_visit[child] for child in children)
+        latest_visit = max(subtree_last_visit[child] for child in children)
+        if earliest_visit > first_visit[node] and latest_visit < exit_time[node]:
             roots.add(node)
-        low[node], high[node] = min(lowest, first_visit[node]), max(highest, last_visit[node])
+        subtree_first_visit[node], subtree_last_visit[node] = (
+            min(earliest_visit, first_visit[node]),
+            max(latest_visit, last_visit[node]),
+        )
     return frozenset(roots)

@@ -1,4 +1,7 @@
-"""Variable-ordering heuristics. The order can change the size of a BDD by many orders of magnitude."""
+"""Heuristics for the order in which a binary decision diagram (BDD) tests the events of a fault tree.
+
+The order can change the size of the BDD by many orders of magnitude.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +34,14 @@ def propose_orders(circuit: Circuit) -> list[tuple[int, ...]]:
     ----------
     Aloul, Markov and Sakallah, FORCE: a fast and easy-to-implement variable-ordering heuristic, GLSVLSI 2003.
     """
-    size = _count_leaves(circuit)
+    leaf_counts = _count_leaves(circuit)
     fanout = Counter(abs(arg) for gate in circuit.gates for arg in gate.args)
     sort_keys: list[Callable[[int], float | tuple[float, float]] | None] = [
         None,
-        lambda node: size[node],
-        lambda node: -size[node],
-        lambda node: (-fanout[node], size[node]),
-        lambda node: (fanout[node], size[node]),
+        lambda node: leaf_counts[node],
+        lambda node: -leaf_counts[node],
+        lambda node: (-fanout[node], leaf_counts[node]),
+        lambda node: (fanout[node], leaf_counts[node]),
     ]
     dfs_orders = [order_depth_first(circuit, key) for key in sort_keys]
     dfs_orders.insert(1, order_depth_first(circuit, None, backwards=True))
@@ -75,8 +78,8 @@ def order_depth_first(
 
 def refine_with_force(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ...]:
     """Run FORCE from `start` and return the order with the smallest total span."""
-    count = circuit.first_gate + len(circuit.gates)
-    initial_position = [0.0] * count
+    node_count = circuit.first_gate + len(circuit.gates)
+    initial_position = [0.0] * node_count
     for i, node in enumerate(start):
         initial_position[node] = i
     edges = []
@@ -88,53 +91,58 @@ def refine_with_force(circuit: Circuit, start: tuple[int, ...]) -> tuple[int, ..
     if not edges:
         return start
     position = np.array(initial_position, float)
-    pins = np.array([pin for edge in edges for pin in edge])
+    edge_members = np.array([member for edge in edges for member in edge])
     lengths = np.array([len(edge) for edge in edges])
     starts = np.cumsum(lengths) - lengths
-    edge_of = np.repeat(np.arange(len(edges)), lengths)
-    degree = np.bincount(pins, minlength=count)
+    edge_by_member = np.repeat(np.arange(len(edges)), lengths)
+    degree = np.bincount(edge_members, minlength=node_count)
     nodes = np.nonzero(degree)[0]
-    best = np.array(start)
-    shortest = np.inf
-    pin_positions = position[pins]
+    best_order = np.array(start)
+    shortest_span = np.inf
+    member_positions = position[edge_members]
     node_degrees = degree[nodes]
     ranks = np.arange(len(nodes))
     previous_order = b""
     for _ in range(_MAX_FORCE_ROUNDS):
-        centre = np.add.reduceat(pin_positions, starts) / lengths
-        target_position = np.bincount(pins, weights=centre[edge_of], minlength=count)[nodes] / node_degrees
+        centre = np.add.reduceat(member_positions, starts) / lengths
+        target_position = (
+            np.bincount(edge_members, weights=centre[edge_by_member], minlength=node_count)[nodes]
+            / node_degrees
+        )
         order = nodes[target_position.argsort(kind="stable")]
         current_order = order.tobytes()
         if previous_order == current_order:
             break
         previous_order = current_order
         position[order] = ranks
-        pin_positions = position[pins]
+        member_positions = position[edge_members]
         span = float(
-            (np.maximum.reduceat(pin_positions, starts) - np.minimum.reduceat(pin_positions, starts)).sum()
+            (
+                np.maximum.reduceat(member_positions, starts) - np.minimum.reduceat(member_positions, starts)
+            ).sum()
         )
-        if span < shortest:
-            best = order
-            shortest = span
-    return tuple(node for node in best.tolist() if node < circuit.first_gate)
+        if span < shortest_span:
+            best_order = order
+            shortest_span = span
+    return tuple(node for node in best_order.tolist() if node < circuit.first_gate)
 
 
 def _count_leaves(circuit: Circuit) -> list[float]:
-    size = [1.0] * circuit.first_gate
+    leaf_counts = [1.0] * circuit.first_gate
     for gate in circuit.gates:
-        size.append(sum(size[abs(arg)] for arg in gate.args))
-    return size
+        leaf_counts.append(sum(leaf_counts[abs(arg)] for arg in gate.args))
+    return leaf_counts
 
 
 def _sum_squared_cut_widths(circuit: Circuit, order: tuple[int, ...]) -> float:
-    lows = [0] * circuit.first_gate
+    first_positions = [0] * circuit.first_gate
     for i, node in enumerate(order):
-        lows[node] = i
-    highs = list(lows)
-    change = [0] * (len(order) + 1)
+        first_positions[node] = i
+    last_positions = list(first_positions)
+    width_changes = [0] * (len(order) + 1)
     for gate in circuit.gates:
-        lows.append(min([lows[abs(arg)] for arg in gate.args]))
-        highs.append(max([highs[abs(arg)] for arg in gate.args]))
-        change[lows[-1]] += 1
-        change[highs[-1]] -= 1
-    return float((np.cumsum(change) ** 2).sum())
+        first_positions.append(min([first_positions[abs(arg)] for arg in gate.args]))
+        last_positions.append(max([last_positions[abs(arg)] for arg in gate.args]))
+        width_changes[first_positions[-1]] += 1
+        width_changes[last_positions[-1]] -= 1
+    return float((np.cumsum(width_changes) ** 2).sum())

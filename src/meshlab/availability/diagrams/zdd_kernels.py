@@ -125,65 +125,65 @@ def _remove_subsumed(
     cache: Array,
     stack: Array,
 ) -> Int:
-    """Return the sets of ZDD `z` that do not satisfy the monotone BDD `f`."""
+    """Return the sets of a ZDD that do not satisfy a monotone BDD."""
     mask = cache.shape[0] - 1
     depth = 0
     stack[0, 0] = z
     stack[0, 1] = f
     stack[0, 2] = 0
     result = np.int64(0)
-    ticks = 0
+    cache_misses = 0
     while depth >= 0:
         stage = stack[depth, 2]
         if stage == 0:
-            a = stack[depth, 0]
-            b = stack[depth, 1]
-            while b > 1 and a > 1 and zdd_levels[a] > bdd_levels[b >> 1]:
-                b = np.int64(bdd_lows[b >> 1])
-            if a == 0 or b == 1:
+            zdd_node = stack[depth, 0]
+            bdd_edge = stack[depth, 1]
+            while bdd_edge > 1 and zdd_node > 1 and zdd_levels[zdd_node] > bdd_levels[bdd_edge >> 1]:
+                bdd_edge = np.int64(bdd_lows[bdd_edge >> 1])
+            if zdd_node == 0 or bdd_edge == 1:
                 result = np.int64(0)
                 depth -= 1
                 continue
-            if b == 0 or a == 1:
-                result = a
+            if bdd_edge == 0 or zdd_node == 1:
+                result = zdd_node
                 depth -= 1
                 continue
-            slot = _hash_slot(np.int64(3), a, b, mask)
-            if cache[slot, 0] == a and cache[slot, 1] == b:
+            slot = _hash_slot(np.int64(3), zdd_node, bdd_edge, mask)
+            if cache[slot, 0] == zdd_node and cache[slot, 1] == bdd_edge:
                 result = np.int64(cache[slot, 2])
                 depth -= 1
                 continue
-            ticks += 1
-            if ticks & 0xFFFF == 0 and control[STOP] != 0:
+            cache_misses += 1
+            if cache_misses & 0xFFFF == 0 and control[STOP] != 0:
                 return np.int64(STOPPED)
-            if zdd_levels[a] == bdd_levels[b >> 1]:
-                low_cofactor = np.int64(bdd_lows[b >> 1])
-                high_cofactor = np.int64(bdd_highs[b >> 1])
+            if zdd_levels[zdd_node] == bdd_levels[bdd_edge >> 1]:
+                low_cofactor = np.int64(bdd_lows[bdd_edge >> 1])
+                high_cofactor = np.int64(bdd_highs[bdd_edge >> 1])
             else:
-                low_cofactor = b
-                high_cofactor = b
-            stack[depth, 0] = a
-            stack[depth, 1] = b
+                low_cofactor = bdd_edge
+                high_cofactor = bdd_edge
+            stack[depth, 0] = zdd_node
+            stack[depth, 1] = bdd_edge
             stack[depth, 2] = 1
             stack[depth, 3] = high_cofactor
             depth += 1
-            stack[depth, 0] = zdd_lows[a]
+            stack[depth, 0] = zdd_lows[zdd_node]
             stack[depth, 1] = low_cofactor
             stack[depth, 2] = 0
         elif stage == 1:
             stack[depth, 4] = result
             stack[depth, 2] = 2
-            a = stack[depth, 0]
+            zdd_node = stack[depth, 0]
             high_cofactor = stack[depth, 3]
             depth += 1
-            stack[depth, 0] = zdd_highs[a]
+            stack[depth, 0] = zdd_highs[zdd_node]
             stack[depth, 1] = high_cofactor
             stack[depth, 2] = 0
         else:
-            a = stack[depth, 0]
-            b = stack[depth, 1]
+            zdd_node = stack[depth, 0]
+            bdd_edge = stack[depth, 1]
             result = _find_or_add_zdd_node(
-                np.int64(zdd_levels[a]),
+                np.int64(zdd_levels[zdd_node]),
                 stack[depth, 4],
                 result,
                 zdd_levels,
@@ -194,9 +194,9 @@ def _remove_subsumed(
             )
             if result < 0:
                 return result
-            slot = _hash_slot(np.int64(3), a, b, mask)
-            cache[slot, 0] = a
-            cache[slot, 1] = b
+            slot = _hash_slot(np.int64(3), zdd_node, bdd_edge, mask)
+            cache[slot, 0] = zdd_node
+            cache[slot, 1] = bdd_edge
             cache[slot, 2] = result
             depth -= 1
     return result

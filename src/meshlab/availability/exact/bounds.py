@@ -1,4 +1,8 @@
-"""Rigorous probability bounds for trees too large to solve exactly, from under- and over-approximating BDDs."""
+"""Rigorous bounds on the failure probability of a fault tree that is too large to solve exactly.
+
+The bounds come from two binary decision diagrams (BDDs) of limited size, which under- and over-approximate the
+tree. A module is a subtree that shares no event with the rest.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,9 @@ _FIRST_SIZE = 60
 _SIZE_GROWTH = 2
 _MAX_ORDERS = 6
 _BUDGET_PER_RETAINED_NODE = 8_000
-"""An order that needs more working nodes than this is abandoned, because trying the next is much faster."""
+"""Working nodes allowed per retained node. A variable order that needs more is abandoned, because trying the
+next is much faster.
+"""
 _TARGET_WIDTH = 1e-9
 
 
@@ -56,8 +62,8 @@ def compute_bounds(circuit: Circuit, down: Mapping[str, float], limits: SolverLi
     the top module may be approximated.
     """
     best = ProbabilityBounds(0.0, 1.0, 0)
-    q = np.array([[down.get(name, 0.0)] for name in circuit.events])
-    bounder = _ModuleBounder(q[:, 0], limits)
+    probabilities = np.array([[down.get(name, 0.0)] for name in circuit.events])
+    bounder = _ModuleBounder(probabilities[:, 0], limits)
     for size, order_index in _iter_attempts(limits.max_nodes):
         if order_index >= bounder.order_count:
             continue
@@ -75,7 +81,7 @@ def compute_bounds(circuit: Circuit, down: Mapping[str, float], limits: SolverLi
         if inner_approximated and not lower.coherent:
             continue
         low, high = sorted(
-            float(evaluate_probabilities(approximation, q)[0]) for approximation in (lower, upper)
+            float(evaluate_probabilities(approximation, probabilities)[0]) for approximation in (lower, upper)
         )
         if low > best.low or high < best.high:
             best = ProbabilityBounds(max(best.low, low), min(best.high, high), size)
@@ -118,11 +124,13 @@ class _ModuleBounder:
             )
         order = self._orders[root][self.order_index % len(self._orders[root])]
         leaves = (int(module.events[node - 2]) for node in order)
-        q = np.array(
+        probabilities = np.array(
             [[self._probabilities[n] if n in self._probabilities else self.down[n - 2]] for n in leaves]
         )
-        diagrams = _build_bounding_diagrams(module, order, q, self.size, self.limits)
-        self._probabilities[root] = sum(evaluate_diagram(diagram, q) for diagram in diagrams) / len(diagrams)
+        diagrams = _build_bounding_diagrams(module, order, probabilities, self.size, self.limits)
+        self._probabilities[root] = sum(
+            evaluate_diagram(diagram, probabilities) for diagram in diagrams
+        ) / len(diagrams)
         return diagrams, order
 
 
@@ -134,9 +142,9 @@ def _build_bounding_diagrams(
     lower_edges = {node: manager.variable(i) for node, i in level.items()}
     upper_edges = dict(lower_edges)
     monotone = is_coherent(module)
-    uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
-    uses[abs(module.top)] += 1
-    collect_at = 40 * size
+    remaining_uses = Counter(abs(arg) for gate in module.gates for arg in gate.args)
+    remaining_uses[abs(module.top)] += 1
+    gc_threshold = 40 * size
 
     def get_edge(literal: int, side: dict[int, int], other: dict[int, int]) -> int:
         return side[literal] if literal > 0 else other[-literal] ^ 1
@@ -163,15 +171,15 @@ def _build_bounding_diagrams(
             lower_edges[node] = manager.approximate(low, size, False, monotone, q)
             upper_edges[node] = manager.approximate(high, size, True, monotone, q)
             for arg in gate.args:
-                uses[abs(arg)] -= 1
-                if not uses[abs(arg)] and module.is_gate(abs(arg)):
+                remaining_uses[abs(arg)] -= 1
+                if not remaining_uses[abs(arg)] and module.is_gate(abs(arg)):
                     lower_edges.pop(abs(arg), None)
                     upper_edges.pop(abs(arg), None)
-            if manager.nodes > collect_at:
+            if manager.nodes > gc_threshold:
                 new_edges = manager.collect_garbage([*lower_edges.values(), *upper_edges.values()])
                 lower_edges = dict(zip(lower_edges, new_edges[: len(lower_edges)], strict=True))
                 upper_edges = dict(zip(upper_edges, new_edges[len(lower_edges) :], strict=True))
-                collect_at = max(40 * size, 2 * manager.nodes)
+                gc_threshold = max(40 * size, 2 * manager.nodes)
         roots = (
             get_edge(module.top, lower_edges, upper_edges),
             get_edge(module.top, upper_edges, lower_edges),
@@ -182,7 +190,11 @@ def _build_bounding_diagrams(
 
 def _bound_xor(manager: BddManager, args: list[tuple[int, int]]) -> tuple[int, int]:
     """Return the lower and upper edge of an XOR gate, given those of its two arguments."""
-    (a, a_up), (b, b_up) = args
-    low = manager.apply_or(manager.apply_and(a, b_up ^ 1), manager.apply_and(b, a_up ^ 1))
-    high = manager.apply_or(manager.apply_and(a_up, b ^ 1), manager.apply_and(b_up, a ^ 1))
+    (left_lower, left_upper), (right_lower, right_upper) = args
+    low = manager.apply_or(
+        manager.apply_and(left_lower, right_upper ^ 1), manager.apply_and(right_lower, left_upper ^ 1)
+    )
+    high = manager.apply_or(
+        manager.apply_and(left_upper, right_lower ^ 1), manager.apply_and(right_upper, left_lower ^ 1)
+    )
     return low, high

@@ -1,4 +1,5 @@
-"""The model counter subprocess. Reads a weighted formula from stdin and prints its probability as the last line.
+"""The subprocess that runs the Ganak model counter for `counting`. It reads a weighted Boolean formula from
+stdin and prints the formula's probability as the last line.
 
 Ganak runs in a separate process because it cannot be interrupted and may use gigabytes of memory.
 """
@@ -22,9 +23,9 @@ def main() -> None:
     counter = WeightedCounter()
     counter.new_vars(request["variables"])
     counter.add_clauses(request["clauses"])
-    for i, q in enumerate(request["q"], 1):
-        counter.set_lit_weight(i, q)
-        counter.set_lit_weight(-i, 1.0 - q)
+    for variable, probability in enumerate(request["q"], 1):
+        counter.set_lit_weight(variable, probability)
+        counter.set_lit_weight(-variable, 1.0 - probability)
     print(repr(counter.count()), flush=True)
 
 

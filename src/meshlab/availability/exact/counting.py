@@ -1,4 +1,5 @@
-"""Exact probabilities by weighted model counting with Ganak, for trees whose BDDs are too large.
+"""Exact fault tree probabilities by weighted model counting with Ganak, for trees whose binary decision
+diagrams (BDDs) are too large.
 
 A BDD uses one variable order on every path. A model counter chooses variables per path, guided by a tree
 decomposition, and solves each independent subproblem once. It yields only the top-event probability, without
@@ -65,14 +66,18 @@ def solve_by_counting(circuit: Circuit, down: Mapping[str, float], limits: Solve
     for root in decomposition.roots:
         module = decomposition.extract_module(root)
         leaves = [int(name) for name in module.events]
-        q = [p_module[n] if n in p_module else down.get(circuit.events[n - 2], 0.0) for n in leaves]
+        probabilities = [
+            p_module[n] if n in p_module else down.get(circuit.events[n - 2], 0.0) for n in leaves
+        ]
         try:
             diagram, order = compile_module(module, bdd_limits)
-            p_module[root] = evaluate_diagram(diagram, np.array([[q[node - 2]] for node in order]))
+            p_module[root] = evaluate_diagram(
+                diagram, np.array([[probabilities[node - 2]] for node in order])
+            )
         except TooManyNodes:
-            p_module[root] = _run_counter(module, q, limits)
-    top = p_module[decomposition.roots[-1]]
-    return 1.0 - top if decomposition.negated else top
+            p_module[root] = _run_counter(module, probabilities, limits)
+    p_top = p_module[decomposition.roots[-1]]
+    return 1.0 - p_top if decomposition.negated else p_top
 
 
 @dataclass

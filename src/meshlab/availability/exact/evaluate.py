@@ -1,4 +1,8 @@
-"""Evaluate probabilities and derivatives on BDDs, for many vectors of event probabilities at once."""
+"""Compute the probability of a fault tree's top event (the outage) and its derivatives from binary decision
+diagrams (BDDs).
+
+Many cases are evaluated at once. `p_down` has one row per basic event and one column per case.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ _TARGET_CELLS = 50_000  # larger blocks are no faster
 
 
 def evaluate_probabilities(compiled: CompiledCircuit, q: NDArray[np.float64]) -> NDArray[np.float64]:
-    """Return the top-event probability for each column of `q` (events x columns).
+    """Return the top-event probability for each column of `p_down`.
 
     Events are independent. A common cause must be modelled as a separate event.
     """
@@ -28,7 +32,7 @@ def evaluate_probabilities(compiled: CompiledCircuit, q: NDArray[np.float64]) ->
 
 
 def evaluate_diagram(diagram: Diagram, q: NDArray[np.float64]) -> float:
-    """Return the probability of one BDD. ``q[i, 0]`` is the probability of variable i."""
+    """Return the probability of one BDD. ``p_down[i, 0]`` is the probability of variable i."""
     from meshlab.availability.diagrams.bdd_kernels import sweep_probabilities
 
     p_true = np.empty((diagram.nodes, 1))
@@ -40,25 +44,25 @@ def evaluate_diagram(diagram: Diagram, q: NDArray[np.float64]) -> float:
 def evaluate_gradient(
     compiled: CompiledCircuit, q: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Return the top-event probability per column, and its gradient with respect to `q` (events x columns).
+    """Return the top-event probability per column, and its gradient with respect to `p_down`.
 
     Each module takes one upward and one downward sweep. Nested modules are combined by the chain rule.
     """
     from meshlab.availability.diagrams.bdd_kernels import sweep_derivatives
 
-    tops = []
-    slopes = []
+    p_top_blocks = []
+    gradient_blocks = []
     for block in _split_into_blocks(compiled, q):
-        top, values, sweeps = _run_forward_pass(compiled, block)
-        slope = np.zeros_like(values)
-        slope[-1] = -1.0 if compiled.negated else 1.0
+        p_top, values, sweeps = _run_forward_pass(compiled, block)
+        gradient = np.zeros_like(values)
+        gradient[-1] = -1.0 if compiled.negated else 1.0
         for i in range(len(compiled.parts) - 1, -1, -1):
-            part = compiled.parts[i]
-            if part.variables:
-                diagram = part.diagram
+            module = compiled.parts[i]
+            if module.variables:
+                diagram = module.diagram
                 p_true, p_false = sweeps[i]
-                out = np.empty((diagram.variables, block.shape[1]))
-                inputs = values[list(part.variables)]
+                module_gradient = np.empty((diagram.variables, block.shape[1]))
+                inputs = values[list(module.variables)]
                 sweep_derivatives(
                     diagram.levels,
                     diagram.lows,
@@ -68,16 +72,16 @@ def evaluate_gradient(
                     p_true,
                     p_false,
                     np.empty_like(p_true),
-                    out,
+                    module_gradient,
                 )
-                slope[list(part.variables)] += out * slope[len(compiled.events) + i]
-        tops.append(top)
-        slopes.append(slope[: len(compiled.events)])
-    return np.concatenate(tops), np.concatenate(slopes, axis=1)
+                gradient[list(module.variables)] += module_gradient * gradient[len(compiled.events) + i]
+        p_top_blocks.append(p_top)
+        gradient_blocks.append(gradient[: len(compiled.events)])
+    return np.concatenate(p_top_blocks), np.concatenate(gradient_blocks, axis=1)
 
 
 def _split_into_blocks(compiled: CompiledCircuit, q: NDArray[np.float64]) -> list[NDArray[np.float64]]:
-    max_nodes = max(part.diagram.nodes for part in compiled.parts)
+    max_nodes = max(module.diagram.nodes for module in compiled.parts)
     width = max(1, min(_MAX_CELLS // max_nodes, max(_TARGET_CELLS // max_nodes, 16)))
     return [np.ascontiguousarray(q[:, i : i + width]) for i in range(0, q.shape[1], width)]
 
@@ -87,19 +91,19 @@ def _run_forward_pass(
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], list[tuple[NDArray[np.float64], NDArray[np.float64]]]]:
     from meshlab.availability.diagrams.bdd_kernels import sweep_probabilities
 
-    count = len(compiled.events)
-    values = np.zeros((count + len(compiled.parts), q.shape[1]))
-    values[:count] = q
+    event_count = len(compiled.events)
+    values = np.zeros((event_count + len(compiled.parts), q.shape[1]))
+    values[:event_count] = q
     sweeps = []
-    top = np.zeros(q.shape[1])
-    for i, part in enumerate(compiled.parts):
-        diagram = part.diagram
+    p_top = np.zeros(q.shape[1])
+    for i, module in enumerate(compiled.parts):
+        diagram = module.diagram
         p_true = np.empty((diagram.nodes, q.shape[1]))
         p_false = np.empty((diagram.nodes, q.shape[1]))
-        inputs = values[list(part.variables)] if part.variables else np.zeros((0, q.shape[1]))
+        inputs = values[list(module.variables)] if module.variables else np.zeros((0, q.shape[1]))
         sweep_probabilities(diagram.levels, diagram.lows, diagram.highs, inputs, p_true, p_false)
         root_true, root_false = (p_false, p_true) if diagram.root & 1 else (p_true, p_false)
-        values[count + i] = root_true[diagram.root >> 1]
-        top = (root_false if compiled.negated else root_true)[diagram.root >> 1].copy()
+        values[event_count + i] = root_true[diagram.root >> 1]
+        p_top = (root_false if compiled.negated else root_true)[diagram.root >> 1].copy()
         sweeps.append((p_true, p_false))
-    return top, values, sweeps
+    return p_top, values, sweeps

@@ -1,4 +1,7 @@
-"""Six component importance measures, computed exactly from BDDs."""
+"""Six measures of how much each component contributes to a fault tree's top event (the outage).
+
+`Importance` defines the measures, and the symbols q, U, U0 and U1 that the code uses.
+"""
 
 from __future__ import annotations
 
@@ -84,27 +87,27 @@ def compute_importance(
 ) -> tuple[float, tuple[Importance, ...]]:
     """Return the top-event probability and each event's importance, most critical first."""
     q = np.array([down.get(name, 0.0) for name in compiled.events])
-    tops, slopes = evaluate_gradient(compiled, q[:, None])
-    total = float(tops[0])
-    birnbaum = slopes[:, 0]
-    u0 = _compute_u0(compiled, q, total, birnbaum)
+    top_probabilities, gradient = evaluate_gradient(compiled, q[:, None])
+    p_top = float(top_probabilities[0])
+    birnbaum = gradient[:, 0]
+    u0 = _compute_u0(compiled, q, p_top, birnbaum)
     shapley_values = compute_shapley_values(compiled, q)
     measures = []
     for i, name in enumerate(compiled.events):
         slope = float(birnbaum[i])
-        u1 = min(max(total + (1 - float(q[i])) * slope, 0.0), 1.0)
+        u1 = min(max(p_top + (1 - float(q[i])) * slope, 0.0), 1.0)
         measures.append(
             Importance(
                 component=name,
                 birnbaum=slope,
-                criticality=float(q[i]) * slope / total if total else 0.0,
-                fussell_vesely=(total - float(u0[i])) / total if total else 0.0,
-                raw=u1 / total if total else 1.0,
-                rrw=total / float(u0[i]) if u0[i] > 0 else (float("inf") if total else 1.0),
-                shapley=float(shapley_values[i]) / total if total else 0.0,
+                criticality=float(q[i]) * slope / p_top if p_top else 0.0,
+                fussell_vesely=(p_top - float(u0[i])) / p_top if p_top else 0.0,
+                raw=u1 / p_top if p_top else 1.0,
+                rrw=p_top / float(u0[i]) if u0[i] > 0 else (float("inf") if p_top else 1.0),
+                shapley=float(shapley_values[i]) / p_top if p_top else 0.0,
             )
         )
-    return total, tuple(sorted(measures, key=lambda i: (-i.criticality, i.component)))
+    return p_top, tuple(sorted(measures, key=lambda i: (-i.criticality, i.component)))
 
 
 def _compute_u0(
@@ -112,11 +115,11 @@ def _compute_u0(
 ) -> NDArray[np.float64]:
     """Return U0 for every event. Re-evaluate the BDD where U - q x birnbaum suffers catastrophic cancellation."""
     u0 = np.clip(total - q * birnbaum, 0.0, 1.0)
-    imprecise = np.nonzero((u0 < _CANCELLATION_THRESHOLD * total) & (q > 0))[0]
-    if imprecise.size:
-        columns = np.repeat(q[:, None], imprecise.size, axis=1)
-        columns[imprecise, np.arange(imprecise.size)] = 0.0
-        u0[imprecise] = evaluate_probabilities(compiled, columns)
+    imprecise_indices = np.nonzero((u0 < _CANCELLATION_THRESHOLD * total) & (q > 0))[0]
+    if imprecise_indices.size:
+        columns = np.repeat(q[:, None], imprecise_indices.size, axis=1)
+        columns[imprecise_indices, np.arange(imprecise_indices.size)] = 0.0
+        u0[imprecise_indices] = evaluate_probabilities(compiled, columns)
     return u0
 
 
@@ -134,8 +137,8 @@ def compute_shapley_values(compiled: CompiledCircuit, q: NDArray[np.float64]) ->
     values = np.zeros_like(q)
     for points in _QUADRATURE_POINTS:
         abscissas, weight = _gauss_legendre(points)
-        _, slopes = evaluate_gradient(compiled, q[:, None] * (abscissas + 1) / 2)
-        values = q * (slopes @ weight) / 2
+        _, gradient = evaluate_gradient(compiled, q[:, None] * (abscissas + 1) / 2)
+        values = q * (gradient @ weight) / 2
         if abs(values.sum() - expected_sum) <= _SHAPLEY_TOLERANCE * abs(expected_sum) or 2 * points > len(q):
             break
     return values

@@ -1,4 +1,6 @@
-"""Outage frequency, and the reliability of a service over a mission that starts with all components up."""
+"""Outage frequency, and the reliability of a service over a mission: a finite period that starts with all
+components up.
+"""
 
 from __future__ import annotations
 
@@ -52,19 +54,19 @@ def analyse_mission(
     times = np.append((abscissas + 1) / 2 * seconds, seconds)
     never_fails = ComponentRates(0.0, 1.0)
     event_rates = [rates.get(name, never_fails) for name in compiled.events]
-    q = np.array([[rate.unavailability_at(float(t)) for t in times] for rate in event_rates]).reshape(
+    p_down = np.array([[rate.unavailability_at(float(t)) for t in times] for rate in event_rates]).reshape(
         len(event_rates), len(times)
     )
-    tops, slopes = evaluate_gradient(compiled, q)
+    service_unavailability, birnbaum = evaluate_gradient(compiled, p_down)
     failure_rates = np.array([rate.failure_rate for rate in event_rates])
-    intensity = (slopes * failure_rates[:, None] * (1 - q)).sum(axis=0)
+    intensity = (birnbaum * failure_rates[:, None] * (1 - p_down)).sum(axis=0)
     outages = float((intensity[:-1] * weight).sum() * seconds / 2)
-    initially_down = float(evaluate_probabilities(compiled, np.zeros((len(event_rates), 1)))[0])
+    p_initially_down = float(evaluate_probabilities(compiled, np.zeros((len(event_rates), 1)))[0])
     return Mission(
         seconds=seconds,
-        unavailability=float(tops[-1]),
+        unavailability=float(service_unavailability[-1]),
         expected_outages=outages,
-        unreliability=(float(tops.max()), min(1.0, initially_down + outages)),
+        unreliability=(float(service_unavailability.max()), min(1.0, p_initially_down + outages)),
     )
 
 
@@ -72,6 +74,8 @@ def outages_per_second(compiled: CompiledCircuit, rates: Mapping[str, ComponentR
     """Return the steady-state failure frequency of a coherent structure."""
     never_fails = ComponentRates(0.0, 1.0)
     event_rates = [rates.get(name, never_fails) for name in compiled.events]
-    q = np.array([rate.unavailability for rate in event_rates])
-    _, slopes = evaluate_gradient(compiled, q[:, None])
-    return float((slopes[:, 0] * np.array([rate.failure_rate for rate in event_rates]) * (1 - q)).sum())
+    p_down = np.array([rate.unavailability for rate in event_rates])
+    _, birnbaum = evaluate_gradient(compiled, p_down[:, None])
+    return float(
+        (birnbaum[:, 0] * np.array([rate.failure_rate for rate in event_rates]) * (1 - p_down)).sum()
+    )

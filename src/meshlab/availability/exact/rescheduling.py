@@ -1,8 +1,8 @@
-"""The condition that an ordinary workload has enough ready pods, including rescheduled ones.
+"""Build the Boolean formula for "an application has enough ready pods", counting pods that Kubernetes reschedules.
 
-Bin packing has no compact formula. Instead, the scheduler is run for the failures that dominate downtime: each single
-machine, host, zone, site and group, and the pairs of `_pairs`. Any other combination needs only that spare nodes, which
-had room before the failure, are running.
+Bin packing has no compact formula. Instead, the scheduler is run for the failures that dominate downtime: each
+single failure domain (machine, host, zone, site or group), and selected pairs of domains. Any other combination
+requires only that spare nodes, which had capacity before the failure, are running.
 """
 
 from __future__ import annotations
@@ -54,15 +54,19 @@ class Rescheduling:
     def pods_ready(self, workload: Workload) -> Formula:
         """Return the condition that `min_ready` pods of a workload are ready."""
         pod_nodes = self._sort_by_domain(filter(None, self.nodes[workload.name]))
-        needed = required_pods(workload, len(self.nodes[workload.name]))
-        ready = at_least(needed, map(self._conditions.running, pod_nodes))
-        if not find_failover_blocker(workload) and 0 < needed <= len(pod_nodes):
+        required_count = required_pods(workload, len(self.nodes[workload.name]))
+        ready = at_least(required_count, map(self._conditions.running, pod_nodes))
+        if not find_failover_blocker(workload) and 0 < required_count <= len(pod_nodes):
             seconds = replacement_seconds(workload)
-            elapsed = at_least(
-                needed, (self._build_delay_condition(pod_node, seconds) for pod_node in pod_nodes)
+            delay_elapsed = at_least(
+                required_count, (self._build_delay_condition(pod_node, seconds) for pod_node in pod_nodes)
             )
             replaced = all_of(
-                [self._control_plane, elapsed, *self._build_capacity_conditions(workload, pod_nodes, needed)]
+                [
+                    self._control_plane,
+                    delay_elapsed,
+                    *self._build_capacity_conditions(workload, pod_nodes, required_count),
+                ]
             )
             ready = any_of([ready, replaced])
         return all_of(
@@ -74,9 +78,9 @@ class Rescheduling:
 
     def _build_delay_condition(self, machine: str, seconds: int) -> Formula:
         if (machine, seconds) not in self._elapsed:
-            rated = (name for name in self._domains[machine] if self._topology[name].reliability)
+            fallible_domains = (name for name in self._domains[machine] if self._topology[name].reliability)
             self._elapsed[machine, seconds] = all_of(
-                any_of([Works(name), Works(delay_event(name, seconds))]) for name in rated
+                any_of([Works(name), Works(delay_event(name, seconds))]) for name in fallible_domains
             )
         return self._elapsed[machine, seconds]
 
@@ -84,43 +88,52 @@ class Rescheduling:
         self, workload: Workload, pod_nodes: Sequence[str], needed: int
     ) -> list[Formula]:
         """Return the conditions under which the replacement pods fit on the surviving nodes."""
-        slots, choices = self._count_slots(workload, pod_nodes, needed)
-        singles = dict.fromkeys((name,) for pod_node in pod_nodes for name in self._domains[pod_node])
+        slots, feasible_count = self._count_slots(workload, pod_nodes, needed)
+        single_failures = dict.fromkeys((name,) for pod_node in pod_nodes for name in self._domains[pod_node])
         current_nodes = tuple(dict.fromkeys(pod_nodes))
-        blocked: list[Failure] = []
-        for failure in (*singles, *self._pairs, *([current_nodes] if len(current_nodes) == 2 else [])):
-            lost = self._get_affected_machines(failure)
-            survivors = [pod_node for pod_node in pod_nodes if pod_node not in lost]
+        fatal_failures: list[Failure] = []
+        for failure in (
+            *single_failures,
+            *self._pairs,
+            *([current_nodes] if len(current_nodes) == 2 else []),
+        ):
+            lost_machines = self._get_affected_machines(failure)
+            survivors = [pod_node for pod_node in pod_nodes if pod_node not in lost_machines]
             if len(survivors) >= needed or any(
-                self._get_affected_machines(known) <= lost for known in blocked
+                self._get_affected_machines(fatal_failure) <= lost_machines
+                for fatal_failure in fatal_failures
             ):
                 continue
-            covered = sum(count for name, count in slots.items() if name not in lost) >= needed
-            competing = self._count_contended_nodes(failure)
-            if competing is None or (covered and choices > competing):
+            has_enough_slots = (
+                sum(count for name, count in slots.items() if name not in lost_machines) >= needed
+            )
+            contended_count = self._count_contended_nodes(failure)
+            if contended_count is None or (has_enough_slots and feasible_count > contended_count):
                 continue
-            outcome = self._simulate_failover(lost)
+            outcome = self._simulate_failover(lost_machines)
             if workload.name in outcome.unavailable:
-                blocked.append(failure)
-            elif not covered:
+                fatal_failures.append(failure)
+            elif not has_enough_slots:
                 slots |= Counter([*survivors, *outcome.targets[workload.name]][:needed])
         for name in slots.keys() - self._ready.keys():
             self._ready[name] = node_ready(self._conditions, name)
-        spare = at_least(needed, (self._ready[name] for name in self._sort_by_domain(slots.elements())))
-        return [spare, *map(self._build_no_failure_condition, blocked)]
+        spare_nodes_ready = at_least(
+            needed, (self._ready[name] for name in self._sort_by_domain(slots.elements()))
+        )
+        return [spare_nodes_ready, *map(self._build_no_failure_condition, fatal_failures)]
 
     def _count_contended_nodes(self, failure: Failure) -> float | None:
         """Return an upper bound on the nodes that a failure removes or fills, or None if it stops the control plane."""
         if failure not in self._competition:
-            lost = self._get_affected_machines(failure)
+            lost_machines = self._get_affected_machines(failure)
             state = self._state
-            nodes = sum(1 + len(state.pods[state.cluster.node_index[name]]) for name in lost)
-            works = self._critical.isdisjoint(failure) or holds(
+            nodes = sum(1 + len(state.pods[state.cluster.node_index[name]]) for name in lost_machines)
+            control_plane_works = self._critical.isdisjoint(failure) or holds(
                 self._control_plane, dict.fromkeys(failure, False)
             )
-            if not works:
+            if not control_plane_works:
                 self._competition[failure] = None
-            elif self._failover.find_eviction_suspended_nodes(lost):
+            elif self._failover.find_eviction_suspended_nodes(lost_machines):
                 self._competition[failure] = np.inf
             else:
                 self._competition[failure] = nodes
@@ -132,8 +145,10 @@ class Rescheduling:
         for name in failure:
             machines = self._get_affected_machines((name,))
             domains = self._domains[self._topology.machines_in(name)[0].name]
-            containing = (d for d in domains if d == name or machines <= self._get_affected_machines((d,)))
-            options.append(all_of(map(Works, containing)))
+            enclosing_domains = (
+                d for d in domains if d == name or machines <= self._get_affected_machines((d,))
+            )
+            options.append(all_of(map(Works, enclosing_domains)))
         return any_of(options)
 
     def _count_slots(
@@ -146,10 +161,14 @@ class Rescheduling:
         """
         state = self._state
         cluster = self._state.cluster
-        w = cluster.workload_index[workload.name]
-        bound = {(w, replica): node for replica, node in enumerate(state.where[w]) if node >= 0}
-        pods = list(bound)
-        current_nodes = sorted(set(bound.values()))
+        workload_index = cluster.workload_index[workload.name]
+        node_by_pod = {
+            (workload_index, replica): node
+            for replica, node in enumerate(state.where[workload_index])
+            if node >= 0
+        }
+        pods = list(node_by_pod)
+        current_nodes = sorted(set(node_by_pod.values()))
         for pod in pods:
             state.remove(pod)
         feasible = state.feasible(pods[0])
@@ -166,13 +185,13 @@ class Rescheduling:
             for pod in pods[:count]:
                 state.remove(pod)
             slots[cluster.names[node]] = max(count, pod_nodes.count(cluster.names[node]))
-        for pod, node in bound.items():
+        for pod, node in node_by_pod.items():
             state.bind(pod, node)
-        template = cluster.templates[w]
-        coupled = (
+        template = cluster.templates[workload_index]
+        has_cross_node_constraints = (
             template.affinity or template.spread or not all(d.per_node for d in template.exclusions.values())
         )
-        return slots, 0 if coupled else int(np.count_nonzero(feasible))
+        return slots, 0 if has_cross_node_constraints else int(np.count_nonzero(feasible))
 
     @cached_property
     def _interleaved_nodes(self) -> np.typing.NDArray[np.intp]:
@@ -205,13 +224,16 @@ class Rescheduling:
         """The failures that take each workload down because its pods are preempted by rescheduled ones."""
         failures: dict[str, list[Failure]] = {}
         if len(self._state.cluster.priorities) > 1:
-            singles = dict.fromkeys((name,) for names in self._domains.values() for name in names)
-            for failure in (*singles, *self._pairs):
+            single_failures = dict.fromkeys((name,) for names in self._domains.values() for name in names)
+            for failure in (*single_failures, *self._pairs):
                 if self._count_contended_nodes(failure) is None:
                     continue
-                lost = self._get_affected_machines(failure)
-                for name in self._simulate_failover(lost).unavailable:
-                    if self._count_surviving_pods(name, lost) >= self._topology.workload(name).min_ready:
+                lost_machines = self._get_affected_machines(failure)
+                for name in self._simulate_failover(lost_machines).unavailable:
+                    if (
+                        self._count_surviving_pods(name, lost_machines)
+                        >= self._topology.workload(name).min_ready
+                    ):
                         failures.setdefault(name, []).append(failure)
         return failures
 
@@ -225,18 +247,18 @@ class Rescheduling:
 
     def _simulate_failover(self, lost: frozenset[str]) -> _FailoverOutcome:
         if lost not in self._outcomes:
-            suspended = self._failover.find_eviction_suspended_nodes(lost)
+            eviction_suspended_nodes = self._failover.find_eviction_suspended_nodes(lost)
             targets: dict[str, list[str]] = {
-                w: [] for m in suspended for w in self._failover.initial.pods_on(m)
+                w: [] for m in eviction_suspended_nodes for w in self._failover.initial.pods_on(m)
             }
-            preempted: Counter[str] = Counter()
+            preempted_counts: Counter[str] = Counter()
             for move in self._failover.reschedule(lost).moves:
                 targets.setdefault(move.workload, []).extend([move.target] if move.target else [])
-                preempted[move.workload] += move.source not in lost
+                preempted_counts[move.workload] += move.source not in lost
             unavailable = {
                 name
-                for name, moved in targets.items()
-                if self._count_surviving_pods(name, lost) - preempted[name] + len(moved)
+                for name, target_nodes in targets.items()
+                if self._count_surviving_pods(name, lost) - preempted_counts[name] + len(target_nodes)
                 < self._topology.workload(name).min_ready
             }
             self._outcomes[lost] = _FailoverOutcome(unavailable, targets)

@@ -1,4 +1,9 @@
-"""Exact availability of a cluster's services, with minimal cut sets, importance measures and uncertainty."""
+"""Exact availability of a cluster's services, with minimal cut sets, importance measures and uncertainty.
+
+A minimal cut set is a combination of component failures that takes a service down and has no redundant member.
+A shape is a service's formula with its component names replaced by numbers, which lets similar workloads share
+one solution.
+"""
 
 from __future__ import annotations
 
@@ -178,11 +183,11 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
             f"so the downtime of {join_truncated(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
             "for example `fails: 0.5/y` and `repair: 30m`."
         )
-    if perfect := [
+    if always_up := [
         name for name, result in answers.items() if not result.unavailability and not result.unrated
     ]:
         notes.append(
-            f"No downtime for {join_truncated(perfect)}: the spec sets failure rates or repair times to zero."
+            f"No downtime for {join_truncated(always_up)}: the spec sets failure rates or repair times to zero."
         )
     if always_down := [name for name, result in answers.items() if result.unavailability == 1]:
         notes.append(
@@ -212,12 +217,12 @@ class _ServiceSolver:
         self._applications = {workload.name for workload in topology.applications}
         self._unrated = {component.name for component in topology if component.reliability is None}
         classes: dict[object, int] = {}
-        data: dict[str, object] = {
+        rate_parameters: dict[str, object] = {
             **self._rates,
             **{c.name: (c.reliability, c.source) for c in topology if c.reliability},
         }
         self._rate_class = {
-            name: classes.setdefault(parameters, len(classes)) for name, parameters in data.items()
+            name: classes.setdefault(parameters, len(classes)) for name, parameters in rate_parameters.items()
         }
         self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
         self._solved: dict[
@@ -227,12 +232,17 @@ class _ServiceSolver:
     @cached_property
     def _shapes(self) -> ShapeCompiler:
         topology = self._topology
-        shared = _order_by_location(topology, list_events(control_plane_formula(topology)))
-        first = [name for kind in ("site", "zone") for name in shared if topology[name].kind == kind]
-        last = [name for name in shared if name not in first]
+        shared_components = _order_by_location(topology, list_events(control_plane_formula(topology)))
+        leading_components = [
+            name for kind in ("site", "zone") for name in shared_components if topology[name].kind == kind
+        ]
+        trailing_components = [name for name in shared_components if name not in leading_components]
         delays = sorted({replacement_seconds(workload) for workload in topology.applications})
         return ShapeCompiler(
-            first, last, len(topology.components), [delay_event("", d).strip() for d in delays]
+            leading_components,
+            trailing_components,
+            len(topology.components),
+            [delay_event("", d).strip() for d in delays],
         )
 
     def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
@@ -252,7 +262,7 @@ class _ServiceSolver:
             for measure in result.importance
         )
         importance_limit = self._top if service in self._applications and not detailed else None
-        fatal = restore_names(result.single_points_of_failure)
+        single_points = restore_names(result.single_points_of_failure)
         return replace(
             result,
             service=service,
@@ -266,30 +276,32 @@ class _ServiceSolver:
                 )
             ),
             unrated=tuple(name for name in restore_names(used_events) if name in self._unrated),
-            single_points_of_failure=tuple(sorted(fatal, key=lambda e: (-self._down.get(e, 0.0), e))),
+            single_points_of_failure=tuple(sorted(single_points, key=lambda e: (-self._down.get(e, 0.0), e))),
         )
 
     def _evaluate(self, service: str, shape: Formula, names: Mapping[str, str]) -> ServiceAvailability:
         if shape not in self._structures:
-            cuts = minimal_cut_sets(self._compile(service, shape))
-            self._structures[shape] = cuts, cuts.count(), tuple(find_single_points(shape))
-        cuts, count, fatal = self._structures[shape]
-        diagrams = cuts.compiled
-        original = {event: names.get(event, event) for event in diagrams.events}
-        known = {event: self._rates[name] for event, name in original.items() if name in self._rates}
-        down = to_unavailabilities(known)
-        total, importance = compute_importance(diagrams, down)
-        draws = np.array([self._draws.get(name, self._zero_draws) for name in original.values()])
+            cut_sets = minimal_cut_sets(self._compile(service, shape))
+            self._structures[shape] = cut_sets, cut_sets.count(), tuple(find_single_points(shape))
+        cut_sets, count, single_points = self._structures[shape]
+        diagrams = cut_sets.compiled
+        original_names = {event: names.get(event, event) for event in diagrams.events}
+        event_rates = {
+            event: self._rates[name] for event, name in original_names.items() if name in self._rates
+        }
+        p_down = to_unavailabilities(event_rates)
+        unavailability, importance = compute_importance(diagrams, p_down)
+        draws = np.array([self._draws.get(name, self._zero_draws) for name in original_names.values()])
         return ServiceAvailability(
             service=service,
-            unavailability=total,
-            interval=_compute_interval(diagrams, draws.reshape(-1, self._zero_draws.size), total),
+            unavailability=unavailability,
+            interval=_compute_interval(diagrams, draws.reshape(-1, self._zero_draws.size), unavailability),
             cut_set_count=count,
-            cut_sets=tuple(islice(cuts.most_probable_first(down), self._top)),
+            cut_sets=tuple(islice(cut_sets.most_probable_first(p_down), self._top)),
             importance=importance,
-            outages_per_year=outages_per_second(diagrams, known) * _SECONDS_PER_YEAR,
-            mission=None if self._seconds is None else analyse_mission(diagrams, known, self._seconds),
-            single_points_of_failure=fatal,
+            outages_per_year=outages_per_second(diagrams, event_rates) * _SECONDS_PER_YEAR,
+            mission=None if self._seconds is None else analyse_mission(diagrams, event_rates, self._seconds),
+            single_points_of_failure=single_points,
         )
 
     def _compile(self, service: str, formula: Formula) -> CompiledCircuit:
@@ -307,8 +319,10 @@ class _ServiceSolver:
                     f"{service} is too large to solve exactly: it depends on too many pods that share nodes. "
                     "Shorten its `needs`, select another service, or use `simulate`"
                 ) from None
-        stretched = len({machine.place for machine in topology.control_plane}) > _MAX_HEURISTIC_LOCATIONS
-        if not stretched or getattr(topology[service], "role", "") != "mesh":
+        spans_many_locations = (
+            len({machine.place for machine in topology.control_plane}) > _MAX_HEURISTIC_LOCATIONS
+        )
+        if not spans_many_locations or getattr(topology[service], "role", "") != "mesh":
             return compile_service(formula)
         try:
             return compile_in_order(
@@ -334,10 +348,10 @@ def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
             rank.setdefault(name, i)
 
     def position(name: str) -> tuple[int, int, int]:
-        part = topology[name]
-        endpoints = (part.a, part.b) if isinstance(part, Link) else (name, name)
-        near, far = sorted(rank.get(endpoint, -1) for endpoint in endpoints)
-        return far if far >= len(topology.control_plane) else -1, near, far
+        component = topology[name]
+        endpoints = (component.a, component.b) if isinstance(component, Link) else (name, name)
+        lower_rank, higher_rank = sorted(rank.get(endpoint, -1) for endpoint in endpoints)
+        return higher_rank if higher_rank >= len(topology.control_plane) else -1, lower_rank, higher_rank
 
     return sorted(names, key=position)
 
@@ -345,8 +359,8 @@ def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
 def _compute_interval(
     diagrams: CompiledCircuit, draws: NDArray[np.float64], total: float
 ) -> tuple[float, float]:
-    certain = (draws == draws[:, :1]).all()
+    has_no_uncertainty = (draws == draws[:, :1]).all()
     low, high = np.quantile(
-        evaluate_probabilities(diagrams, draws[:, :1] if certain else draws), [0.05, 0.95]
+        evaluate_probabilities(diagrams, draws[:, :1] if has_no_uncertainty else draws), [0.05, 0.95]
     )
     return min(float(low), total), max(float(high), total)

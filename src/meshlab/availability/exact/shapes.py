@@ -1,4 +1,8 @@
-"""Reduce formulas that differ only in event names to one shape, so that one solution serves many workloads."""
+"""Let many workloads share one availability solution.
+
+The shape of a Boolean availability formula is that formula with its component names replaced by numbers.
+Formulas with the same shape need only one binary decision diagram (BDD).
+"""
 
 from __future__ import annotations
 
@@ -19,8 +23,9 @@ _MAX_NODES = 400_000
 class ShapeCompiler:
     """Numbers the components in formulas in order of appearance, and compiles the result.
 
-    The components in `first` and `last` are common to all formulas. They keep their names, and come before and after
-    the at most `count` numbered ones in the diagrams. An event named ``COMPONENT SUFFIX`` stays next to its component.
+    The components in `leading_names` and `trailing_names` are common to all formulas. They keep their names,
+    and come before and after the numbered ones in the diagrams. An event named ``COMPONENT SUFFIX`` stays next
+    to its component.
     """
 
     def __init__(
@@ -36,31 +41,31 @@ class ShapeCompiler:
     def canonicalize(self, formula: Formula) -> tuple[Formula, dict[str, str]]:
         """Return the formula with numbered events, and the original name of each."""
         numbers: dict[str, int] = {}
-        numbered: dict[str, Works] = {}
+        numbered_events: dict[str, Works] = {}
         gates: dict[Formula, Formula] = {}
 
         def rename_events(node: Formula) -> Formula:
             if isinstance(node, Works):
-                if node.name not in numbered:
+                if node.name not in numbered_events:
                     component, space, suffix = node.name.partition(" ")
                     if component in self._shared:
                         return node
                     index = numbers.setdefault(component, len(numbers))
-                    numbered[node.name] = Works(f"#{index}{space}{suffix}")
-                return numbered[node.name]
+                    numbered_events[node.name] = Works(f"#{index}{space}{suffix}")
+                return numbered_events[node.name]
             if node in self._unchanged:
                 return node
             if (gate := gates.get(node)) is None:
-                parts = tuple(map(rename_events, node.parts))
-                if parts == node.parts:
+                operands = tuple(map(rename_events, node.parts))
+                if operands == node.parts:
                     self._unchanged.add(node)
                     return node
                 gate = gates[node] = (
-                    AtLeast(node.k, parts) if isinstance(node, AtLeast) else type(node)(parts)
+                    AtLeast(node.k, operands) if isinstance(node, AtLeast) else type(node)(operands)
                 )
             return gate
 
-        return rename_events(formula), {number.name: name for name, number in numbered.items()}
+        return rename_events(formula), {number.name: name for name, number in numbered_events.items()}
 
     def compile(self, shape: Formula) -> CompiledCircuit:
         """Return the diagram of "the shape is false", reusing the gates of earlier shapes.
@@ -76,10 +81,10 @@ class ShapeCompiler:
         diagram = self._manager.extract_diagram(self._build_edge(self._manager, shape) ^ 1)
         names = tuple(sorted(list_events(shape), key=self._get_level))
         levels = np.searchsorted([*map(self._get_level, names)], diagram.levels).astype(np.int32)
-        part = CompiledModule(
+        module = CompiledModule(
             replace(diagram, levels=levels, variables=len(names)), tuple(range(len(names))), True
         )
-        return CompiledCircuit(names, (part,), False, True)
+        return CompiledCircuit(names, (module,), False, True)
 
     def _get_level(self, event: str) -> int:
         component, _, suffix = event.partition(" ")
@@ -90,13 +95,15 @@ class ShapeCompiler:
             if isinstance(node, Works):
                 edge = manager.variable(self._get_level(node.name)) ^ 1
             else:
-                k = get_threshold(node)
-                parts = [self._build_edge(manager, part) for part in reversed(node.parts)]
-                if not parts:
-                    edge = FALSE_EDGE if k else TRUE_EDGE
-                elif k == 1:
-                    edge = apply_gate(manager, "and", 0, [part ^ 1 for part in parts]) ^ 1
+                threshold = get_threshold(node)
+                operands = [self._build_edge(manager, operand) for operand in reversed(node.parts)]
+                if not operands:
+                    edge = FALSE_EDGE if threshold else TRUE_EDGE
+                elif threshold == 1:
+                    edge = apply_gate(manager, "and", 0, [operand ^ 1 for operand in operands]) ^ 1
                 else:
-                    edge = apply_gate(manager, "and" if k == len(parts) else "atleast", k, parts)
+                    edge = apply_gate(
+                        manager, "and" if threshold == len(operands) else "atleast", threshold, operands
+                    )
             self._edges[node] = edge
         return edge

@@ -1,4 +1,8 @@
-"""Solve one fault tree for its probability, cut set count and importance, falling back to bounds if necessary."""
+"""Solve one fault tree for its failure probability, its number of minimal cut sets and the importance of its events.
+
+The tree is compiled to binary decision diagrams (BDDs). If they grow too large, the result comes from a model
+counter (see `counting`) or is only a pair of bounds.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ from meshlab.model.extras import install_command
 DEFAULT_TIMEOUT_S = 60.0
 _BDD_TIME_FRACTION = 0.5
 _MAX_HULL_NODES = 1_500_000
-"""Nodes that a coherent hull may add to those of the BDD."""
+"""Extra BDD nodes allowed for the coherent hull, the monotone approximation of a tree that contains negations."""
 _MIN_HULL_TIME_S = 1.0
 _ROUNDING_TOLERANCE = 1e-9
 
@@ -88,13 +92,13 @@ def solve(
     may take as long as compilation did, or one second if that is longer.
     """
     start = time.monotonic()
-    down = tree.events
+    p_down = tree.events
     circuit = tree.circuit()
     limits = SolverLimits(max_nodes, start + _BDD_TIME_FRACTION * timeout, None, progress)
     try:
         diagrams = compile_circuit(circuit, limits)
     except (SolverStopped, TooManyNodes):
-        result = _solve_large_tree(circuit, down, SolverLimits(max_nodes, start + timeout, None, progress))
+        result = _solve_large_tree(circuit, p_down, SolverLimits(max_nodes, start + timeout, None, progress))
         return replace(result, file=str(file), top=tree.top, elapsed_s=time.monotonic() - start)
     if not diagrams.coherent:
         now = time.monotonic()
@@ -103,9 +107,9 @@ def solve(
     with ThreadPoolExecutor(1, "cut sets") as pool:  # both tasks release the GIL
         try:
             count_limits = SolverLimits(max_nodes, start + timeout, cancel, progress)
-            counting = pool.submit(_count_cut_sets, diagrams, count_limits) if cut_sets else None
-            probability, importance = compute_importance(diagrams, down)
-            count = counting.result() if counting else None
+            count_future = pool.submit(_count_cut_sets, diagrams, count_limits) if cut_sets else None
+            probability, importance = compute_importance(diagrams, p_down)
+            count = count_future.result() if count_future else None
         finally:
             cancel.set()
     return FaultTreeResult(
@@ -135,21 +139,21 @@ def _solve_large_tree(circuit: Circuit, down: Mapping[str, float], limits: Solve
             compute_bounds(circuit, down, limits), f"{INSTALL_HINT}: {install_command('counting')}"
         )
     with ThreadPoolExecutor(1, "counter") as pool:
-        exact = pool.submit(solve_by_counting, circuit, down, replace(limits, stop=cancel))
-        exact.add_done_callback(on_counter_done)
+        probability_future = pool.submit(solve_by_counting, circuit, down, replace(limits, stop=cancel))
+        probability_future.add_done_callback(on_counter_done)
         try:
-            proven = compute_bounds(circuit, down, replace(limits, progress=None, stop=counter_succeeded))
-            probability = exact.result()
+            bounds = compute_bounds(circuit, down, replace(limits, progress=None, stop=counter_succeeded))
+            probability = probability_future.result()
         except SolverStopped:
-            return _to_bounds_result(proven, "a longer timeout may give the exact probability")
+            return _to_bounds_result(bounds, "a longer timeout may give the exact probability")
         except CounterFailed as error:
-            return _to_bounds_result(proven, str(error))
+            return _to_bounds_result(bounds, str(error))
         finally:
             cancel.set()
-    if not proven.low * (1 - _ROUNDING_TOLERANCE) <= probability <= proven.high * (1 + _ROUNDING_TOLERANCE):
+    if not bounds.low * (1 - _ROUNDING_TOLERANCE) <= probability <= bounds.high * (1 + _ROUNDING_TOLERANCE):
         raise MeshlabError(
-            f"internal error: the computed probability {probability!r} is outside the proven bounds {proven.low!r} to "
-            f"{proven.high!r}; please report this with the fault tree"
+            f"internal error: the computed probability {probability!r} is outside the proven bounds {bounds.low!r} to "
+            f"{bounds.high!r}; please report this with the fault tree"
         )
     return FaultTreeResult(
         "", "", probability, (probability, probability), None, (), 0.0, "exact, probability only"

@@ -1,4 +1,7 @@
-"""The structure function: the service definitions of `model.serving` as formulas over working components."""
+"""Express each service as a Boolean formula that is true when enough of its components work.
+
+Reliability theory calls this the structure function. The rules themselves are defined in `model.serving`.
+"""
 
 from __future__ import annotations
 
@@ -42,9 +45,12 @@ class _FormulaBuilder(Conditions[Formula]):
         return self._running[machine]
 
     def _list_failure_domains(self, machine: str) -> tuple[str, ...]:
-        m = self.topology.machine(machine)
+        machine_spec = self.topology.machine(machine)
         groups = (name for name, members in self._groups.items() if machine in members)
-        return (*filter(None, (m.name, m.host, m.zone, m.site)), *groups)
+        return (
+            *filter(None, (machine_spec.name, machine_spec.host, machine_spec.zone, machine_spec.site)),
+            *groups,
+        )
 
     @cached_property
     def _rescheduling(self) -> Rescheduling:
@@ -119,5 +125,7 @@ def raft_group_formula(topology: Topology, group: RaftGroup) -> Formula:
 
 
 def chain_node_formula(topology: Topology, workload: Workload) -> Formula:
-    """Return the condition that a machine with a replica works. Machines that can never join are excluded."""
+    """Return the condition that a machine with a replica of a blockchain node works. Machines that can never
+    join are excluded.
+    """
     return workload_available(_FormulaBuilder(topology), workload)

@@ -53,34 +53,45 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     """
     from meshlab.simulate.run.steady_state import compute_workload_states
 
-    failed = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
-    stopped = {machine.name for name in failed for machine in topology.machines_in(name)}
-    running = {machine.name for machine in topology.machines} - stopped
-    fixed = {c.name: c.name not in failed for c in topology if c.name not in running}
-    pods = {
+    failed_components = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
+    stopped_machines = {machine.name for name in failed_components for machine in topology.machines_in(name)}
+    running_machines = {machine.name for machine in topology.machines} - stopped_machines
+    known_states = {
+        c.name: c.name not in failed_components for c in topology if c.name not in running_machines
+    }
+    application_statuses = {
         status.name: status
-        for status in compute_workload_states(topology, failed)
+        for status in compute_workload_states(topology, failed_components)
         if not topology.workload(status.name).is_managed
     }
-    formulas = structure(topology, complete=True, only=(s for s in topology.service_names if s not in pods))
-    fixed |= {
+    formulas = structure(
+        topology, complete=True, only=(s for s in topology.service_names if s not in application_statuses)
+    )
+    known_states |= {
         name: True for formula in formulas.values() for name in list_events(formula) if name not in topology
     }
     cache: dict[Formula, float] = {_ALWAYS: math.inf, _NEVER: 0}
-    direct_cuts = {
-        name: _find_min_cut_size(_restrict(formula, fixed), cache) for name, formula in formulas.items()
+    direct_cut_sizes = {
+        name: _find_min_cut_size(_restrict(formula, known_states), cache)
+        for name, formula in formulas.items()
     }
-    for name, status in pods.items():
-        spare = len(status.nodes) - topology.workload(name).min_ready
-        lost = accumulate(sorted(Counter(status.nodes).values(), reverse=True))
-        direct_cuts[name] = 1 + sum(count <= spare for count in lost) if status.state.serving else 0
-    cuts = {name: direct_cuts[name] for name in topology.service_names}
-    for name in pods:
-        needs = (
-            direct_cuts.get(need, 0) for _, need in list_dependency_edges(topology, topology.workload(name))
+    for name, status in application_statuses.items():
+        spare_pods = len(status.nodes) - topology.workload(name).min_ready
+        cumulative_lost_pods = accumulate(sorted(Counter(status.nodes).values(), reverse=True))
+        direct_cut_sizes[name] = (
+            1 + sum(count <= spare_pods for count in cumulative_lost_pods) if status.state.serving else 0
         )
-        cuts[name] = min([direct_cuts[name], *needs])
-    return {name: int(min(cut - 1, len(running))) if cut else None for name, cut in cuts.items()}
+    cut_sizes = {name: direct_cut_sizes[name] for name in topology.service_names}
+    for name in application_statuses:
+        dependency_cut_sizes = (
+            direct_cut_sizes.get(dependency, 0)
+            for _, dependency in list_dependency_edges(topology, topology.workload(name))
+        )
+        cut_sizes[name] = min([direct_cut_sizes[name], *dependency_cut_sizes])
+    return {
+        name: int(min(cut_size - 1, len(running_machines))) if cut_size else None
+        for name, cut_size in cut_sizes.items()
+    }
 
 
 def _restrict(formula: Formula, works: Mapping[str, bool]) -> Formula:
@@ -89,9 +100,9 @@ def _restrict(formula: Formula, works: Mapping[str, bool]) -> Formula:
         if formula.name not in works:
             return formula
         return _ALWAYS if works[formula.name] else _NEVER
-    parts = [_restrict(part, works) for part in formula.parts]
-    undecided = [part for part in parts if part not in (_ALWAYS, _NEVER)]
-    return at_least(get_threshold(formula) - parts.count(_ALWAYS), undecided)
+    operands = [_restrict(operand, works) for operand in formula.parts]
+    undecided = [operand for operand in operands if operand not in (_ALWAYS, _NEVER)]
+    return at_least(get_threshold(formula) - operands.count(_ALWAYS), undecided)
 
 
 def _find_min_cut_size(formula: Formula, cache: dict[Formula, float]) -> float:

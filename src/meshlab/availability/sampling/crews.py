@@ -1,4 +1,7 @@
-"""The repair policy shared by the exact Markov chain and the sampled histories."""
+"""The repair policy: how many crews repair failed components, and in which order.
+
+Both the exact Markov chain solver and the Monte Carlo sampler use it.
+"""
 
 from __future__ import annotations
 

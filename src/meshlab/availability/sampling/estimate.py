@@ -1,4 +1,8 @@
-"""Estimate a circuit's unavailability by plain Monte Carlo or importance sampling."""
+"""Estimate unavailability by plain Monte Carlo or, for rare outages, by importance sampling.
+
+The input is a circuit: a compiled fault tree whose top event is the outage. Samples are drawn in independently
+seeded batches, called chunks.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from meshlab.model.errors import InputError
 
 Method = Literal["auto", "plain", "importance"]
 Progress = Callable[[int, float, tuple[float, float]], None]
-_PILOT_CHUNKS = 4  # sampled before choosing a method
+_PILOT_CHUNKS = 4  # size of the trial run that chooses the method
 _PLAIN_SAMPLE_BUDGET = 1 << 32  # switch to importance sampling if more would be needed
 _MIN_WEIGHTED_CHUNKS = 4
 _MIN_EFFECTIVE_SAMPLES = 400.0  # the weighted interval is unreliable with fewer
@@ -131,22 +135,22 @@ def run_plain_sampling(
     half_width: HalfWidth | None = None,
 ) -> UnavailabilityEstimate:
     """Count failed samples until `samples` or `half_width` is reached."""
-    failed = sample_count = 0
+    failure_count = sample_count = 0
     interval = (0.0, 1.0)
     max_samples = samples if samples is not None else _MAX_SAMPLES
     with closing(run_chunks(task, options.workers, options.scheduler)) as results:
         for chunk_failures, chunk_samples in results:
-            failed = failed + chunk_failures
+            failure_count = failure_count + chunk_failures
             sample_count = sample_count + chunk_samples
-            interval = wilson_interval(failed, sample_count)
+            interval = wilson_interval(failure_count, sample_count)
             if options.progress:
-                options.progress(sample_count, failed / sample_count, interval)
+                options.progress(sample_count, failure_count / sample_count, interval)
             if sample_count >= max_samples or (
-                half_width and half_width.is_met(failed / sample_count, interval)
+                half_width and half_width.is_met(failure_count / sample_count, interval)
             ):
                 break
     return UnavailabilityEstimate(
-        failed / sample_count, interval, sample_count, failed, "Monte Carlo, Wilson interval"
+        failure_count / sample_count, interval, sample_count, failure_count, "Monte Carlo, Wilson interval"
     )
 
 
@@ -163,7 +167,7 @@ def _run_importance_sampling(
     interval = (0.0, 1.0)
     max_samples = samples if samples is not None else _MAX_WEIGHTED_SAMPLES
     with closing(run_chunks(task, options.workers, options.scheduler)) as results:
-        for number, chunk_totals in enumerate(results, start=1):
+        for chunk_count, chunk_totals in enumerate(results, start=1):
             totals += chunk_totals
             estimate = totals.total / totals.samples
             interval = normal_interval(totals.total, totals.variance, totals.samples)
@@ -172,7 +176,7 @@ def _run_importance_sampling(
             converged = half_width is not None and half_width.is_met(estimate, interval)
             if totals.samples >= max_samples or (
                 converged
-                and number >= _MIN_WEIGHTED_CHUNKS
+                and chunk_count >= _MIN_WEIGHTED_CHUNKS
                 and totals.effective_size >= _MIN_EFFECTIVE_SAMPLES
             ):
                 break

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from meshlab.model.errors import InputError
 
-Z95 = 1.959963984540054
+Z95 = 1.959963984540054  # standard normal quantile for a two-sided 95 % interval
 
 
 def wilson_interval(count: int, samples: int, z: float = Z95) -> tuple[float, float]:
@@ -18,9 +18,13 @@ def wilson_interval(count: int, samples: int, z: float = Z95) -> tuple[float, fl
     Wilson, Probable inference, JASA 22, 1927.
     """
     p = count / samples
-    zz = z * z / samples
-    middle = (p + zz / 2) / (1 + zz)
-    half_width = z / (1 + zz) * math.sqrt(p * (1 - p) / samples + zz / (4 * samples))
+    z_squared_per_sample = z * z / samples
+    middle = (p + z_squared_per_sample / 2) / (1 + z_squared_per_sample)
+    half_width = (
+        z
+        / (1 + z_squared_per_sample)
+        * math.sqrt(p * (1 - p) / samples + z_squared_per_sample / (4 * samples))
+    )
     low = max(0.0, middle - half_width)
     high = min(1.0, middle + half_width)
     return (0.0 if count == 0 else low), (1.0 if count == samples else high)

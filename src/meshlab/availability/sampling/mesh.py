@@ -1,4 +1,7 @@
-"""Monte Carlo connectivity of a mesh whose links fail independently, which is too large to solve exactly."""
+"""Estimate by Monte Carlo how often a mesh network has no connected partition that holds the required quorums.
+
+Machines and links fail independently, which gives too many combinations to solve exactly.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
 
 CHUNK_SAMPLES = 1 << 20
-TILE_WORDS = 128  # 64-sample words drawn together
+TILE_WORDS = 128  # A tile is a batch of samples drawn together, 64 per machine word.
 
 
 @dataclass(frozen=True)
@@ -70,12 +73,14 @@ class MeshModel:
         if missing := sorted(referenced - set(self.down)):
             raise InputError.single(missing[0], "missing failure probability", "add it to `down`")
         endpoints = {endpoint for link in self.links for endpoint in link}
-        groups = {member for need in self.needs for member in need.members}
+        groups = {member for requirement in self.needs for member in requirement.members}
         if unknown := sorted((endpoints | groups) - set(self.machines)):
             raise InputError.single(unknown[0], "unknown machine in the mesh", "add it to `machines`")
         if loops := sorted(a for a, b in self.links if a == b):
             raise InputError.single(loops[0], "a link must join two different machines")
-        if not self.needs or any(not 1 <= need.k <= len(set(need.members)) for need in self.needs):
+        if not self.needs or any(
+            not 1 <= requirement.k <= len(set(requirement.members)) for requirement in self.needs
+        ):
             raise InputError.single(
                 "needs", "specify the groups of machines that must stay connected", "give 1 <= k <= members"
             )
@@ -92,15 +97,17 @@ class MeshModel:
         site_down: float = 0.0,
     ) -> MeshModel:
         """Build a full mesh from a machine-to-site mapping. `across_down` applies to links between sites."""
-        across = link_down if across_down is None else across_down
+        cross_site_p_down = link_down if across_down is None else across_down
         names = list(machines)
-        down = dict.fromkeys(names, machine_down) | {f"site {s}": site_down for s in machines.values()}
+        down = dict.fromkeys(names, machine_down) | {f"site {site}": site_down for site in machines.values()}
         links = {}
         for i, a in enumerate(names):
             for b in names[i + 1 :]:
                 links[a, b] = (f"{a} - {b}",)
-                down[f"{a} - {b}"] = link_down if machines[a] == machines[b] else across
-        return cls(down, {m: (m, f"site {s}") for m, s in machines.items()}, links, needs)
+                down[f"{a} - {b}"] = link_down if machines[a] == machines[b] else cross_site_p_down
+        return cls(
+            down, {machine: (machine, f"site {site}") for machine, site in machines.items()}, links, needs
+        )
 
     @cached_property
     def arrays(self) -> MeshArrays:
@@ -127,8 +134,8 @@ def build_mesh_model(
     down: dict[str, float] = {}
     machines = {}
     links = {}
-    for m in topology.machines:
-        machines[m.name] = list_events(machine_formula(topology, m.name))
+    for machine in topology.machines:
+        machines[machine.name] = list_events(machine_formula(topology, machine.name))
     for a, b in combinations(machines, 2):
         path = path_formula(topology, a, b)
         if path == AnyOf(()):
@@ -163,29 +170,36 @@ class MeshArrays:
     @classmethod
     def from_model(cls, mesh: MeshModel) -> MeshArrays:
         """Flatten a mesh, omitting causes with zero probability."""
-        used = (*mesh.machines.values(), *mesh.links.values())
-        causes = sorted({c for entries in used for c in entries if mesh.down[c] > 0})
+        cause_lists = (*mesh.machines.values(), *mesh.links.values())
+        causes = sorted({cause for entries in cause_lists for cause in entries if mesh.down[cause] > 0})
         cause_index = {name: i for i, name in enumerate(causes)}
         machine_index = {name: i for i, name in enumerate(mesh.machines)}
         neighbours: list[list[tuple[int, int]]] = [[] for _ in machine_index]
         for i, (a, b) in enumerate(mesh.links):
             neighbours[machine_index[a]].append((machine_index[b], i))
             neighbours[machine_index[b]].append((machine_index[a], i))
-        groups = [[machine_index[name] for name in dict.fromkeys(need.members)] for need in mesh.needs]
-        thresholds = [need.k for need in mesh.needs]
-        _, tightest = min((len(g) - k, i) for i, (g, k) in enumerate(zip(groups, thresholds, strict=True)))
-        roots = groups[tightest][: len(groups[tightest]) - thresholds[tightest] + 1]
+        groups = [
+            [machine_index[name] for name in dict.fromkeys(requirement.members)] for requirement in mesh.needs
+        ]
+        thresholds = [requirement.k for requirement in mesh.needs]
+        _, tightest_index = min(
+            (len(g) - k, i) for i, (g, k) in enumerate(zip(groups, thresholds, strict=True))
+        )
+        roots = groups[tightest_index][: len(groups[tightest_index]) - thresholds[tightest_index] + 1]
 
         def flatten_causes(lists: Sequence[Sequence[str]]) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
             return _flatten(
-                [[cause_index[c] for c in dict.fromkeys(entries) if c in cause_index] for entries in lists]
+                [
+                    [cause_index[cause] for cause in dict.fromkeys(entries) if cause in cause_index]
+                    for entries in lists
+                ]
             )
 
         return cls(
             causes=tuple(causes),
-            down=np.array([mesh.down[c] for c in causes], float),
+            down=np.array([mesh.down[cause] for cause in causes], float),
             machine_causes=flatten_causes(list(mesh.machines.values())),
-            adjacency=_flatten([[m for m, _ in entries] for entries in neighbours]),
+            adjacency=_flatten([[machine for machine, _ in entries] for entries in neighbours]),
             adjacent_links=np.array([link for entries in neighbours for _, link in entries], np.int64),
             link_causes=flatten_causes(list(mesh.links.values())),
             roots=np.array(roots, np.int64),
@@ -208,12 +222,12 @@ def _build_bfs_tree(neighbours: list[list[tuple[int, int]]], root: int) -> list[
     queue = deque([root])
     while queue:
         parent = queue.popleft()
-        for m, link in neighbours[parent]:
-            if m not in parents:
-                parents[m] = (parent, link)
-                queue.append(m)
-    parents |= {m: (-1, -1) for m in range(len(neighbours)) if m not in parents}
-    return [(m, *parent_edge) for m, parent_edge in parents.items() if m != root]
+        for machine, link in neighbours[parent]:
+            if machine not in parents:
+                parents[machine] = (parent, link)
+                queue.append(machine)
+    parents |= {machine: (-1, -1) for machine in range(len(neighbours)) if machine not in parents}
+    return [(machine, *parent_edge) for machine, parent_edge in parents.items() if machine != root]
 
 
 @dataclass(frozen=True, eq=False)
@@ -236,15 +250,15 @@ class MeshTask:
         )
         causes = len(arrays.causes)
         machines = arrays.machine_causes[1].size - 1
-        digits = int(np.diff(arrays.members[1]).max()).bit_length()
-        lost, up, reached, planes, scratch = (
-            np.zeros((rows, TILE_WORDS), np.uint64) for rows in (causes, machines, machines, digits, 3)
+        counter_bits = int(np.diff(arrays.members[1]).max()).bit_length()
+        cause_bits, up_bits, reached_bits, counter_planes, scratch = (
+            np.zeros((rows, TILE_WORDS), np.uint64) for rows in (causes, machines, machines, counter_bits, 3)
         )
-        failed = count_mesh_failures(
+        failure_count = count_mesh_failures(
             (
                 seed_streams(self.seed, "worlds", number, arrays.causes),
                 compute_skip_scales(arrays.down),
-                lost,
+                cause_bits,
                 np.full(causes, -1),
             ),
             arrays.machine_causes,
@@ -255,13 +269,13 @@ class MeshTask:
             arrays.trees,
             arrays.needs,
             arrays.members,
-            up,
-            reached,
-            planes,
+            up_bits,
+            reached_bits,
+            counter_planes,
             scratch,
             samples,
         )
-        return failed, samples
+        return failure_count, samples
 
 
 def sample_mesh(

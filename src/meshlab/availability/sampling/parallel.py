@@ -1,4 +1,7 @@
-"""Run sampling chunks on threads or a Dask cluster. Results are bit-identical for any number of workers."""
+"""Run chunks (independently seeded batches of Monte Carlo samples) on threads or a Dask cluster.
+
+Results are bit-identical for any number of workers.
+"""
 
 from __future__ import annotations
 
@@ -60,11 +63,11 @@ def _run_block(task: SamplingTask[T], numbers: range) -> list[T]:
 
 def _iter_blocks() -> Iterator[range]:
     """Yield chunk numbers in growing blocks, so that discarded work stays a fraction of the total."""
-    first = 0
+    first_chunk = 0
     while True:
-        size = max(1, min(_MAX_BLOCK_CHUNKS, first // 16))
-        yield range(first, first + size)
-        first += size
+        size = max(1, min(_MAX_BLOCK_CHUNKS, first_chunk // 16))
+        yield range(first_chunk, first_chunk + size)
+        first_chunk += size
 
 
 def _run_on_threads(task: SamplingTask[T], workers: int) -> Generator[T, None, None]:

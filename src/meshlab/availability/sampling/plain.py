@@ -1,4 +1,7 @@
-"""Plain Monte Carlo sampling of a circuit, in which each component fails with its true probability."""
+"""Plain Monte Carlo sampling of a fault tree, in which each component fails with its true probability.
+
+Samples are drawn in independently seeded batches, called chunks.
+"""
 
 from __future__ import annotations
 

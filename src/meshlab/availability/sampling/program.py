@@ -1,4 +1,8 @@
-"""Flatten a circuit into arrays for the sampling kernels, with one row of bit words per node."""
+"""Flatten a circuit (a compiled fault tree) into arrays for the Monte Carlo kernels.
+
+The kernels store one sample per bit. They work on one tile at a time: a matrix with a row of 64-bit words for
+each event and gate.
+"""
 
 from __future__ import annotations
 
@@ -28,30 +32,32 @@ class CircuitProgram:
 
     events: tuple[str, ...]
     q: NDArray[np.float64]
+    """The failure probability of each event."""
     ops: NDArray[np.int64]
     thresholds: NDArray[np.int64]
     starts: NDArray[np.int64]
     args: NDArray[np.int64]
     top: int
+    """The row of the top event (the outage), negative if negated."""
 
     @classmethod
     def from_circuit(cls, circuit: Circuit, down: Mapping[str, float]) -> CircuitProgram:
         """Flatten a circuit. Events missing from `down` have probability 0."""
         pruned = remove_unused_gates(circuit)
-        used = pruned.used_events()
-        row = {1: 1} | {pruned.events.index(name) + 2: i + 2 for i, name in enumerate(used)}
-        row |= {pruned.first_gate + g: len(used) + 2 + g for g in range(len(pruned.gates))}
+        used_events = pruned.used_events()
+        row_by_node = {1: 1} | {pruned.events.index(name) + 2: i + 2 for i, name in enumerate(used_events)}
+        row_by_node |= {pruned.first_gate + g: len(used_events) + 2 + g for g in range(len(pruned.gates))}
 
         def map_literal(literal: int) -> int:
-            return row[literal] if literal > 0 else -row[-literal]
+            return row_by_node[literal] if literal > 0 else -row_by_node[-literal]
 
-        counts = [len(gate.args) for gate in pruned.gates]
+        arg_counts = [len(gate.args) for gate in pruned.gates]
         return cls(
-            events=used,
-            q=np.array([down.get(name, 0.0) for name in used], float),
+            events=used_events,
+            q=np.array([down.get(name, 0.0) for name in used_events], float),
             ops=np.array([_OPS[gate.op] for gate in pruned.gates], np.int64),
             thresholds=np.array([gate.k for gate in pruned.gates], np.int64),
-            starts=np.concatenate([[0], np.cumsum(counts, dtype=np.int64)]).astype(np.int64),
+            starts=np.concatenate([[0], np.cumsum(arg_counts, dtype=np.int64)]).astype(np.int64),
             args=np.array([map_literal(arg) for gate in pruned.gates for arg in gate.args], np.int64),
             top=map_literal(pruned.top),
         )
@@ -68,6 +74,8 @@ class CircuitProgram:
         return rows
 
     def allocate_planes(self) -> NDArray[np.uint64]:
-        """Allocate the bit planes of a counter large enough for the widest gate."""
+        """Allocate a per-sample counter large enough for the widest gate. Each row ("bit plane") holds one
+        binary digit.
+        """
         widest = int(np.diff(self.starts).max(initial=1))
         return np.zeros((widest.bit_length() + 1, TILE_WORDS), np.uint64)

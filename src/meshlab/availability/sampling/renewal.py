@@ -1,4 +1,8 @@
-"""Sample histories of failures and repairs with limited crews, over a mission or in the steady state."""
+"""Estimate availability over a time window by simulating failures and repairs with limited repair crews.
+
+A history is one simulated timeline, and a chunk is an independently seeded batch of histories. The service is
+given as a circuit, which is its fault tree in compiled form.
+"""
 
 from __future__ import annotations
 
@@ -86,14 +90,14 @@ class RenewalTask:
         from meshlab.availability.sampling.kernels.renewal import simulate_histories
 
         program = self.program
-        count = len(self.program.events)
+        component_count = len(self.program.events)
         sums = np.zeros(5)
         crews = self.crews
-        value = np.zeros(2 + count + program.ops.size, np.uint8)
-        value[1] = 1
+        node_values = np.zeros(2 + component_count + program.ops.size, np.uint8)
+        node_values[1] = 1
         simulate_histories(
             *program.gates,
-            _build_fanout(program, value.size),
+            _build_fanout(program, node_values.size),
             np.zeros(program.ops.size, np.int64),
             seed_streams(self.seed, "history", number, program.events),
             self.failure_rates,
@@ -107,10 +111,10 @@ class RenewalTask:
             self.begin,
             self.end,
             CHUNK_HISTORIES,
-            value,
-            np.zeros(count, np.int64),
-            np.zeros(count),
-            np.zeros(count),
+            node_values,
+            np.zeros(component_count, np.int64),
+            np.zeros(component_count),
+            np.zeros(component_count),
             sums,
         )
         return tuple(sums.tolist())
@@ -166,10 +170,12 @@ def sample_mission(
             "mission", f"invalid time range: {begin:g} s to {end:g} s", "give 0 <= begin < end"
         )
     task = _build_task(circuit, parts, crews, begin, end, seed)
-    slowest = max(
+    longest_mean_repair_s = max(
         (parts[name].repair.mean for name in compress(task.program.events, task.failure_rates)), default=0
     )
-    largest = min(1.0, slowest / (end - begin))  # allow for a long outage that has not been sampled yet
+    max_down_fraction = min(
+        1.0, longest_mean_repair_s / (end - begin)
+    )  # allow for a long outage that has not been sampled yet
     sums = np.zeros(4)
     histories = 0
     unavailability = 0.0
@@ -177,10 +183,10 @@ def sample_mission(
     with closing(run_chunks(task, workers, scheduler)) as results:
         for totals in results:
             sums += totals[:4]
-            largest = max(largest, totals[4])
+            max_down_fraction = max(max_down_fraction, totals[4])
             histories += CHUNK_HISTORIES
             unavailability = float(sums[0]) / histories
-            interval = gamma_interval(float(sums[0]), float(sums[1]), largest, histories)
+            interval = gamma_interval(float(sums[0]), float(sums[1]), max_down_fraction, histories)
             if progress:
                 progress(histories, unavailability, interval)
             converged = (

@@ -1,4 +1,6 @@
-"""Random streams for sampling: one per component, keyed by its name, the seed and the chunk."""
+"""Random streams for Monte Carlo sampling: one per component, keyed by its name, the seed and the chunk (batch)
+number.
+"""
 
 from __future__ import annotations
 

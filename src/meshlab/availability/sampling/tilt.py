@@ -1,4 +1,8 @@
-"""Fit importance-sampling proposals for rare failures. A tilt is a vector of inflated failure probabilities."""
+"""Choose the distributions ("proposals") that importance sampling draws from, so that rare outages occur often.
+
+A tilt is a vector of inflated component failure probabilities. A cut set is a set of failures that causes the
+top event (the outage). A tile is a batch of 4,096 samples.
+"""
 
 from __future__ import annotations
 
@@ -36,14 +40,14 @@ def fit_mixture(program: CircuitProgram, seed: int) -> ImportanceSamplingTask | 
     ----------
     Rubinstein and Kroese, The cross-entropy method, 2004.
     """
-    q = program.q
+    p_down = program.q
     event_count = len(program.events)
     uniform_tilts: list[NDArray[np.float64]] = []
     cut_log_probs: dict[bytes, float] = {}
     mean_failures = 1.0
     while event_count:
         bias = min(mean_failures / event_count, _MAX_TILT)
-        uniform_tilts.append(_apply_bias(q, bias))
+        uniform_tilts.append(_apply_bias(p_down, bias))
         failure_fraction = _search_cut_sets(
             program, uniform_tilts[-1], seed, len(uniform_tilts), cut_log_probs
         )
@@ -52,16 +56,16 @@ def fit_mixture(program: CircuitProgram, seed: int) -> ImportanceSamplingTask | 
         mean_failures *= 2
     if not cut_log_probs:
         return None
-    cuts, shares = _select_cut_sets(cut_log_probs, event_count)
-    fitted_tilt = _apply_bias(q, np.minimum(shares, _MAX_TILT))
-    for n in range(_CROSS_ENTROPY_ROUNDS):
-        totals, shares = ImportanceSamplingTask.from_tilts(
-            program, cuts, fitted_tilt, uniform_tilts, seed, f"round-{n}"
+    cut_sets, posteriors = _select_cut_sets(cut_log_probs, event_count)
+    fitted_tilt = _apply_bias(p_down, np.minimum(posteriors, _MAX_TILT))
+    for round_number in range(_CROSS_ENTROPY_ROUNDS):
+        totals, posteriors = ImportanceSamplingTask.from_tilts(
+            program, cut_sets, fitted_tilt, uniform_tilts, seed, f"round-{round_number}"
         ).estimate_posteriors(_CHUNKS_PER_ROUND)
         if totals.effective_size < _MIN_EFFECTIVE_SAMPLES:
             break
-        fitted_tilt = _apply_bias(q, np.minimum(shares, _MAX_TILT))
-    return ImportanceSamplingTask.from_tilts(program, cuts, fitted_tilt, uniform_tilts, seed)
+        fitted_tilt = _apply_bias(p_down, np.minimum(posteriors, _MAX_TILT))
+    return ImportanceSamplingTask.from_tilts(program, cut_sets, fitted_tilt, uniform_tilts, seed)
 
 
 def _search_cut_sets(
@@ -82,24 +86,24 @@ def _search_cut_sets(
     label = f"search-{tilt_number}"
     rng = np.random.Generator(np.random.Philox(key=seed_streams(seed, label, 0, ["order"])[0]))
     with np.errstate(divide="ignore"):
-        log_q = np.log(program.q)
-    for number in range(_SEARCH_TILES):
-        rng_states = seed_streams(seed, label, number, program.events)[None, :]
+        log_p_down = np.log(program.q)
+    for tile_number in range(_SEARCH_TILES):
+        rng_states = seed_streams(seed, label, tile_number, program.events)[None, :]
         rows = np.concatenate([program.allocate_rows(), np.zeros((1, TILE_WORDS), np.uint64)])
-        order = np.argsort(log_q + rng.gumbel(size=event_count), kind="stable")
-        failed = np.zeros(TILE_WORDS, np.uint64)
+        order = np.argsort(log_p_down + rng.gumbel(size=event_count), kind="stable")
+        failed_bits = np.zeros(TILE_WORDS, np.uint64)
         next_failure = np.zeros((1, event_count), np.int64)
         scratch = (next_failure, rows, program.allocate_planes())
         failures += reduce_to_cut_sets(
-            *program.gates, rng_states, compute_skip_scales(tilt)[None, :], *scratch, order, failed
+            *program.gates, rng_states, compute_skip_scales(tilt)[None, :], *scratch, order, failed_bits
         )
-        failed_mask = np.unpackbits(failed.view(np.uint8), bitorder="little").astype(bool)
+        failed_mask = np.unpackbits(failed_bits.view(np.uint8), bitorder="little").astype(bool)
         bits = np.unpackbits(rows[2 : 2 + event_count].view(np.uint8), axis=1, bitorder="little")[
             :, failed_mask
         ]
         for key in sorted({key.tobytes() for key in np.packbits(bits.T, axis=1)}):
             if key not in cut_log_probs:
-                cut_log_probs[key] = float(log_q[_unpack_members(key, event_count)].sum())
+                cut_log_probs[key] = float(log_p_down[_unpack_members(key, event_count)].sum())
     return failures / (_SEARCH_TILES * TILE_WORDS * 64)
 
 
@@ -115,12 +119,14 @@ def _select_cut_sets(
     log_probs = np.array([cut_log_probs[key] for key in keys])
     members = [_unpack_members(key, event_count) for key in keys]
     weights = np.exp(log_probs - log_probs[0])
-    shares = np.zeros(event_count)
+    posteriors = np.zeros(event_count)
     for weight, cut in zip(weights / weights.sum(), members, strict=True):
-        shares[cut] += weight
+        posteriors[cut] += weight
     members = members[:_MAX_CUT_SETS]
     starts = np.concatenate([[0], np.cumsum([cut.size for cut in members])]).astype(np.int64)
-    return SampledCutSets(log_probs[:_MAX_CUT_SETS], starts, np.concatenate(members).astype(np.int64)), shares
+    return SampledCutSets(
+        log_probs[:_MAX_CUT_SETS], starts, np.concatenate(members).astype(np.int64)
+    ), posteriors
 
 
 def _apply_bias(q: NDArray[np.float64], bias: float | NDArray[np.float64]) -> NDArray[np.float64]:

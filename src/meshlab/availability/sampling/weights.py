@@ -1,4 +1,8 @@
-"""Multiple importance sampling: draw from a mixture of proposals and weight samples by their likelihood ratio."""
+"""Estimate rare outages by drawing from a mixture of biased distributions ("proposals") and reweighting the samples.
+
+A proposal either forces a known cut set (failures that cause an outage), or uses a tilt (inflated failure
+probabilities). Samples are packed 64 to a word, and a tile is a batch of `TILE_WORDS` words.
+"""
 
 from __future__ import annotations
 
@@ -113,9 +117,11 @@ class ImportanceSamplingTask:
 
     def estimate_posteriors(self, chunk_count: int) -> tuple[WeightTotals, NDArray[np.float64]]:
         """Return the weight totals, and each component's failure probability given the top event."""
-        shares = np.zeros(len(self.program.events))
-        totals = sum((self._sample_chunk(number, shares) for number in range(chunk_count)), WeightTotals())
-        return totals, shares / totals.total if totals.total else shares
+        component_weights = np.zeros(len(self.program.events))
+        totals = sum(
+            (self._sample_chunk(number, component_weights) for number in range(chunk_count)), WeightTotals()
+        )
+        return totals, component_weights / totals.total if totals.total else component_weights
 
     def _sample_chunk(self, number: int, shares: NDArray[np.float64]) -> WeightTotals:
         from meshlab.availability.sampling.kernels.circuits import accumulate_weights
@@ -125,7 +131,7 @@ class ImportanceSamplingTask:
         proposal_count = len(self.tilts) + 1
         names = [f"{self.label}/{j}" for j in range(proposal_count)]
         rng_states = np.stack([seed_streams(self.seed, name, number, program.events) for name in names])
-        proposal_q = np.concatenate([self.tilts, program.q[None, :]])
+        proposal_p_down = np.concatenate([self.tilts, program.q[None, :]])
         uniform_bounds = (
             np.linspace(_CUT_SET_WORDS + _FITTED_TILT_WORDS, TILE_WORDS, len(self.tilts))
             .round()
@@ -137,7 +143,7 @@ class ImportanceSamplingTask:
         accumulate_weights(
             *program.gates,
             rng_states,
-            compute_skip_scales(proposal_q),
+            compute_skip_scales(proposal_p_down),
             np.zeros(rng_states.shape, np.int64),
             program.allocate_rows(),
             program.allocate_planes(),
@@ -166,9 +172,9 @@ def _compute_log_ratios(
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return log(g/p) of the all-up sample per tilt, and the increment for each failure (components x tilts)."""
     with np.errstate(divide="ignore", invalid="ignore"):
-        if_up = np.log1p(-tilts) - np.log1p(-q)
-        if_down = np.log(tilts) - np.log(q)
-    fixed = (q <= 0) | (q >= 1)
-    if_up = np.where(fixed, 0.0, if_up)
-    if_down = np.where(fixed, 0.0, if_down)
-    return if_up.sum(axis=1), np.ascontiguousarray((if_down - if_up).T)
+        log_ratio_up = np.log1p(-tilts) - np.log1p(-q)
+        log_ratio_down = np.log(tilts) - np.log(q)
+    is_deterministic = (q <= 0) | (q >= 1)
+    log_ratio_up = np.where(is_deterministic, 0.0, log_ratio_up)
+    log_ratio_down = np.where(is_deterministic, 0.0, log_ratio_down)
+    return log_ratio_up.sum(axis=1), np.ascontiguousarray((log_ratio_down - log_ratio_up).T)

@@ -1,4 +1,7 @@
-"""A fault tree as a Boolean circuit with signed literals, the input format of every solver."""
+"""The circuit: a fault tree compiled to numbered nodes, which is the input of every availability solver.
+
+Basic events are component failures, and gates combine them. The top event is the failure being analysed.
+"""
 
 from __future__ import annotations
 
@@ -53,20 +56,20 @@ class Circuit:
     def evaluate(self, failed: Iterable[str]) -> bool:
         """Return whether the top event occurs when exactly these events do. This is the reference for the solvers."""
         failed_names = set(failed)
-        value = [False, True, *(name in failed_names for name in self.events)]
+        values = [False, True, *(name in failed_names for name in self.events)]
 
         def evaluate_literal(literal: int) -> bool:
-            return value[literal] if literal > 0 else not value[-literal]
+            return values[literal] if literal > 0 else not values[-literal]
 
         for gate in self.gates:
-            count = sum(map(evaluate_literal, gate.args))
+            true_count = sum(map(evaluate_literal, gate.args))
             match gate.op:
                 case "and":
-                    value.append(count == len(gate.args))
+                    values.append(true_count == len(gate.args))
                 case "atleast":
-                    value.append(count >= gate.k)
+                    values.append(true_count >= gate.k)
                 case "xor":
-                    value.append(count % 2 == 1)
+                    values.append(true_count % 2 == 1)
         return evaluate_literal(self.top)
 
 

@@ -1,6 +1,7 @@
-"""Eviction delays as basic events.
+"""Model the wait until Kubernetes replaces the pods of a failed node as basic events of a fault tree.
 
-"X eviction delay" means that X, if it is down, failed too recently for its pods to be ready elsewhere. With repair time
+"X eviction delay" means that X, if it is down, failed too recently for its pods to be ready elsewhere. With
+repair time
 R and delay d, that holds for the share E[min(R, d)] / E[R] of X's downtime, independently of every other component.
 """
 
@@ -26,12 +27,12 @@ def _get_default_mean(parameter: str) -> float:
 
 def replacement_seconds(workload: Workload) -> int:
     """Return the mean time from the failure of a node until a replacement pod is ready."""
-    detection = (
+    detection_s = (
         _get_default_mean("node.grace")
         - _get_default_mean("node.lease-phase")
         + _get_default_mean("node.monitor")
     )
-    return round(detection + workload.eviction_delay + (workload.startup or _get_default_mean("pod.start")))
+    return round(detection_s + workload.eviction_delay + (workload.startup or _get_default_mean("pod.start")))
 
 
 def delay_event(component: str, seconds: int) -> str:
@@ -41,16 +42,22 @@ def delay_event(component: str, seconds: int) -> str:
 
 def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
     """Return each event's probability, and the mean repair time of its component in seconds."""
-    delays = sorted({replacement_seconds(w) for w in topology.applications if not find_failover_blocker(w)})
+    delays = sorted(
+        {
+            replacement_seconds(workload)
+            for workload in topology.applications
+            if not find_failover_blocker(workload)
+        }
+    )
     shares = {}
     for component in topology if delays else ():
-        machines = len(topology.machines_in(component.name))
-        if machines and component.reliability and (repair := component.reliability.repair).mean > 0:
-            zones = len({machine.place for machine in topology.machines_in(component.name)})
-            queued = (machines / zones - 1) / 2 / _get_default_mean("node.eviction-rate")
+        machine_count = len(topology.machines_in(component.name))
+        if machine_count and component.reliability and (repair := component.reliability.repair).mean > 0:
+            zone_count = len({machine.place for machine in topology.machines_in(component.name)})
+            mean_queue_wait_s = (machine_count / zone_count - 1) / 2 / _get_default_mean("node.eviction-rate")
             for seconds in delays:
                 shares[delay_event(component.name, seconds)] = (
-                    _compute_delay_share(repair, seconds + queued),
+                    _compute_delay_share(repair, seconds + mean_queue_wait_s),
                     repair.mean,
                 )
     return shares

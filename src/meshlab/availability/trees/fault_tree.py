@@ -1,4 +1,8 @@
-"""A fault tree in the terms of the Open-PSA exchange format: named gates, basic events and house events."""
+"""A fault tree in the terms of Open-PSA, the XML exchange format for probabilistic safety assessment.
+
+Gates combine basic events (failures with a probability) and house events (switches fixed to true or false). The
+top gate is the failure being analysed.
+"""
 
 from __future__ import annotations
 
@@ -47,14 +51,14 @@ class FaultTree:
 
         House events are folded in.
         """
-        ordered = sort_topologically(
+        sorted_names = sort_topologically(
             [self.top], lambda name: self.gates[name].parts if name in self.gates else ()
         )
-        reachable = set(ordered)
+        reachable = set(sorted_names)
         builder = CircuitBuilder([name for name in self.events if name in reachable])
         literals: dict[str, int] = {name: builder.event(name) for name in builder.events}
-        literals |= {name: TRUE if on else FALSE for name, on in self.houses.items()}
-        for name in ordered:
+        literals |= {name: TRUE if is_true else FALSE for name, is_true in self.houses.items()}
+        for name in sorted_names:
             if name not in literals:
                 literals[name] = _build_literal(self.gates[name], builder, literals)
         return builder.build(literals[self.top], self.top)
@@ -82,8 +86,8 @@ def _build_literal(formula: GateFormula, builder: CircuitBuilder, literals: dict
         case "atleast":
             return builder.at_least(formula.minimum, args)
         case "cardinality":
-            enough = builder.at_least(formula.minimum, args)
-            return builder.all_of([enough, -builder.at_least(formula.maximum + 1, args)])
+            meets_minimum = builder.at_least(formula.minimum, args)
+            return builder.all_of([meets_minimum, -builder.at_least(formula.maximum + 1, args)])
         case "constant":
             return TRUE if formula.minimum else FALSE
         case "pass":

@@ -1,4 +1,7 @@
-"""Monotone Boolean formulas over the events "this component works"."""
+"""Boolean formulas that state which components must work for a service to be available.
+
+They are monotone: there is no negation, so a repair never takes a service down.
+"""
 
 from __future__ import annotations
 
@@ -63,18 +66,18 @@ Formula = Works | AllOf | AnyOf | AtLeast
 
 def all_of(parts: Iterable[Formula]) -> Formula:
     """Return the flattened conjunction without duplicates."""
-    flat: dict[Formula, None] = {}
+    operands: dict[Formula, None] = {}
     for part in parts:
-        flat.update(dict.fromkeys(part.parts if isinstance(part, AllOf) else (part,)))
-    return next(iter(flat)) if len(flat) == 1 else AllOf(tuple(flat))
+        operands.update(dict.fromkeys(part.parts if isinstance(part, AllOf) else (part,)))
+    return next(iter(operands)) if len(operands) == 1 else AllOf(tuple(operands))
 
 
 def any_of(parts: Iterable[Formula]) -> Formula:
     """Return the flattened disjunction without duplicates."""
-    flat: dict[Formula, None] = {}
+    operands: dict[Formula, None] = {}
     for part in parts:
-        flat.update(dict.fromkeys(part.parts if isinstance(part, AnyOf) else (part,)))
-    return next(iter(flat)) if len(flat) == 1 else AnyOf(tuple(flat))
+        operands.update(dict.fromkeys(part.parts if isinstance(part, AnyOf) else (part,)))
+    return next(iter(operands)) if len(operands) == 1 else AnyOf(tuple(operands))
 
 
 def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
@@ -112,11 +115,11 @@ def find_single_points(formula: Formula) -> set[str]:
     def find_fatal(node: Formula) -> set[str] | None:
         if isinstance(node, Works):
             return {node.name}
-        working = [names for names in map(find_fatal, node.parts) if names is not None]
-        spare = len(working) - get_threshold(node)
-        if spare <= 0:
-            return None if spare else set().union(*working)
-        return {name for name, count in Counter(chain(*working)).items() if count > spare}
+        fatal_sets = [names for names in map(find_fatal, node.parts) if names is not None]
+        spare_count = len(fatal_sets) - get_threshold(node)
+        if spare_count <= 0:
+            return None if spare_count else set().union(*fatal_sets)
+        return {name for name, count in Counter(chain(*fatal_sets)).items() if count > spare_count}
 
     return find_fatal(formula) or set()
 
@@ -130,14 +133,14 @@ def get_threshold(gate: AllOf | AnyOf | AtLeast) -> int:
 
 def at_least(k: int, parts: Iterable[Formula]) -> Formula:
     """Return a k-out-of-n formula, simplified to a constant, conjunction or disjunction where possible."""
-    group = tuple(parts)
+    operands = tuple(parts)
     if k <= 0:
         return AllOf(())
     if k == 1:
-        return any_of(group)
-    if k > len(group):
+        return any_of(operands)
+    if k > len(operands):
         return AnyOf(())
-    return all_of(group) if k == len(group) else AtLeast(k, group)
+    return all_of(operands) if k == len(operands) else AtLeast(k, operands)
 
 
 def to_failure_circuit(formula: Formula, name: str = "top") -> Circuit:

@@ -45,8 +45,8 @@ def collect_rates(topology: Topology) -> dict[str, ComponentRates]:
     A component without a repair time is never down. A delay's rates make each failure count as one outage.
     """
     delays = {
-        name: ComponentRates(1 / repair, (1 - share) / share / repair)
-        for name, (share, repair) in delay_shares(topology).items()
+        name: ComponentRates(1 / mean_repair_s, (1 - share) / share / mean_repair_s)
+        for name, (share, mean_repair_s) in delay_shares(topology).items()
     }
     return delays | {
         component.name: _to_rates(component.reliability)

@@ -1,4 +1,7 @@
-"""Simplify a circuit by merging nested gates of the same type and removing unused gates."""
+"""Simplify a circuit (a compiled fault tree) by merging nested gates of the same type and removing unused gates.
+
+A literal is a node number, negative if the node is negated.
+"""
 
 from __future__ import annotations
 
@@ -14,10 +17,10 @@ def simplify_circuit(circuit: Circuit) -> Circuit:
     sharing. Passes repeat until nothing changes.
     """
     while True:
-        smaller = _simplify_once(circuit)
-        if smaller.gates == circuit.gates and smaller.top == circuit.top:
-            return smaller
-        circuit = smaller
+        simplified = _simplify_once(circuit)
+        if simplified.gates == circuit.gates and simplified.top == circuit.top:
+            return simplified
+        circuit = simplified
 
 
 def _simplify_once(circuit: Circuit) -> Circuit:
@@ -28,7 +31,7 @@ def _simplify_once(circuit: Circuit) -> Circuit:
     fanout[abs(circuit.top)] += 1
     gates = [(node, circuit.gate(node)) for node in reachable if circuit.is_gate(node)]
     conjunctions = {node for node, gate in gates if gate.op == "and"}
-    merged = {
+    inlined_gates = {
         arg for node in conjunctions for arg in circuit.gate(node).args if fanout[arg] == 1
     } & conjunctions
     builder = CircuitBuilder(circuit.events)
@@ -38,40 +41,40 @@ def _simplify_once(circuit: Circuit) -> Circuit:
         return new_literals[literal] if literal > 0 else -new_literals[-literal]
 
     for node, gate in gates:
-        if node in merged:
+        if node in inlined_gates:
             continue
         match gate.op:
             case "and":
-                flat: list[int] = []
+                flattened_args: list[int] = []
                 stack = list(reversed(gate.args))
                 while stack:
                     arg = stack.pop()
-                    if arg in merged:
+                    if arg in inlined_gates:
                         stack.extend(reversed(circuit.gate(arg).args))
                     else:
-                        flat.append(map_literal(arg))
-                new_literals[node] = builder.all_of(flat)
+                        flattened_args.append(map_literal(arg))
+                new_literals[node] = builder.all_of(flattened_args)
             case "atleast":
                 new_literals[node] = builder.at_least(gate.k, map(map_literal, gate.args))
             case "xor":
                 new_literals[node] = builder.xor(*map(map_literal, gate.args))
-    built = builder.build(map_literal(circuit.top), circuit.name)
-    return remove_unused_gates(built)
+    new_circuit = builder.build(map_literal(circuit.top), circuit.name)
+    return remove_unused_gates(new_circuit)
 
 
 def remove_unused_gates(circuit: Circuit) -> Circuit:
     """Return the circuit without gates that are unreachable from the top. Event numbers do not change."""
-    needed = [node for node in _list_reachable(circuit) if circuit.is_gate(node)]
-    if len(needed) == len(circuit.gates):
+    used_gates = [node for node in _list_reachable(circuit) if circuit.is_gate(node)]
+    if len(used_gates) == len(circuit.gates):
         return circuit
-    number = {node: node for node in range(1, circuit.first_gate)}
-    number |= {node: circuit.first_gate + i for i, node in enumerate(needed)}
+    new_number = {node: node for node in range(1, circuit.first_gate)}
+    new_number |= {node: circuit.first_gate + i for i, node in enumerate(used_gates)}
 
     def map_literal(literal: int) -> int:
-        return number[literal] if literal > 0 else -number[-literal]
+        return new_number[literal] if literal > 0 else -new_number[-literal]
 
     gates = []
-    for node in needed:
+    for node in used_gates:
         gate = circuit.gate(node)
         gates.append(gate._replace(args=tuple(map(map_literal, gate.args))))
     return Circuit(circuit.events, tuple(gates), map_literal(circuit.top), circuit.name)

@@ -21,25 +21,25 @@ def sort_topologically(roots: Iterable[str], get_dependencies: Callable[[str], I
     DependencyCycleError
         A name depends on itself.
     """
-    done: dict[str, bool] = {}
-    ordered: list[str] = []
-    for start in roots:
-        if start in done:
+    is_finished: dict[str, bool] = {}
+    sorted_names: list[str] = []
+    for root in roots:
+        if root in is_finished:
             continue
-        done[start] = False
-        stack: list[tuple[str, Iterator[str]]] = [(start, iter(get_dependencies(start)))]
+        is_finished[root] = False
+        stack: list[tuple[str, Iterator[str]]] = [(root, iter(get_dependencies(root)))]
         while stack:
             name, remaining = stack[-1]
             for dependency in remaining:
-                if dependency not in done:
-                    done[dependency] = False
+                if dependency not in is_finished:
+                    is_finished[dependency] = False
                     stack.append((dependency, iter(get_dependencies(dependency))))
                     break
-                if not done[dependency]:
+                if not is_finished[dependency]:
                     names = [name for name, _ in stack]
                     raise DependencyCycleError([*names[names.index(dependency) :], dependency])
             else:
                 stack.pop()
-                done[name] = True
-                ordered.append(name)
-    return ordered
+                is_finished[name] = True
+                sorted_names.append(name)
+    return sorted_names

@@ -31,7 +31,7 @@ def mix64(z: np.uint64) -> np.uint64:
 
 @inlined
 def uniform(streams: NDArray[np.uint64], index: int) -> float:
-    """Draw from [0, 1). A stream is a counter, so adding ``k * GOLDEN`` skips k draws."""
+    """Draw from [0, 1). A stream is a counter, so adding ``k * GOLDEN_GAMMA`` skips k draws."""
     state = streams[index] + GOLDEN
     streams[index] = state
     return np.float64(mix64(state) >> S11) * UNIT
@@ -39,16 +39,16 @@ def uniform(streams: NDArray[np.uint64], index: int) -> float:
 
 @inlined
 def quantile(table: NDArray[np.float64], u: float) -> float:
-    """Interpolate the u-quantile from a table. Row 1 holds the last cell at a finer resolution."""
+    """Interpolate a quantile from a table. Row 1 holds the last cell at a finer resolution."""
     cells = table.shape[1] - 1
-    x = u * cells
-    cell = int(x)
-    x -= cell
+    position = u * cells
+    cell = int(position)
+    position -= cell
     row = 0
     if cell >= cells - 1:
         row = 1
-        x *= cells
-        cell = int(x)
-        x -= cell
+        position *= cells
+        cell = int(position)
+        position -= cell
     low = table[row, cell]
-    return float(low + (table[row, cell + 1] - low) * x)
+    return float(low + (table[row, cell + 1] - low) * position)

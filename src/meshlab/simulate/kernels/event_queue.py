@@ -32,9 +32,10 @@ _MIN_LEAVES = 4
 class TournamentQueue(NamedTuple):
     """A tournament tree in arrays. Node 1 is the root and leaf k is node ``size[LEAVES] + k``.
 
-    ``when[i]`` is the time in seconds of the earliest event below node i, and ``leaf[i]`` is its leaf. ``bits``
-    is an integer view of `when`: non-negative times keep their order, and empty leaves sort after infinity.
-    ``keys[k]`` is the key of the event in leaf k. ``free[size[COUNT]:size[LEAVES]]`` lists the empty leaves.
+    ``times[i]`` is the time in seconds of the earliest event below node i, and ``leaf[i]`` is its leaf.
+    `time_bits` is an integer view of `times`: non-negative times keep their order, and empty leaves sort after
+    infinity. ``keys[k]`` is the key of the event in leaf k. ``free_leaves[size[COUNT]:size[LEAVES]]`` lists the
+    empty leaves.
     """
 
     when: NDArray[np.float64]
@@ -223,15 +224,15 @@ def _grow(queue: TournamentQueue) -> None:
 def run_timers(
     queue: TournamentQueue, gaps: NDArray[np.float64], turn: NDArray[np.int64], until: float
 ) -> tuple[int, float]:
-    """Benchmark model: run repeating timers, where timer i cycles through the intervals ``gaps[i]``.
+    """Benchmark model: run repeating timers, where timer i cycles through ``intervals[i]``.
 
-    `queue` must be empty. ``turn[i]`` indexes the next interval of timer i. Return the number of expiries
+    `queue` must be empty. ``positions[i]`` indexes the next interval of timer i. Return the number of expiries
     before `until` and the sum of their times.
     """
-    count, rounds = gaps.shape
-    for timer in range(count):
+    timer_count, interval_count = gaps.shape
+    for timer in range(timer_count):
         push(queue, gaps[timer, turn[timer]], timer)
-        turn[timer] = (turn[timer] + 1) % rounds
+        turn[timer] = (turn[timer] + 1) % interval_count
     expiries = 0
     total = 0.0
     while close_hole(queue) > 0 and peek_time(queue) < until:
@@ -240,9 +241,9 @@ def run_timers(
         pop(queue)
         expiries += 1
         total += now
-        k = turn[timer]
-        push(queue, now + gaps[timer, k], timer)
-        turn[timer] = k + 1 if k + 1 < rounds else 0
+        position = turn[timer]
+        push(queue, now + gaps[timer, position], timer)
+        turn[timer] = position + 1 if position + 1 < interval_count else 0
     return expiries, total
 
 

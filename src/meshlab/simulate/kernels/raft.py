@@ -5,8 +5,8 @@ only heartbeats are skipped by shifting the state in time and advancing each ran
 draws. The results are bit-identical with and without skipping. ``tests/simulate/kernels/raft_reference.py`` is
 the equivalent in plain Python.
 
-Notation: ``g`` is the group's arrays, ``s`` its settings, ``n`` its size, ``i`` and ``j`` member indices, ``m``
-the row of member i, ``c`` a client index and ``x`` the `raft_state` module, which names the columns.
+A replicate is one random run. ``i`` and ``j`` are member indices, and ``a`` to ``e`` are an event's payload.
+`raft_state`, imported as ``layout``, describes the arrays and their columns.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.simulate.kernels import raft_state as x
+from meshlab.simulate.kernels import raft_state as layout
 from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
 from meshlab.simulate.kernels.draws import GOLDEN, mix64, quantile, uniform
 from meshlab.simulate.kernels.event_queue import (
@@ -56,7 +56,7 @@ ONE = np.uint64(1)
 @subroutine
 def reset_group(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
     """Reset the group to a steady state: an established leader in term 1 and random clock phases."""
-    n = g.phase.shape[0]
+    size = g.phase.shape[0]
     slots = g.slots.shape[0]
     clear(g.queue)
     g.member[:] = 0
@@ -65,105 +65,111 @@ def reset_group(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
     g.opened[:] = True
     g.tally[:] = 0
     g.outcome[:] = math.inf
-    g.outcome[x.LAST_ACTIVITY] = 0.0
-    g.tally[x.PIVOT] = g.tally[x.NEW_LEADER] = -1
+    g.outcome[layout.LAST_ACTIVITY] = 0.0
+    g.tally[layout.PIVOT] = g.tally[layout.NEW_LEADER] = -1
     for slot in range(slots):
         g.free[slot] = slots - 1 - slot
-    g.tally[x.FREE] = slots
-    for q in range(g.stream.shape[0]):
-        g.stream[q] = mix64(key + (np.uint64(q) + ONE) * STREAM_SPACING)
-    first = s.first
-    if first < 0:
-        first = int(uniform(g.stream, n * n + 2 * n) * n)
-    g.leaderships[0, x.LEAD_TERM] = 1
-    g.leaderships[0, x.LEAD_START] = g.leaderships[0, x.LEAD_BEFORE] = 0
-    g.tally[x.LEADERSHIPS] = 1
+    g.tally[layout.FREE] = slots
+    for stream_index in range(g.stream.shape[0]):
+        g.stream[stream_index] = mix64(key + (np.uint64(stream_index) + ONE) * STREAM_SPACING)
+    initial_leader = s.first
+    if initial_leader < 0:
+        initial_leader = int(uniform(g.stream, size * size + 2 * size) * size)
+    g.leaderships[0, layout.LEAD_TERM] = 1
+    g.leaderships[0, layout.LEAD_START] = g.leaderships[0, layout.LEAD_BEFORE] = 0
+    g.tally[layout.LEADERSHIPS] = 1
     for i in range(g.fault_at.shape[0]):
-        schedule_event(g, g.fault_at[i], i, x.FAULT, 0, i, 0)
-    for i in range(n):
-        m = g.member[i]
-        g.phase[i] = uniform(g.stream, n * n + i) * s.tick
-        m[x.ALIVE] = m[x.TERM] = m[x.ON_DISK] = 1
-        m[x.VOTE] = m[x.LEAD] = m[x.ON_DISK + 1] = first
-        m[x.PAUSED] = m[x.TIMER] = m[x.TICK] = -1
-        m[x.BASE] = count_ticks(g.phase[i], s.tick, 0.0)
-        m[x.TIMEOUT] = draw_timeout(g, s, i)
-        if i == first:
-            m[x.ROLE] = x.LEADER
-            m[x.ELAPSED] = int(uniform(g.stream, n * n + 2 * n) * s.ticks)
-            for j in range(n):
-                g.progress[i, j, x.NEXT] = g.progress[i, j, x.REPLICATING] = g.progress[i, j, x.ACTIVE] = 1
-            schedule_heartbeat(g, s, i, m[x.BASE] + 1)
+        schedule_event(g, g.fault_at[i], i, layout.FAULT, 0, i, 0)
+    for i in range(size):
+        member = g.member[i]
+        g.phase[i] = uniform(g.stream, size * size + i) * s.tick
+        member[layout.ALIVE] = member[layout.TERM] = member[layout.ON_DISK] = 1
+        member[layout.VOTE] = member[layout.LEAD] = member[layout.ON_DISK + 1] = initial_leader
+        member[layout.PAUSED] = member[layout.TIMER] = member[layout.TICK] = -1
+        member[layout.BASE] = count_ticks(g.phase[i], s.tick, 0.0)
+        member[layout.TIMEOUT] = draw_timeout(g, s, i)
+        if i == initial_leader:
+            member[layout.ROLE] = layout.LEADER
+            member[layout.ELAPSED] = int(uniform(g.stream, size * size + 2 * size) * s.ticks)
+            for j in range(size):
+                g.progress[i, j, layout.NEXT] = g.progress[i, j, layout.REPLICATING] = g.progress[
+                    i, j, layout.ACTIVE
+                ] = 1
+            schedule_heartbeat(g, s, i, member[layout.BASE] + 1)
         else:
             arm_election_timer(g, s, i)
-    for c in range(g.waiting.shape[0]):
-        g.waiting[c] = -1
-        g.requested_at[c] = uniform(g.stream, n * n + 2 * n + 1 + c) * s.tick
-        schedule_event(g, g.requested_at[c], 256 + c, x.REQUEST, 0, c, 0)
+    for client in range(g.waiting.shape[0]):
+        g.waiting[client] = -1
+        g.requested_at[client] = uniform(g.stream, size * size + 2 * size + 1 + client) * s.tick
+        schedule_event(g, g.requested_at[client], 256 + client, layout.REQUEST, 0, client, 0)
 
 
 @subroutine
 def find_leader(g: GroupArrays) -> int:
     """Return the running leader with the highest term, or -1."""
-    best = -1
+    leader = -1
     for i in range(g.phase.shape[0]):
-        m = g.member[i]
-        is_active = m[x.ROLE] == x.LEADER and m[x.ALIVE] and m[x.PAUSED] < 0
-        if is_active and (best < 0 or m[x.TERM] > g.member[best, x.TERM]):
-            best = i
-    return best
+        member = g.member[i]
+        is_active = (
+            member[layout.ROLE] == layout.LEADER and member[layout.ALIVE] and member[layout.PAUSED] < 0
+        )
+        if is_active and (leader < 0 or member[layout.TERM] > g.member[leader, layout.TERM]):
+            leader = i
+    return leader
 
 
 @subroutine
 def inject_fault(g: GroupArrays, s: KernelSettings, number: int, now: float) -> None:
     """Apply a fault to a member or to one direction of a link."""
-    n = g.phase.shape[0]
-    if g.tally[x.PIVOT] < 0:
-        g.tally[x.PIVOT] = max(find_leader(g), 0)
-    g.tally[x.NEXT_FAULT] = number + 1
-    g.outcome[x.LAST_ACTIVITY] = now
+    size = g.phase.shape[0]
+    if g.tally[layout.PIVOT] < 0:
+        g.tally[layout.PIVOT] = max(find_leader(g), 0)
+    g.tally[layout.NEXT_FAULT] = number + 1
+    g.outcome[layout.LAST_ACTIVITY] = now
     action = g.fault[number, 0]
     i = g.fault[number, 1]
     j = g.fault[number, 2]
     if i < 0:
-        i = (g.tally[x.PIVOT] - 1 - i) % n
+        i = (g.tally[layout.PIVOT] - 1 - i) % size
     if j < 0:
-        j = (g.tally[x.PIVOT] - 1 - j) % n
-    m = g.member[i]
-    if action == x.CUT or action == x.HEAL:
-        g.opened[i, j] = action == x.HEAL
-    elif action == x.KILL and m[x.ALIVE]:
-        if m[x.ROLE] == x.LEADER:
+        j = (g.tally[layout.PIVOT] - 1 - j) % size
+    member = g.member[i]
+    if action == layout.CUT or action == layout.HEAL:
+        g.opened[i, j] = action == layout.HEAL
+    elif action == layout.KILL and member[layout.ALIVE]:
+        if member[layout.ROLE] == layout.LEADER:
             abandon_requests(g, s, now)
-        m[x.ALIVE] = m[x.BUSY] = m[x.DIRTY] = m[x.OUT] = m[x.CAPTURED] = m[x.HELD] = 0
-        m[x.LIFE] += 1
-        m[x.ROLE] = x.FOLLOWER
-        m[x.LEAD] = m[x.PAUSED] = -1
-        m[x.TERM], m[x.VOTE] = m[x.ON_DISK], m[x.ON_DISK + 1]
-        m[x.LAST], m[x.LOG] = m[x.ON_DISK + 2], m[x.ON_DISK + 3]
-        m[x.COMMIT] = min(m[x.COMMIT], m[x.LAST])
-    elif action == x.RESTART and not m[x.ALIVE]:
-        m[x.ALIVE] = 1
-        m[x.BASE] = count_ticks(g.phase[i], s.tick, now)
-        for k in range(n):
-            if k != i and g.member[k, x.ALIVE] and g.opened[i, k] and g.opened[k, i]:
-                m[x.BASE] = count_ticks(g.phase[i], s.tick, now) - s.fast_forward
-        m[x.TIMEOUT] = draw_timeout(g, s, i)
+        member[layout.ALIVE] = member[layout.BUSY] = member[layout.DIRTY] = member[layout.OUT] = member[
+            layout.CAPTURED
+        ] = member[layout.HELD] = 0
+        member[layout.LIFE] += 1
+        member[layout.ROLE] = layout.FOLLOWER
+        member[layout.LEAD] = member[layout.PAUSED] = -1
+        member[layout.TERM], member[layout.VOTE] = member[layout.ON_DISK], member[layout.ON_DISK + 1]
+        member[layout.LAST], member[layout.LOG] = member[layout.ON_DISK + 2], member[layout.ON_DISK + 3]
+        member[layout.COMMIT] = min(member[layout.COMMIT], member[layout.LAST])
+    elif action == layout.RESTART and not member[layout.ALIVE]:
+        member[layout.ALIVE] = 1
+        member[layout.BASE] = count_ticks(g.phase[i], s.tick, now)
+        for k in range(size):
+            if k != i and g.member[k, layout.ALIVE] and g.opened[i, k] and g.opened[k, i]:
+                member[layout.BASE] = count_ticks(g.phase[i], s.tick, now) - s.fast_forward
+        member[layout.TIMEOUT] = draw_timeout(g, s, i)
         arm_election_timer(g, s, i)
-    elif action == x.PAUSE and m[x.ALIVE] and m[x.PAUSED] < 0:
-        if m[x.ROLE] == x.LEADER:
+    elif action == layout.PAUSE and member[layout.ALIVE] and member[layout.PAUSED] < 0:
+        if member[layout.ROLE] == layout.LEADER:
             abandon_requests(g, s, now)
-        m[x.PAUSED] = count_ticks(g.phase[i], s.tick, now)
-    elif action == x.RESUME and m[x.PAUSED] >= 0:
+        member[layout.PAUSED] = count_ticks(g.phase[i], s.tick, now)
+    elif action == layout.RESUME and member[layout.PAUSED] >= 0:
         tick = count_ticks(g.phase[i], s.tick, now)
-        m[x.BASE] += tick - m[x.PAUSED]
-        m[x.PAUSED] = -1
-        if m[x.HELD]:
-            m[x.HELD] = 0
-            schedule_event(g, now, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
-        if m[x.ROLE] != x.LEADER:
+        member[layout.BASE] += tick - member[layout.PAUSED]
+        member[layout.PAUSED] = -1
+        if member[layout.HELD]:
+            member[layout.HELD] = 0
+            schedule_event(g, now, 192 + i, layout.DISK_DONE, i, member[layout.LIFE], 0)
+        if member[layout.ROLE] != layout.LEADER:
             arm_election_timer(g, s, i)
-        elif m[x.TICK] <= tick:
+        elif member[layout.TICK] <= tick:
             schedule_heartbeat(g, s, i, tick + 1)
 
 
@@ -172,14 +178,14 @@ def propose(g: GroupArrays, s: KernelSettings, c: int, now: float) -> int:
     """Append a client's write and return the leader. If there is no leader, schedule a retry and return -1."""
     i = find_leader(g)
     if i < 0:
-        schedule_event(g, now + s.backoff, 256 + c, x.REQUEST, 0, c, 0)
+        schedule_event(g, now + s.backoff, 256 + c, layout.REQUEST, 0, c, 0)
         return -1
-    m = g.member[i]
-    m[x.LAST] += 1
-    m[x.DIRTY] = 1
-    g.progress[i, i, x.MATCH] = m[x.LAST]
-    g.owner[m[x.LAST] & (g.owner.shape[0] - 1)] = c
-    g.waiting[c] = m[x.LAST]
+    member = g.member[i]
+    member[layout.LAST] += 1
+    member[layout.DIRTY] = 1
+    g.progress[i, i, layout.MATCH] = member[layout.LAST]
+    g.owner[member[layout.LAST] & (g.owner.shape[0] - 1)] = c
+    g.waiting[c] = member[layout.LAST]
     maybe_commit(g, i)
     broadcast_append(g, i)
     return i
@@ -188,97 +194,110 @@ def propose(g: GroupArrays, s: KernelSettings, c: int, now: float) -> int:
 @subroutine
 def handle_client_reply(g: GroupArrays, s: KernelSettings, c: int, now: float) -> None:
     """Record a request's latency and send the client's next request."""
-    n = g.phase.shape[0]
-    count = g.tally[x.SAMPLES]
+    size = g.phase.shape[0]
+    count = g.tally[layout.SAMPLES]
     if g.requested_at[c] >= s.warm_up:
         if count < g.samples.shape[0]:
             g.samples[count] = now - g.requested_at[c]
-        g.tally[x.SAMPLES] = count + 1
+        g.tally[layout.SAMPLES] = count + 1
     g.requested_at[c] = now
-    delay_s = quantile(g.tables[g.tables.shape[0] - 1], uniform(g.stream, n * n + 2 * n + 1 + c))
-    schedule_event(g, now + delay_s, 256 + c, x.REQUEST, 0, c, 0)
+    delay_s = quantile(g.tables[g.tables.shape[0] - 1], uniform(g.stream, size * size + 2 * size + 1 + c))
+    schedule_event(g, now + delay_s, 256 + c, layout.REQUEST, 0, c, 0)
 
 
 @inlined
 def flush(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
     """Process a Ready as etcd does: leaders send before writing, others after. Writes do not overlap."""
-    m = g.member[i]
-    if m[x.BUSY]:
+    member = g.member[i]
+    if member[layout.BUSY]:
         return
-    dirty = m[x.DIRTY]
-    leads = m[x.ROLE] == x.LEADER
-    if leads and m[x.COMMIT] > m[x.APPLIED]:
+    dirty = member[layout.DIRTY]
+    is_leader = member[layout.ROLE] == layout.LEADER
+    if is_leader and member[layout.COMMIT] > member[layout.APPLIED]:
         apply_committed(g, s, i, now)
-    waiting = m[x.OUT]
-    leaving = m[x.CAPTURED] if dirty and not leads else waiting
-    n = g.phase.shape[0]
-    for at in range(leaving):
-        message = g.out[i, at]
-        j = message[x.AT]
-        if not g.opened[i, j] or not g.member[j, x.ALIVE]:
+    queued_count = member[layout.OUT]
+    send_count = member[layout.CAPTURED] if dirty and not is_leader else queued_count
+    size = g.phase.shape[0]
+    for position in range(send_count):
+        message = g.out[i, position]
+        j = message[layout.AT]
+        if not g.opened[i, j] or not g.member[j, layout.ALIVE]:
             continue
-        free_slots = g.tally[x.FREE]
+        free_slots = g.tally[layout.FREE]
         if free_slots == 0:
-            g.tally[x.OVERFLOW] = 1
+            g.tally[layout.OVERFLOW] = 1
             return
-        g.tally[x.FREE] = free_slots - 1
+        g.tally[layout.FREE] = free_slots - 1
         slot = g.free[free_slots - 1]
         row = g.slots[slot]
         for column in range(9):
             row[column] = message[column]
-        time = now + quantile(g.tables[g.delay_of[i, j]], uniform(g.stream, i * n + j))
+        time = now + quantile(g.tables[g.delay_of[i, j]], uniform(g.stream, i * size + j))
         time = max(time, g.arrived[i, j])
         g.arrived[i, j] = time
-        g.tally[x.MESSAGES] += 1
-        g.tally[x.SEQUENCE] += 1
-        g.tally[x.NON_HEARTBEATS] += message[x.KIND] > x.HEARTBEAT_REPLY
-        push(g.queue, time, (((1 << 20) + g.tally[x.SEQUENCE]) << x.KEY_BITS) | slot)
-    for at in range(leaving, waiting):
+        g.tally[layout.MESSAGES] += 1
+        g.tally[layout.SEQUENCE] += 1
+        g.tally[layout.NON_HEARTBEATS] += message[layout.KIND] > layout.HEARTBEAT_REPLY
+        push(g.queue, time, (((1 << 20) + g.tally[layout.SEQUENCE]) << layout.KEY_BITS) | slot)
+    for position in range(send_count, queued_count):
         for column in range(9):
-            g.out[i, at - leaving, column] = g.out[i, at, column]
-    m[x.OUT] = waiting - leaving
-    m[x.CAPTURED] = 0
+            g.out[i, position - send_count, column] = g.out[i, position, column]
+    member[layout.OUT] = queued_count - send_count
+    member[layout.CAPTURED] = 0
     if dirty:
-        m[x.DIRTY] = 0
-        m[x.BUSY] = 1
-        m[x.CAPTURED] = m[x.OUT]
-        m[x.IN_FLIGHT], m[x.IN_FLIGHT + 1] = m[x.TERM], m[x.VOTE]
-        m[x.IN_FLIGHT + 2], m[x.IN_FLIGHT + 3] = m[x.LAST], m[x.LOG]
-        fsync_s = quantile(g.tables[g.fsync_of[i]], uniform(g.stream, n * n + n + i))
-        schedule_event(g, now + fsync_s, 192 + i, x.DISK_DONE, i, m[x.LIFE], 0)
+        member[layout.DIRTY] = 0
+        member[layout.BUSY] = 1
+        member[layout.CAPTURED] = member[layout.OUT]
+        member[layout.IN_FLIGHT], member[layout.IN_FLIGHT + 1] = member[layout.TERM], member[layout.VOTE]
+        member[layout.IN_FLIGHT + 2], member[layout.IN_FLIGHT + 3] = member[layout.LAST], member[layout.LOG]
+        fsync_s = quantile(g.tables[g.fsync_of[i]], uniform(g.stream, size * size + size + i))
+        schedule_event(g, now + fsync_s, 192 + i, layout.DISK_DONE, i, member[layout.LIFE], 0)
 
 
 @subroutine
 def is_idle(g: GroupArrays, s: KernelSettings, i: int) -> bool:
     """Return whether all running members are in sync with leader i and only heartbeats are in flight."""
-    n = g.phase.shape[0]
-    m = g.member[i]
-    if g.tally[x.NON_HEARTBEATS] or m[x.BUSY] or m[x.DIRTY] or m[x.COMMIT] != m[x.LAST]:
+    size = g.phase.shape[0]
+    member = g.member[i]
+    if (
+        g.tally[layout.NON_HEARTBEATS]
+        or member[layout.BUSY]
+        or member[layout.DIRTY]
+        or member[layout.COMMIT] != member[layout.LAST]
+    ):
         return False
-    active = 1
-    for j in range(n):
+    active_count = 1
+    for j in range(size):
         follower = g.member[j]
         progress = g.progress[i, j]
         if j == i:
             continue
-        if not follower[x.ALIVE] or follower[x.PAUSED] >= 0:
-            if progress[x.ACTIVE]:
+        if not follower[layout.ALIVE] or follower[layout.PAUSED] >= 0:
+            if progress[layout.ACTIVE]:
                 return False
             continue
-        active += 1
-        same = follower[x.TERM] == m[x.TERM] and follower[x.LAST] == m[x.LAST] and follower[x.LOG] == m[x.LOG]
+        active_count += 1
+        has_same_log = (
+            follower[layout.TERM] == member[layout.TERM]
+            and follower[layout.LAST] == member[layout.LAST]
+            and follower[layout.LOG] == member[layout.LOG]
+        )
         if (
-            not same
-            or follower[x.ROLE] != x.FOLLOWER
-            or follower[x.LEAD] != i
-            or follower[x.COMMIT] != m[x.COMMIT]
+            not has_same_log
+            or follower[layout.ROLE] != layout.FOLLOWER
+            or follower[layout.LEAD] != i
+            or follower[layout.COMMIT] != member[layout.COMMIT]
         ):
             return False
-        if follower[x.BUSY] or follower[x.DIRTY] or not g.opened[i, j] or not g.opened[j, i]:
+        if follower[layout.BUSY] or follower[layout.DIRTY] or not g.opened[i, j] or not g.opened[j, i]:
             return False
-        if not progress[x.ACTIVE] or not progress[x.REPLICATING] or progress[x.MATCH] != m[x.LAST]:
+        if (
+            not progress[layout.ACTIVE]
+            or not progress[layout.REPLICATING]
+            or progress[layout.MATCH] != member[layout.LAST]
+        ):
             return False
-    return bool(active > n // 2)
+    return bool(active_count > size // 2)
 
 
 @subroutine
@@ -288,36 +307,36 @@ def skip_idle_period(g: GroupArrays, s: KernelSettings, i: int, now: float, tick
     Pending events are shifted, and the streams advance past the omitted heartbeats. The skip stops well before
     the next fault, so every message in flight at that time is simulated normally.
     """
-    n = g.phase.shape[0]
-    settling = 2 * s.max_delay + 4 * s.tick
+    size = g.phase.shape[0]
+    settling_s = 2 * s.max_delay + 4 * s.tick
     if not is_idle(g, s, i):
-        g.outcome[x.LAST_ACTIVITY] = now
+        g.outcome[layout.LAST_ACTIVITY] = now
         return 0
-    if now < g.outcome[x.LAST_ACTIVITY] + settling:
+    if now < g.outcome[layout.LAST_ACTIVITY] + settling_s:
         return 0
-    fault = g.tally[x.NEXT_FAULT]
+    fault = g.tally[layout.NEXT_FAULT]
     end = min(g.fault_at[fault], s.horizon) if fault < g.fault_at.shape[0] else s.horizon
-    rounds = math.floor((end - now - settling) / (s.ticks * s.tick))
+    rounds = math.floor((end - now - settling_s) / (s.ticks * s.tick))
     if rounds < 2:
         return 0
     ticks = rounds * s.ticks
-    for j in range(n):
+    for j in range(size):
         follower = g.member[j]
-        if follower[x.TIMER] >= 0:
-            follower[x.TIMER] += ticks
-        if not follower[x.ALIVE]:
+        if follower[layout.TIMER] >= 0:
+            follower[layout.TIMER] += ticks
+        if not follower[layout.ALIVE]:
             continue
         draws = np.uint64(ticks) * GOLDEN
         if j != i and g.opened[i, j]:
-            g.stream[i * n + j] += draws
+            g.stream[i * size + j] += draws
             g.arrived[i, j] += ticks * s.tick
-            g.tally[x.MESSAGES] += ticks
-        if follower[x.PAUSED] < 0:
-            follower[x.BASE] += ticks
+            g.tally[layout.MESSAGES] += ticks
+        if follower[layout.PAUSED] < 0:
+            follower[layout.BASE] += ticks
             if j != i:
-                g.stream[j * n + i] += draws
+                g.stream[j * size + i] += draws
                 g.arrived[j, i] += ticks * s.tick
-                g.tally[x.MESSAGES] += ticks
+                g.tally[layout.MESSAGES] += ticks
     close_hole(g.queue)
     leaves = g.queue.size[LEAVES]
     for leaf in range(leaves):
@@ -325,48 +344,48 @@ def skip_idle_period(g: GroupArrays, s: KernelSettings, i: int, now: float, tick
             continue
         key = g.queue.keys[leaf]
         time = g.queue.when[leaves + leaf]
-        row = g.slots[key & ((1 << x.KEY_BITS) - 1)]
-        if row[x.KIND] == x.TIMER_DUE or row[x.KIND] == x.TICK_DUE:
-            row[x.A] += ticks
-            time = g.phase[row[x.AT]] + row[x.A] * s.tick
-        elif row[x.KIND] != x.FAULT:
+        row = g.slots[key & ((1 << layout.KEY_BITS) - 1)]
+        if row[layout.KIND] == layout.TIMER_DUE or row[layout.KIND] == layout.TICK_DUE:
+            row[layout.A] += ticks
+            time = g.phase[row[layout.AT]] + row[layout.A] * s.tick
+        elif row[layout.KIND] != layout.FAULT:
             time += ticks * s.tick
         g.queue.when[leaves + leaf] = time
     rebuild_tree(g.queue)
-    g.tally[x.SKIPPED] += ticks
+    g.tally[layout.SKIPPED] += ticks
     return ticks
 
 
 @inlined
 def run_replicate(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
-    """Run one replicate until the horizon or, if ``s.early``, until the new leader's first commit."""
+    """Run one replicate until the horizon or, if ``settings.stop_early``, until the new leader's first commit."""
     reset_group(g, s, key)
-    while close_hole(g.queue) > 0 and peek_time(g.queue) < s.horizon and g.tally[x.OVERFLOW] == 0:
+    while close_hole(g.queue) > 0 and peek_time(g.queue) < s.horizon and g.tally[layout.OVERFLOW] == 0:
         now = peek_time(g.queue)
-        slot = peek_key(g.queue) & ((1 << x.KEY_BITS) - 1)
+        slot = peek_key(g.queue) & ((1 << layout.KEY_BITS) - 1)
         pop(g.queue)
         row = g.slots[slot]
-        kind = row[x.KIND]
-        i = row[x.AT]
-        source = row[x.FROM]
-        term = row[x.MSG_TERM]
-        a = row[x.A]
-        b = row[x.B]
-        c = row[x.C]
-        d = row[x.D]
-        e = row[x.E]
-        g.free[g.tally[x.FREE]] = slot
-        g.tally[x.FREE] += 1
-        g.tally[x.EVENTS] += 1
-        m = g.member[i]
-        is_active = m[x.ALIVE] and m[x.PAUSED] < 0
-        if kind >= x.HEARTBEAT:
-            g.tally[x.NON_HEARTBEATS] -= kind > x.HEARTBEAT_REPLY
+        kind = row[layout.KIND]
+        i = row[layout.AT]
+        source = row[layout.FROM]
+        term = row[layout.MSG_TERM]
+        a = row[layout.A]
+        b = row[layout.B]
+        c = row[layout.C]
+        d = row[layout.D]
+        e = row[layout.E]
+        g.free[g.tally[layout.FREE]] = slot
+        g.tally[layout.FREE] += 1
+        g.tally[layout.EVENTS] += 1
+        member = g.member[i]
+        is_active = member[layout.ALIVE] and member[layout.PAUSED] < 0
+        if kind >= layout.HEARTBEAT:
+            g.tally[layout.NON_HEARTBEATS] -= kind > layout.HEARTBEAT_REPLY
             if not is_active:
                 continue
             receive(g, s, i, source, kind, term, a, b, c, d, e, now)
-        elif kind == x.TICK_DUE:
-            if not is_active or m[x.ROLE] != x.LEADER or a != m[x.TICK]:
+        elif kind == layout.TICK_DUE:
+            if not is_active or member[layout.ROLE] != layout.LEADER or a != member[layout.TICK]:
                 continue
             if s.skip:
                 ticks = skip_idle_period(g, s, i, now, a)
@@ -374,29 +393,29 @@ def run_replicate(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
                     schedule_heartbeat(g, s, i, a + ticks)
                     continue
             tick_leader(g, s, i, now, a)
-        elif kind == x.TIMER_DUE:
-            if a != m[x.TIMER]:
+        elif kind == layout.TIMER_DUE:
+            if a != member[layout.TIMER]:
                 continue
-            m[x.TIMER] = -1
-            if not is_active or m[x.ROLE] == x.LEADER:
+            member[layout.TIMER] = -1
+            if not is_active or member[layout.ROLE] == layout.LEADER:
                 continue
-            if a < m[x.BASE] + m[x.TIMEOUT]:
+            if a < member[layout.BASE] + member[layout.TIMEOUT]:
                 arm_election_timer(g, s, i)
                 continue
             handle_election_timeout(g, s, i, now, a)
-        elif kind == x.DISK_DONE:
-            if a != m[x.LIFE]:
+        elif kind == layout.DISK_DONE:
+            if a != member[layout.LIFE]:
                 continue
-            if m[x.PAUSED] >= 0:
-                m[x.HELD] = 1
+            if member[layout.PAUSED] >= 0:
+                member[layout.HELD] = 1
                 continue
-            m[x.BUSY] = 0
+            member[layout.BUSY] = 0
             for column in range(4):
-                m[x.ON_DISK + column] = m[x.IN_FLIGHT + column]
-        elif kind == x.FAULT:
+                member[layout.ON_DISK + column] = member[layout.IN_FLIGHT + column]
+        elif kind == layout.FAULT:
             inject_fault(g, s, a, now)
             continue
-        elif kind == x.REQUEST:
+        elif kind == layout.REQUEST:
             i = propose(g, s, a, now)
             if i < 0:
                 continue
@@ -404,7 +423,7 @@ def run_replicate(g: GroupArrays, s: KernelSettings, key: np.uint64) -> None:
             handle_client_reply(g, s, a, now)
             continue
         flush(g, s, i, now)
-        if s.stop_early and g.outcome[x.SERVING] < math.inf:
+        if s.stop_early and g.outcome[layout.SERVING] < math.inf:
             break
 
 
@@ -418,19 +437,19 @@ def run_replicates(
 ) -> int:
     """Run one replicate per key.
 
-    ``times[r]`` receives (elected, serving) in seconds after ``s.mark``, or infinity. ``counts[r]`` receives
-    (leader, term, split votes, campaigns, messages, events, skipped ticks, samples).
+    ``times[r]`` receives (elected, serving) in seconds after ``settings.measure_from``, or infinity.
+    ``counts[r]`` receives (leader, term, split votes, campaigns, messages, events, skipped ticks, samples).
 
     Return 0 on success, or r + 1 if an array overflowed in replicate r. Then increase `capacity_factor` and
     resume at r.
     """
-    for r in range(keys.shape[0]):
-        run_replicate(g, s, keys[r])
-        if g.tally[x.OVERFLOW]:
-            return r + 1
-        times[r, 0], times[r, 1] = g.outcome[x.ELECTED], g.outcome[x.SERVING]
-        counts[r, 0], counts[r, 1] = g.tally[x.NEW_LEADER], g.tally[x.NEW_TERM]
-        counts[r, 2], counts[r, 3] = g.tally[x.SPLITS], g.tally[x.CAMPAIGNS]
-        counts[r, 4], counts[r, 5] = g.tally[x.MESSAGES], g.tally[x.EVENTS]
-        counts[r, 6], counts[r, 7] = g.tally[x.SKIPPED], g.tally[x.SAMPLES]
+    for replicate in range(keys.shape[0]):
+        run_replicate(g, s, keys[replicate])
+        if g.tally[layout.OVERFLOW]:
+            return replicate + 1
+        times[replicate, 0], times[replicate, 1] = g.outcome[layout.ELECTED], g.outcome[layout.SERVING]
+        counts[replicate, 0], counts[replicate, 1] = g.tally[layout.NEW_LEADER], g.tally[layout.NEW_TERM]
+        counts[replicate, 2], counts[replicate, 3] = g.tally[layout.SPLITS], g.tally[layout.CAMPAIGNS]
+        counts[replicate, 4], counts[replicate, 5] = g.tally[layout.MESSAGES], g.tally[layout.EVENTS]
+        counts[replicate, 6], counts[replicate, 7] = g.tally[layout.SKIPPED], g.tally[layout.SAMPLES]
     return 0

@@ -42,15 +42,16 @@ APPLIED = 30
 MEMBER_COLUMNS = 31
 """Columns of `GroupArrays.member`.
 
-- BASE, TIMEOUT: the tick at which the election timer started, and its length in ticks.
-- LAST, LOG: the index of the last entry, and the leadership that wrote it.
-- LIFE: the number of times the member was killed.
+- TIMER_START, TIMEOUT: the tick at which the election timer started, and its length in ticks.
+- LAST_INDEX, LOG: the index of the last entry, and the leadership that wrote it.
+- PAUSED: the tick at which the member was paused, or -1.
+- INCARNATION: the number of times the member was killed.
 - GRANTED, REFUSED: bit sets of voters.
 - ELAPSED: ticks since the leader's last quorum check.
 - TIMER, TICK: the tick of the pending election timer or heartbeat event, or -1.
-- BUSY: a disk write is in progress. DIRTY: a write is needed before messages can be sent.
-- OUT: the number of queued messages. CAPTURED: how many of them the current write covers.
-- HELD: a write completed while the member was paused.
+- WRITING: a disk write is in progress. DIRTY: a write is needed before messages can be sent.
+- OUTBOX_SIZE: the number of queued messages. AWAITING_WRITE: how many of them the current write covers.
+- WRITE_DEFERRED: a write completed while the member was paused.
 - ON_DISK, IN_FLIGHT: four columns each for the (term, vote, last, log) that is persisted or being written.
 - APPLIED: the last entry that the leader acknowledged to clients.
 """
@@ -85,10 +86,10 @@ HEARTBEAT_REPLY = 9
 APPEND = 10
 APPEND_REPLY = 11
 PREVOTE, PREVOTE_REPLY, ASK_VOTE, VOTE_REPLY = 12, 13, 14, 15
-"""Columns and kinds of a queued event. Kinds from HEARTBEAT upwards are messages; A to E are the payload."""
+"""Columns (KIND to PAYLOAD_E) and kinds of a queued event. Kinds from HEARTBEAT upwards are Raft messages."""
 
 KILL, RESTART, PAUSE, RESUME, CUT, HEAL = 0, 1, 2, 3, 4, 5
-"""Fault actions. CUT and HEAL apply to one direction of a link."""
+"""Fault actions. LINK_DOWN and LINK_UP apply to one direction of a link."""
 
 SEQUENCE = 0
 FREE = 1
@@ -105,10 +106,10 @@ SAMPLES = 11
 HISTORY_ROWS = 12
 NON_HEARTBEATS = 13
 SKIPPED, NEXT_FAULT = 14, 15
-"""Indices into `GroupArrays.tally`.
+"""Indices into `GroupArrays.counters`.
 
-PIVOT is the leader at the first fault. OVERFLOW is set if an array was too small. NON_HEARTBEATS counts the
-messages in flight other than heartbeats.
+LEADER_AT_FAULT is the leader at the first fault. OVERFLOW is set if an array was too small. NON_HEARTBEATS
+counts the messages in flight other than heartbeats.
 """
 
 ELECTED, SERVING, LAST_ACTIVITY = 0, 1, 2
@@ -126,14 +127,16 @@ KEY_BITS = 16
 class KernelSettings(NamedTuple):
     """Scalar settings of the Raft kernel. Times are in seconds.
 
-    - `tick`, `ticks`: the heartbeat interval, and the election timeout in heartbeats.
+    - `tick`, `election_ticks`: the heartbeat interval, and the election timeout in heartbeats.
+    - `fast_forward`: the ticks by which a restarted member advances its election timer if it can reach a peer.
     - `measure_from`: only leaders elected from this time on count as outcomes.
     - `stop_early`: stop at the first commit of such a leader.
     - `skip`: skip idle periods.
     - `max_delay`: the longest possible message delay.
-    - `first`: the leader at time 0, or -1 for a random one.
+    - `initial_leader`: the leader at time 0, or -1 for a random one.
     - `client_timeout`, `backoff`: a client's request timeout, and its retry delay while there is no leader.
     - `warm_up`: the warm-up period, in which latencies are not recorded.
+    - `apply`: the time to apply a committed entry.
     """
 
     tick: float
@@ -154,7 +157,11 @@ class KernelSettings(NamedTuple):
 
 
 class GroupArrays(NamedTuple):
-    """The state of one Raft group. The arrays are reused across replicates."""
+    """The state of one Raft group. The arrays are reused across replicates (random runs).
+
+    `slots` stores the queued events, `phase` each member's clock offset and `stream` the random number states.
+    `pending_index` is the log index that each client waits for, or -1. See also `allocate_group`.
+    """
 
     queue: TournamentQueue
     slots: NDArray[np.int64]
@@ -207,8 +214,8 @@ def allocate_group(
     capacity_factor
         Scales the space for events and queued messages.
     """
-    n = len(fsync_of)
-    slots = 64 * n * n + 16 * clients * n + len(fault_at)
+    size = len(fsync_of)
+    slots = 64 * size * size + 16 * clients * size + len(fault_at)
     slots = min(slots * capacity_factor, 1 << KEY_BITS)
     window = 1
     while window < 4 * clients + 64:
@@ -217,13 +224,13 @@ def allocate_group(
         queue=create_queue(slots),
         slots=np.zeros((slots, SLOT_COLUMNS), np.int64),
         free=np.zeros(slots, np.int64),
-        member=np.zeros((n, MEMBER_COLUMNS), np.int64),
-        progress=np.zeros((n, n, 5), np.int64),
-        out=np.zeros((n, (64 + 16 * clients) * n * capacity_factor, SLOT_COLUMNS), np.int64),
-        opened=np.ones((n, n), np.bool_),
-        arrived=np.zeros((n, n)),
-        phase=np.zeros(n),
-        stream=np.zeros(n * n + 2 * n + 1 + clients, np.uint64),
+        member=np.zeros((size, MEMBER_COLUMNS), np.int64),
+        progress=np.zeros((size, size, 5), np.int64),
+        out=np.zeros((size, (64 + 16 * clients) * size * capacity_factor, SLOT_COLUMNS), np.int64),
+        opened=np.ones((size, size), np.bool_),
+        arrived=np.zeros((size, size)),
+        phase=np.zeros(size),
+        stream=np.zeros(size * size + 2 * size + 1 + clients, np.uint64),
         delay_of=delay_of,
         fsync_of=fsync_of,
         tables=tables,

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class ChainHealthCheck:
-    """A chain's health check: the RPC call, what it compares and its result during a network halt."""
+    """A blockchain's health check: the RPC call, what it compares and its result during a network halt."""
 
     call: str
     compares: str

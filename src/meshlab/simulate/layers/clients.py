@@ -183,14 +183,14 @@ def _find_next_write_time(lost_at: float, restored_at: float, detected_at: float
 def _find_detection_time(group: RaftHistory, member: str, lost_at: float, restored_at: float) -> float:
     """Return when a member stops forwarding to a lost leader: at its own pre-vote or a peer's vote request."""
     pre_votes = (
-        e.time
-        for e in group.log
-        if e.member == member and lost_at < e.time <= restored_at and e.kind == "pre-candidate"
+        event.time
+        for event in group.log
+        if event.member == member and lost_at < event.time <= restored_at and event.kind == "pre-candidate"
     )
     vote_requests = (
-        e.time
-        for e in group.log
-        if e.member != member and lost_at < e.time <= restored_at and e.kind == "candidate"
+        event.time
+        for event in group.log
+        if event.member != member and lost_at < event.time <= restored_at and event.kind == "candidate"
     )
     return min([*pre_votes, *vote_requests], default=restored_at)
 
@@ -261,15 +261,24 @@ def _simulate_vault_client(
     for lost_at, restored_at, cause in _iter_group_outages(group):
         yield ClientOutage(name, "request", lost_at, min(restored_at, horizon), cause)
         leader = next(
-            (r.leader for r in reversed(group.leaderships) if r.serving <= lost_at <= r.end + 1e-6), ""
+            (
+                leadership.leader
+                for leadership in reversed(group.leaderships)
+                if leadership.serving <= lost_at <= leadership.end + 1e-6
+            ),
+            "",
         )
         if leader and (
             _is_unresponsive(faults, leader, lost_at) or faults.get_paused(name, leader).at(lost_at)
         ):
-            wait = parameters.value("vault.client-timeout")
-            reason = f"requests to unresponsive {leader} hit the {wait:g} s client timeout ({cause})"
+            timeout_s = parameters.value("vault.client-timeout")
+            reason = f"requests to unresponsive {leader} hit the {timeout_s:g} s client timeout ({cause})"
             yield ClientOutage(
-                name, "request under way", lost_at, min(max(lost_at + wait, restored_at), horizon), reason
+                name,
+                "request under way",
+                lost_at,
+                min(max(lost_at + timeout_s, restored_at), horizon),
+                reason,
             )
 
 

@@ -1,4 +1,5 @@
-"""Layer 5, control plane: the Kubernetes API, the controller-manager and contact with nodes.
+"""Simulation layer 5, control plane: the Kubernetes API, the controller-manager and contact with nodes. Results
+are tracks (values over time). KubePrism is the API load balancer that Talos runs on every node.
 
 An API server serves while it is running and its etcd member follows a leader that has quorum. KubePrism lists
 an unresponsive server for another 15-35 s; some new connections then fail and the API is `degraded`. Requests
@@ -93,36 +94,39 @@ def run_control_plane(
     horizon: float,
 ) -> ControlPlaneHistory:
     """Derive the control plane's history from that of etcd."""
-    control = ControlPlaneHistory()
+    history = ControlPlaneHistory()
     api = next((s for s in topology.services if s.role == "api"), None)
     if api is None:
         if topology.applications:
-            _watch_nodes(control, (), topology, parameters, faults, overlay, streams, horizon)
-        return control
+            _watch_nodes(history, (), topology, parameters, faults, overlay, streams, horizon)
+        return history
     process_down = {
-        m: build_api_server_outages(api.name, m, faults, parameters, streams) for m in api.members
+        member: build_api_server_outages(api.name, member, faults, parameters, streams)
+        for member in api.members
     }
     servers = {
-        m: _simulate_api_server(m, api, process_down[m], parameters, faults, etcd, streams, horizon)
-        for m in api.members
+        member: _simulate_api_server(
+            member, api, process_down[member], parameters, faults, etcd, streams, horizon
+        )
+        for member in api.members
     }
-    control.running = {
-        m: subtract_track(Track(True), union_tracks(process_down[m], faults.get_broken(api.name)))
-        for m in api.members
+    history.running = {
+        member: subtract_track(Track(True), union_tracks(process_down[member], faults.get_broken(api.name)))
+        for member in api.members
     }
     etcd_name = etcd.spec.name if etcd else ""
     listed = {
-        m: _simulate_kubeprism(m, api.name, etcd_name, servers[m], faults, parameters, streams)
-        for m in api.members
+        member: _simulate_kubeprism(member, api.name, etcd_name, servers[member], faults, parameters, streams)
+        for member in api.members
     }
-    control.servers = servers
-    control.listed = listed
-    _record_api_states(api, control, servers, listed, parameters, faults, etcd, horizon)
-    full = faults.get_full(etcd_name)
-    writers = {m: subtract_track(server, full) for m, server in servers.items()}
-    control.controller = _simulate_controller(topology, parameters, writers, control, streams, horizon)
-    _watch_nodes(control, api.members, topology, parameters, faults, overlay, streams, horizon)
-    return control
+    history.servers = servers
+    history.listed = listed
+    _record_api_states(api, history, servers, listed, parameters, faults, etcd, horizon)
+    over_quota = faults.get_full(etcd_name)
+    accepts_writes = {member: subtract_track(server, over_quota) for member, server in servers.items()}
+    history.controller = _simulate_controller(topology, parameters, accepts_writes, history, streams, horizon)
+    _watch_nodes(history, api.members, topology, parameters, faults, overlay, streams, horizon)
+    return history
 
 
 def _watch_nodes(
@@ -149,11 +153,11 @@ def _watch_nodes(
     control.events += lifecycle.events
     control.no_pods, control.no_node = (
         faults.no_pods,
-        {m: build_missing_node_track(m, faults) for m in faults.no_node},
+        {member: build_missing_node_track(member, faults) for member in faults.no_node},
     )
-    for name, gone in control.no_node.items():
+    for name, node_missing in control.no_node.items():
         for deleted_at in iter_orphan_deletions(
-            name, gone, controller, control.responding, parameters, streams
+            name, node_missing, controller, control.responding, parameters, streams
         ):
             control.orphaned.append((deleted_at, name))
             control.evictions.setdefault(name, []).append(
@@ -179,10 +183,10 @@ def simulate_secondary_api(
         servers.append(
             _simulate_api_server(member, api, stopped, parameters, faults, store, streams, horizon)
         )
-    lane = IntervalBuilder(api.name)
+    builder = IntervalBuilder(api.name)
     for start, _, serving, cause in union_tracks(*servers, Track(False)).spans(horizon):
-        lane.set_state(start, State.UP if serving else State.DOWN, cause)
-    return lane.build(horizon)
+        builder.set_state(start, State.UP if serving else State.DOWN, cause)
+    return builder.build(horizon)
 
 
 def _simulate_controller(
@@ -199,7 +203,7 @@ def _simulate_controller(
     random. A leader whose local API server stays unresponsive is replaced after 15-20 s.
     """
     service = next((s for s in topology.services if s.role == "controller"), None)
-    members = [m for m in service.members if m in servers] if service else []
+    members = [member for member in service.members if member in servers] if service else []
     has_leader: Track[bool] = Track(True)
     if service is None or not members:
         return has_leader
@@ -212,12 +216,12 @@ def _simulate_controller(
         restored_at = servers[leader].next_at(lost_at, True) if lost_at < FOREVER else FOREVER
         if lost_at >= horizon:
             break
-        expired = lost_at + float(failover.sample(rng))
+        lease_expired_at = lost_at + float(failover.sample(rng))
         now = restored_at
-        if restored_at > expired:
+        if restored_at > lease_expired_at:
             has_leader.set(lost_at, False, f"the {service.name} leader on {leader} is lost")
-            available_at = {m: servers[m].next_at(expired, True) for m in members}
-            leader = min(available_at, key=lambda m: available_at[m])
+            available_at = {member: servers[member].next_at(lease_expired_at, True) for member in members}
+            leader = min(available_at, key=lambda member: available_at[member])
             now = available_at[leader]
             if now < horizon:
                 has_leader.set(now, True, f"the {service.name} on {leader} is leader")
@@ -238,8 +242,8 @@ def _simulate_api_server(
 ) -> Track[bool]:
     """Return when one API server is serving."""
     stream = f"{machine}/apiserver"
-    start = parameters.distribution("apiserver.start")
-    resume = parameters.distribution("apiserver.etcd-return")
+    startup_time = parameters.distribution("apiserver.start")
+    reconnect_time = parameters.distribution("apiserver.etcd-return")
     power = faults.get_power(machine)
     broken = faults.get_broken(api.name)
     frozen = union_tracks(faults.get_frozen(machine), process_down)
@@ -261,18 +265,20 @@ def _simulate_api_server(
             was_working = transferring = False
             continue
         if started_at < 0:
-            started_at = faults.find_kubelet_up_time(machine, now) + float(start.sample(streams.get(stream)))
-        follows, reason = follows_leader(etcd, machine, now)
-        works = follows and not frozen.at(now)
-        if works and not was_working:
-            reconnect_s = float(resume.sample(streams.get(stream)))
+            started_at = faults.find_kubelet_up_time(machine, now) + float(
+                startup_time.sample(streams.get(stream))
+            )
+        has_leader, reason = follows_leader(etcd, machine, now)
+        is_working = has_leader and not frozen.at(now)
+        if is_working and not was_working:
+            reconnect_s = float(reconnect_time.sample(streams.get(stream)))
             restored_at = now if transferring else now + reconnect_s
             track.set(max(started_at, restored_at), True, f"the API server on {machine} is serving")
-        elif not works:
+        elif not is_working:
             # Writes wait during a leadership transfer instead of failing, so no client backs off.
             transferring = (now in transfers if was_working else transferring) and not frozen.at(now)
             track.set(now, False, frozen.cause_at(now) if frozen.at(now) else reason)
-        was_working = works
+        was_working = is_working
     return track
 
 
@@ -280,13 +286,13 @@ def follows_leader(etcd: RaftHistory | None, machine: str, now: float) -> tuple[
     """Whether the etcd member that a machine's API server uses follows a leader that can commit."""
     if etcd is None:
         return True, ""
-    reign = etcd.leader_at(now)
-    if reign is None:
+    leadership = etcd.leader_at(now)
+    if leadership is None:
         return False, "etcd has no leader that can commit"
     if machine in etcd.environment.members and machine not in etcd.environment.list_connected_voters(
-        reign.leader, now
+        leadership.leader, now
     ):
-        return False, f"the etcd member on {machine} does not follow {reign.leader}"
+        return False, f"the etcd member on {machine} does not follow {leadership.leader}"
     return True, ""
 
 
@@ -324,43 +330,47 @@ def _record_api_states(
     horizon: float,
 ) -> None:
     timeout_s = parameters.value("etcd.request-timeout")
-    leader_losses = [r.end for r in (etcd.leaderships if etcd else ()) if r.end < horizon]
-    full = faults.get_full(etcd.spec.name if etcd else "")
+    leader_losses = [
+        leadership.end for leadership in (etcd.leaderships if etcd else ()) if leadership.end < horizon
+    ]
+    over_quota = faults.get_full(etcd.spec.name if etcd else "")
     changes = {
-        *collect_change_times(servers.values(), listed.values(), [full, faults.no_pods]),
+        *collect_change_times(servers.values(), listed.values(), [over_quota, faults.no_pods]),
         *leader_losses,
     }
     changes |= {end + timeout_s for end in leader_losses}
-    lane: IntervalBuilder | None = None
+    builder: IntervalBuilder | None = None
     for now in sorted(t for t in changes if t < horizon):
-        working = [m for m, server in servers.items() if server.at(now)]
-        unresponsive = [m for m in servers if m not in working and listed[m].at(now)]
-        if not working:
+        serving_servers = [member for member, server in servers.items() if server.at(now)]
+        unresponsive = [
+            member for member in servers if member not in serving_servers and listed[member].at(now)
+        ]
+        if not serving_servers:
             state = State.DOWN
             reason = next(iter(server.cause_at(now) for server in servers.values() if not server.at(now)), "")
             reason = _describe_etcd_outage(etcd, now) or reason
-        elif full.at(now):
+        elif over_quota.at(now):
             state = State.DOWN
-            reason = f"reads succeed, writes are rejected: {full.cause_at(now)}"
+            reason = f"reads succeed, writes are rejected: {over_quota.cause_at(now)}"
         elif faults.no_pods.at(now):
             state = State.DEGRADED
             reason = faults.no_pods.cause_at(now)
         elif unresponsive:
             state = State.DEGRADED
-            last = max(unresponsive, key=lambda m: servers[m].next_at(now, True))
-            reason = f"KubePrism still lists unresponsive {last}: {servers[last].cause_at(now)}"
+            last_to_recover = max(unresponsive, key=lambda member: servers[member].next_at(now, True))
+            reason = f"KubePrism still lists unresponsive {last_to_recover}: {servers[last_to_recover].cause_at(now)}"
         elif any(end <= now < end + timeout_s for end in leader_losses):
             state = State.DEGRADED
             reason = "requests in flight to the lost etcd leader wait for their 7 s timeout"
         else:
             state = State.UP
-            reason = f"served by {', '.join(working)}"
-        if lane is None:
-            lane = IntervalBuilder(api.name, state, reason if state is not State.UP else "")
+            reason = f"served by {', '.join(serving_servers)}"
+        if builder is None:
+            builder = IntervalBuilder(api.name, state, reason if state is not State.UP else "")
         else:
-            lane.set_state(now, state, reason)
-        control.responding.set(now, bool(working), reason)
-    control.intervals = (lane or IntervalBuilder(api.name)).build(horizon)
+            builder.set_state(now, state, reason)
+        control.responding.set(now, bool(serving_servers), reason)
+    control.intervals = (builder or IntervalBuilder(api.name)).build(horizon)
 
 
 def _describe_etcd_outage(etcd: RaftHistory | None, now: float) -> str:
@@ -374,11 +384,11 @@ def build_contact_track(
     machine: str, members: tuple[str, ...], faults: FaultTracks, overlay: OverlayHistory
 ) -> Track[bool]:
     """Return when a node has two-way connectivity with at least one control-plane node."""
-    others = [m for m in members if m != machine]
+    peers = [member for member in members if member != machine]
     power = faults.get_power(machine)
     frozen = faults.get_frozen(machine)
-    flows = [(overlay.get_flow(machine, m), overlay.get_flow(m, machine)) for m in others]
-    if machine in members or not others:
+    flows = [(overlay.get_flow(machine, member), overlay.get_flow(member, machine)) for member in peers]
+    if machine in members or not peers:
         times = sorted({*collect_change_times([power]), *collect_change_times([frozen])})
         track: Track[bool] = Track(True)
         for now in times:
@@ -389,7 +399,7 @@ def build_contact_track(
         return track
     track = Track(True)
     for now in sorted({*collect_change_times([power]), *collect_change_times([frozen], *flows)}):
-        connected = [to.at(now) and back.at(now) for to, back in flows]
+        connected = [outbound.at(now) and inbound.at(now) for outbound, inbound in flows]
         healthy = power.at(now) is State.UP and not frozen.at(now) and any(connected)
         cause = power.cause_at(now) if power.at(now) is not State.UP else frozen.cause_at(now)
         if not cause or power.at(now) is State.UP:

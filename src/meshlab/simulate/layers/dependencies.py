@@ -1,4 +1,7 @@
-"""Dependencies: a workload is down while something that it needs is down or cannot be reached."""
+"""Propagate simulated outages: a workload is down while something that it needs is down or cannot be reached.
+
+A track is a value over time, together with the cause of each change.
+"""
 
 from __future__ import annotations
 
@@ -51,9 +54,9 @@ def apply_dependencies(
     """Return all intervals, with the outages of each workload's dependencies added to its own."""
     services = set(topology.service_names)
     dependents = {
-        w.name: list_dependency_edges(topology, w)
-        for w in topology.all_workloads
-        if w.needs and w.name in services
+        workload.name: list_dependency_edges(topology, workload)
+        for workload in topology.all_workloads
+        if workload.needs and workload.name in services
     }
     states: dict[str, Track[State]] = {}
     for interval in intervals if dependents else ():
@@ -94,16 +97,16 @@ def apply_dependencies(
     result = [interval for interval in intervals if interval.component not in dependents]
     for name, edges in dependents.items():
         own_state = states[name]
-        blocked = union_tracks(Track(False), *(build_unmet_track(*edge) for edge in edges))
-        lane = IntervalBuilder(name)
-        for now in sorted({*own_state.times, *blocked.times}):
-            if own_state.at(now).serving and blocked.at(now):
-                lane.set_state(now, State.DOWN, blocked.cause_at(now))
+        has_unmet_dependency = union_tracks(Track(False), *(build_unmet_track(*edge) for edge in edges))
+        builder = IntervalBuilder(name)
+        for now in sorted({*own_state.times, *has_unmet_dependency.times}):
+            if own_state.at(now).serving and has_unmet_dependency.at(now):
+                builder.set_state(now, State.DOWN, has_unmet_dependency.cause_at(now))
             else:
-                lane.set_state(
+                builder.set_state(
                     now,
                     own_state.at(now),
                     own_state.cause_at(now) if now in own_state.times else "its dependencies recovered",
                 )
-        result += lane.build(horizon)
+        result += builder.build(horizon)
     return result

@@ -1,10 +1,8 @@
-"""Client-visible availability of virtual IPs, load balancers and DNS names.
+"""Simulate the client-visible availability of virtual IPs, load balancers and DNS names.
 
 Talos elects the holder of a virtual IP in etcd. The holder resigns on a graceful shutdown; otherwise the
-address moves
-when its lease expires. A crashed API server does not move it. A load balancer sends some connections to a
-failed target
-until its health check fails, and a DNS name does so until the target is back.
+address moves when its lease expires. A crashed API server does not move it. A load balancer sends some
+connections to a failed target until its health check fails, and a DNS name does so until the target is back.
 """
 
 from __future__ import annotations
@@ -47,27 +45,29 @@ def simulate_endpoint(
         etcd = None
         targets = {name: _build_eligibility_track(name, faults, None) for name in endpoint.targets}
     if endpoint.technology == "vip":
-        routed = _elect_vip_holders(list(targets), parameters, faults, etcd, rng)
+        is_routed = _elect_vip_holders(list(targets), parameters, faults, etcd, rng)
     elif endpoint.technology == "dns":
-        routed = {name: Track(True) for name in targets}
+        is_routed = {name: Track(True) for name in targets}
     else:
-        routed = {name: _apply_health_check(target, parameters, rng) for name, target in targets.items()}
-    lane = IntervalBuilder(endpoint.name)
-    for now in collect_change_times([broken], targets.values(), routed.values()):
-        used = [name for name in targets if routed[name].at(now)]
-        failed = [name for name in used or targets if not targets[name].at(now)]
+        is_routed = {name: _apply_health_check(target, parameters, rng) for name, target in targets.items()}
+    builder = IntervalBuilder(endpoint.name)
+    for now in collect_change_times([broken], targets.values(), is_routed.values()):
+        routed_targets = [name for name in targets if is_routed[name].at(now)]
+        failed_targets = [name for name in routed_targets or targets if not targets[name].at(now)]
         if broken.at(now):
-            lane.set_state(now, State.DOWN, broken.cause_at(now))
-        elif not used:
-            lane.set_state(now, State.DOWN, "no target is healthy")
-        elif failed:
-            cause = f"connections to {failed[0]} fail: {targets[failed[0]].cause_at(now)}"
-            lane.set_state(now, State.DOWN if failed == used else State.DEGRADED, cause)
+            builder.set_state(now, State.DOWN, broken.cause_at(now))
+        elif not routed_targets:
+            builder.set_state(now, State.DOWN, "no target is healthy")
+        elif failed_targets:
+            cause = f"connections to {failed_targets[0]} fail: {targets[failed_targets[0]].cause_at(now)}"
+            builder.set_state(now, State.DOWN if failed_targets == routed_targets else State.DEGRADED, cause)
         else:
-            lane.set_state(
-                now, State.UP, f"served by {used[0] if len(used) == 1 else f'{len(used)} targets'}"
+            builder.set_state(
+                now,
+                State.UP,
+                f"served by {routed_targets[0] if len(routed_targets) == 1 else f'{len(routed_targets)} targets'}",
             )
-    return lane.build(horizon)
+    return builder.build(horizon)
 
 
 def _apply_health_check(target: Track[bool], parameters: Parameters, rng: Generator) -> Track[bool]:
@@ -107,18 +107,18 @@ def _elect_vip_holders(
     }
     holder = max(eligible, key=lambda name: eligible[name].at(0.0))
     now = 0.0
-    holds = {name: Track(name == holder) for name in machines}
-    while now < FOREVER and (lost := eligible[holder].next_at(now, False)) < FOREVER:
-        graceful = lost in faults.clean_stops.get(holder, ())
-        released = lost if graceful else _draw_lease_expiry(lost, parameters, etcd, rng)
-        now = eligible[holder].next_at(lost, True)
-        if now > released:
-            holds[holder].set(released, False)
-            ready = {name: track.next_at(released, True) for name, track in eligible.items()}
-            holder, now = min(ready.items(), key=lambda item: item[1])
+    holds_vip = {name: Track(name == holder) for name in machines}
+    while now < FOREVER and (lost_at := eligible[holder].next_at(now, False)) < FOREVER:
+        graceful = lost_at in faults.clean_stops.get(holder, ())
+        released_at = lost_at if graceful else _draw_lease_expiry(lost_at, parameters, etcd, rng)
+        now = eligible[holder].next_at(lost_at, True)
+        if now > released_at:
+            holds_vip[holder].set(released_at, False)
+            eligible_at = {name: track.next_at(released_at, True) for name, track in eligible.items()}
+            holder, now = min(eligible_at.items(), key=lambda item: item[1])
             if now < FOREVER:
-                holds[holder].set(now, True)
-    return holds
+                holds_vip[holder].set(now, True)
+    return holds_vip
 
 
 def _draw_lease_expiry(
@@ -129,9 +129,9 @@ def _draw_lease_expiry(
     # The client renews after a third of the TTL, and a new etcd leader restarts every lease.
     ttl = parameters.value("endpoint.vip-lease")
     expiry = lost + ttl * (1 - rng.random() / 3)
-    for reign in etcd.leaderships:
-        if reign.elected > lost:
-            expiry = reign.elected + ttl
-        if reign.end > expiry:
+    for leadership in etcd.leaderships:
+        if leadership.elected > lost:
+            expiry = leadership.elected + ttl
+        if leadership.end > expiry:
             return expiry
     return FOREVER

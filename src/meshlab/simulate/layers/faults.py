@@ -1,4 +1,7 @@
-"""Layer 1, faults: convert a scenario into tracks of when components are off, paused, failed or booting."""
+"""Simulation layer 1, faults: convert a scenario into tracks of when components are off, paused, failed or booting.
+
+A track is a value over time. A window is a (start, end, cause) tuple in seconds. A replicate is one random run.
+"""
 
 from __future__ import annotations
 
@@ -24,15 +27,15 @@ class FaultTracks:
     """The direct effects of a scenario in one replicate. Unaffected components have no entries.
 
     - ``power``: whether a machine is up, down or booting.
-    - ``frozen``, ``stalled``: whether a machine is paused, and whether its disk writes block.
+    - ``frozen``, ``disk_stalled``: whether a machine is paused, and whether its disk writes block.
     - ``broken``: whether a component other than a machine has failed.
     - ``halted``: by workload, whether the external blockchain network has stopped.
-    - ``disks``, ``no_disk``: disk losses as (machine, time, duration), and the windows until replacement.
+    - ``disk_losses``, ``no_disk``: (machine, time, duration) of each loss, and the windows until replacement.
     - ``clean_stops``: the times of graceful shutdowns.
     - ``crashed``, ``paused``: faults of single processes on running machines.
-    - ``full``: whether an etcd cluster is over its quota.
-    - ``kubelets``: whether a kubelet is down.
+    - ``over_quota``: whether an etcd cluster has exceeded its storage quota.
     - ``audit_blocked``: whether a Vault server cannot write its audit log.
+    - ``mtu_blackhole``: whether large packets between a machine and the control plane are dropped.
 
     `Effects` describes the other fields.
     """
@@ -100,8 +103,8 @@ def apply_faults(
     topology: Topology, scenario: Scenario, parameters: Parameters, streams: RandomStreams
 ) -> FaultTracks:
     """Build the fault tracks. Each boot draws its duration from ``machine.<name>.boot``."""
-    ordered = sorted(scenario.faults, key=lambda f: f.at)
-    fault_effects = collect_effects(ordered, topology)
+    sorted_faults = sorted(scenario.faults, key=lambda f: f.at)
+    fault_effects = collect_effects(sorted_faults, topology)
     faults = FaultTracks(
         disks=fault_effects.disks,
         clean_stops=fault_effects.clean_stops,
@@ -113,7 +116,7 @@ def apply_faults(
         dead_voters=fault_effects.dead_voters,
         no_pods=windows_to_track(fault_effects.no_pods),
     )
-    faults.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in ordered]
+    faults.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in sorted_faults]
     for tracks, windows in (
         (faults.broken, fault_effects.broken),
         (faults.frozen, fault_effects.frozen),
@@ -131,7 +134,9 @@ def apply_faults(
     orchestrator = topology.orchestrator
     if discovery and discovery.within and discovery.within in faults.broken:
         faults.broken.setdefault(discovery.name, faults.broken[discovery.within])
-    locked = faults.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None
+    disks_locked = (
+        faults.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None
+    )
     for machine in topology.machines:
         if machine.name in fault_effects.off:
             boot = parameters.distribution(f"machine.{machine.name}.boot")
@@ -139,7 +144,7 @@ def apply_faults(
             faults.power[machine.name] = _build_power_track(
                 sorted(fault_effects.off[machine.name]),
                 lambda boot=boot, rng=rng: float(boot.sample(rng)),
-                locked,
+                disks_locked,
             )
     return faults
 
@@ -148,8 +153,8 @@ def compute_service_restart(crashed_at: float, fixed_at: float, parameters: Para
     """Return when Talos successfully restarts a service that crashes until `fixed_at`. It retries every 5 s."""
     if fixed_at == FOREVER:
         return FOREVER
-    wait = parameters.value("etcd.service-restart")
-    return crashed_at + wait * max(1, math.ceil((fixed_at - crashed_at) / wait))
+    retry_interval_s = parameters.value("etcd.service-restart")
+    return crashed_at + retry_interval_s * max(1, math.ceil((fixed_at - crashed_at) / retry_interval_s))
 
 
 def _build_kubelet_tracks(
@@ -168,11 +173,13 @@ def _build_kubelet_tracks(
             outages.setdefault(machine, []).extend(windows)
     for machine, windows in fault_effects.narrow.items():
         for at, until, reason in merge_windows(windows):
-            due = at + float(
+            next_status_at = at + float(
                 parameters.distribution("node.status-phase").sample(streams.get(f"{machine}/status"))
             )
-            if due < until:
-                outages.setdefault(machine, []).append((due, until, f"{reason}: node status updates hang"))
+            if next_status_at < until:
+                outages.setdefault(machine, []).append(
+                    (next_status_at, until, f"{reason}: node status updates hang")
+                )
     return {machine: windows_to_track(windows) for machine, windows in outages.items()}
 
 
@@ -183,12 +190,12 @@ def _build_disk_outages(
     outages: dict[str, list[Window]] = {}
     for machine, at, duration_s in fault_effects.disks:
         if duration_s == FOREVER:
-            chains = (
+            blockchain_nodes = (
                 workload.name
                 for workload in topology.workloads
                 if workload.is_blockchain and machine in workload.machines
             )
-            stream = streams.get(f"{next(chains, machine)}/disk")
+            stream = streams.get(f"{next(blockchain_nodes, machine)}/disk")
             duration_s = float(parameters.distribution("disk.replace").sample(stream))
         outages.setdefault(machine, []).append(
             (at, at + duration_s, f"{machine} lost its data disk at {humanize_duration(at)}")
@@ -227,14 +234,14 @@ def _build_power_track(windows: list[Window], boot: object, locked: Track[bool] 
             break
         boot_s = boot() if callable(boot) else 0.0
         track.set(end, State.BOOTING, f"power is back at {humanize_duration(end)}" if end > start else cause)
-        ready = end + boot_s
+        ready_at = end + boot_s
         reason = f"booted in {humanize_duration(boot_s)}"
         if locked is not None:
-            unlocked = locked.next_at(ready, False)
-            if unlocked > ready:
+            unlocked_at = locked.next_at(ready_at, False)
+            if unlocked_at > ready_at:
                 reason = "booted once Omni could unlock its disks"
-            ready = unlocked
+            ready_at = unlocked_at
         next_outage = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
-        if ready < next_outage and ready < FOREVER:
-            track.set(ready, State.UP, reason)
+        if ready_at < next_outage and ready_at < FOREVER:
+            track.set(ready_at, State.UP, reason)
     return track

@@ -1,4 +1,7 @@
-"""Raft membership faults: members that are removed and rejoin, and voters that never start."""
+"""Simulate Raft membership faults: members that are removed and rejoin, and "dead" voters that never start.
+
+A track is a value over time. A window is a (start, end, cause) tuple in seconds.
+"""
 
 from __future__ import annotations
 
@@ -32,17 +35,21 @@ def get_removal_outages(
 
 def add_dead_voters(environment: RaftEnvironment, group: str, faults: FaultTracks) -> RaftEnvironment:
     """Return the environment extended by the voters that have no machine."""
-    dead = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
-    if not dead:
+    dead_voters = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
+    if not dead_voters:
         return environment
-    members = (*environment.members, *dead)
-    never = Track(False)
+    members = (*environment.members, *dead_voters)
+    always_false = Track(False)
     return replace(
         environment,
         members=members,
-        without_machine=tuple(dead),
-        running=environment.running | {name: Track(False, cause) for name, (_, _, cause) in dead.items()},
-        frozen=environment.frozen | dict.fromkeys(dead, never),
-        flows={(a, b): environment.flows.get((a, b), never) for a in members for b in members if a != b},
-        voting=environment.voting | {name: windows_to_track([window]) for name, window in dead.items()},
+        without_machine=tuple(dead_voters),
+        running=environment.running
+        | {name: Track(False, cause) for name, (_, _, cause) in dead_voters.items()},
+        frozen=environment.frozen | dict.fromkeys(dead_voters, always_false),
+        flows={
+            (a, b): environment.flows.get((a, b), always_false) for a in members for b in members if a != b
+        },
+        voting=environment.voting
+        | {name: windows_to_track([window]) for name, window in dead_voters.items()},
     )

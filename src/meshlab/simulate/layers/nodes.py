@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 class NodeOutage:
     """A period in which a node is unreachable.
 
-    ``unknown`` is when it is marked Unknown. ``tainted`` is when it is tainted, or infinity if the taint is
-    never applied or is withdrawn.
+    ``unknown_at`` is when it is marked Unknown. ``tainted_at`` is infinite if the taint is never applied or is
+    withdrawn.
     """
 
     machine: str
@@ -93,11 +93,11 @@ def simulate_node_lifecycle(
     for outage in outages:
         text = f"node {outage.machine} is Unknown: lease expired"
         lifecycle.events.append(Event(outage.unknown, outage.machine, text, "node"))
-    sizes: dict[str, int] = {}
+    zone_sizes: dict[str, int] = {}
     for machine in topology.machines:
         zone = machine.zone or machine.site
-        sizes[zone] = sizes.get(zone, 0) + 1
-    _apply_taints(outages, sizes, parameters, lifecycle.events)
+        zone_sizes[zone] = zone_sizes.get(zone, 0) + 1
+    _apply_taints(outages, zone_sizes, parameters, lifecycle.events)
     for outage in outages:
         if outage.tainted == FOREVER:
             continue
@@ -115,11 +115,11 @@ def build_missing_node_track(machine: str, faults: FaultTracks) -> Track[bool]:
     """Return when a machine has no Node object. A restarted kubelet registers again, even during the fault."""
     windows = []
     for at, until, cause in faults.no_node.get(machine, ()):
-        booted = (time for time, state, _ in faults.get_power(machine).changes() if state is State.UP)
-        restarted = (
+        boot_times = (time for time, state, _ in faults.get_power(machine).changes() if state is State.UP)
+        restart_times = (
             faults.find_kubelet_up_time(machine, time) for time, _, _ in faults.get_crashes(KUBELET, machine)
         )
-        registrations = [time for time in (*booted, *restarted) if time > at]
+        registrations = [time for time in (*boot_times, *restart_times) if time > at]
         windows.append((at, min([until, *registrations]), cause))
     return windows_to_track(windows)
 
@@ -158,9 +158,9 @@ def _iter_node_outages(
         if in_contact or start >= horizon:
             continue
         due = start + parameters.value("node.grace") - float(phase.sample(rng)) + float(monitor.sample(rng))
-        unknown = find_all_true_time(due, controller, api_up)
-        if unknown < min(end, horizon):
-            yield NodeOutage(machine, zone, start, end, unknown)
+        unknown_at = find_all_true_time(due, controller, api_up)
+        if unknown_at < min(end, horizon):
+            yield NodeOutage(machine, zone, start, end, unknown_at)
 
 
 def find_all_true_time(time: float, *tracks: Track[bool]) -> float:
@@ -181,27 +181,29 @@ def _apply_taints(
     normal_rate = parameters.value("node.eviction-rate")
     secondary_rate = parameters.value("node.secondary-eviction-rate")
     threshold = parameters.value("node.unhealthy-zone")
-    scheduled = {t for s in outages for t in (s.unknown, s.end) if t < FOREVER}
-    times = sorted(scheduled)
+    scheduled_times = {t for s in outages for t in (s.unknown, s.end) if t < FOREVER}
+    times = sorted(scheduled_times)
     next_taint_at: dict[str, float] = {}  # when a zone may taint its next node
     while times:
         now = heapq.heappop(times)
         unreachable = [s for s in outages if s.unknown <= now < s.end]
-        lost: dict[str, int] = {}
+        unhealthy_counts: dict[str, int] = {}
         for outage in unreachable:
-            lost[outage.zone] = lost.get(outage.zone, 0) + 1
-        if len(lost) == len(sizes) and all(lost[zone] == sizes[zone] for zone in sizes):
+            unhealthy_counts[outage.zone] = unhealthy_counts.get(outage.zone, 0) + 1
+        if len(unhealthy_counts) == len(sizes) and all(
+            unhealthy_counts[zone] == sizes[zone] for zone in sizes
+        ):
             for outage in unreachable:
                 outage.tainted = FOREVER
             continue
         for outage in sorted(unreachable, key=lambda s: (s.unknown, s.machine)):
             if outage.tainted < FOREVER:
                 continue
-            unhealthy = lost[outage.zone]
+            unhealthy = unhealthy_counts[outage.zone]
             size = sizes[outage.zone]
-            partial = 2 < unhealthy < size and unhealthy / size >= threshold
+            is_partial_disruption = 2 < unhealthy < size and unhealthy / size >= threshold
             rate = normal_rate
-            if partial:
+            if is_partial_disruption:
                 rate = secondary_rate if size > large_zone_size else 0.0
             if rate <= 0:
                 if not outage.suspension_reported:
@@ -212,11 +214,11 @@ def _apply_taints(
                     events.append(Event(now, outage.machine, text, "eviction"))
                     outage.suspension_reported = True
                 continue
-            at = next_taint_at.get(outage.zone, 0.0)
-            if at > now:
-                if at not in scheduled:
-                    scheduled.add(at)
-                    heapq.heappush(times, at)
+            allowed_at = next_taint_at.get(outage.zone, 0.0)
+            if allowed_at > now:
+                if allowed_at not in scheduled_times:
+                    scheduled_times.add(allowed_at)
+                    heapq.heappush(times, allowed_at)
                 continue
             outage.tainted = now
             next_taint_at[outage.zone] = now + 1 / rate

@@ -1,4 +1,8 @@
-"""Layer 7, objectives: state histories of the mesh and other components, and downtime statistics."""
+"""Simulation layer 7, objectives: state histories of the mesh and other components, and downtime statistics.
+
+Statistics are taken over replicates (random runs), each of which lasts `horizon` seconds. The underlay is the
+physical network, and an epoch is a period in which it does not change. The overlay is the WireGuard mesh.
+"""
 
 from __future__ import annotations
 
@@ -90,8 +94,8 @@ def _summarize_histories(histories: Sequence[Sequence[Interval]], horizon: float
     import numpy as np
 
     downtimes = [sum(i.length for i in history if not i.state.serving) for history in histories]
-    degraded = [sum(i.length for i in history if i.state is State.DEGRADED) for history in histories]
-    final = [next((i.state for i in history if i.end >= horizon), State.UP) for history in histories]
+    degraded_times = [sum(i.length for i in history if i.state is State.DEGRADED) for history in histories]
+    final_states = [next((i.state for i in history if i.end >= horizon), State.UP) for history in histories]
     p05, p50, p95 = (float(q) for q in np.quantile(downtimes, [0.05, 0.5, 0.95]))
     mean = float(np.mean(downtimes))
     return ServiceOutlook(
@@ -100,9 +104,9 @@ def _summarize_histories(histories: Sequence[Sequence[Interval]], horizon: float
         p50,
         p95,
         1 - mean / horizon,
-        degraded_p50=float(np.median(degraded)),
-        recovered=sum(state.serving for state in final) / len(final),
-        still_degraded=final.count(State.DEGRADED) / len(final),
+        degraded_p50=float(np.median(degraded_times)),
+        recovered=sum(state.serving for state in final_states) / len(final_states),
+        still_degraded=final_states.count(State.DEGRADED) / len(final_states),
     )
 
 
@@ -115,7 +119,7 @@ def build_machine_intervals(
     for machine in topology.machines:
         power = faults.get_power(machine.name)
         contact = build_contact_track(machine.name, control_plane, faults, overlay)
-        lane: IntervalBuilder | None = None
+        builder: IntervalBuilder | None = None
         for now in sorted({*collect_change_times([power]), *collect_change_times([contact])}):
             if now >= horizon:
                 break
@@ -124,13 +128,13 @@ def build_machine_intervals(
             if state is State.UP and not contact.at(now):
                 state = State.UNREACHABLE
                 reason = contact.cause_at(now)
-            if lane is None:
-                lane = IntervalBuilder(machine.name, state, reason)
+            if builder is None:
+                builder = IntervalBuilder(machine.name, state, reason)
             else:
-                if state is State.UP and lane.state is State.UNREACHABLE:
+                if state is State.UP and builder.state is State.UNREACHABLE:
                     reason = "reachable from the control plane again"
-                lane.set_state(now, state, reason)
-        intervals += (lane or IntervalBuilder(machine.name)).build(horizon)
+                builder.set_state(now, state, reason)
+        intervals += (builder or IntervalBuilder(machine.name)).build(horizon)
     return intervals
 
 
@@ -139,12 +143,15 @@ def build_failure_intervals(
 ) -> list[Interval]:
     """Return the states of failed sites, zones and hosts, and of the components in `always`."""
     intervals: list[Interval] = []
-    shown = {*always, *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host"))}
-    for name in sorted(shown):
-        lane = IntervalBuilder(name)
+    component_names = {
+        *always,
+        *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host")),
+    }
+    for name in sorted(component_names):
+        builder = IntervalBuilder(name)
         for time, _, broken, cause in faults.get_broken(name).spans(horizon):
-            lane.set_state(time, State.DOWN if broken else State.UP, cause)
-        intervals += lane.build(horizon)
+            builder.set_state(time, State.DOWN if broken else State.UP, cause)
+        intervals += builder.build(horizon)
     return intervals
 
 
@@ -157,21 +164,21 @@ def build_process_intervals(
     """Return the states of the processes in `running` that a fault targets."""
     intervals: list[Interval] = []
     stuck_kubelets = ((KUBELET, machine) for machine in faults.narrow)
-    targeted = {*faults.crashed, *faults.paused, *faults.removed, *faults.sealed, *stuck_kubelets}
-    for process in sorted(running.keys() & targeted):
-        runs = running[process]
+    targeted_processes = {*faults.crashed, *faults.paused, *faults.removed, *faults.sealed, *stuck_kubelets}
+    for process in sorted(running.keys() & targeted_processes):
+        is_running = running[process]
         paused = faults.get_paused(*process)
-        seal = sealed.get(process, Track(False))
-        lane = IntervalBuilder(format_process_name(*process))
-        for now in collect_change_times([runs, paused, seal]):
+        is_sealed = sealed.get(process, Track(False))
+        builder = IntervalBuilder(format_process_name(*process))
+        for now in collect_change_times([is_running, paused, is_sealed]):
             if now < horizon:
-                if runs.at(now) and not paused.at(now):
+                if is_running.at(now) and not paused.at(now):
                     state = State.UP
                 else:
-                    state = State.SEALED if seal.at(now) else State.DOWN
-                reason = paused.cause_at(now) if paused.at(now) else runs.cause_at(now)
-                lane.set_state(now, state, reason or "the process resumed")
-        intervals += lane.build(horizon)
+                    state = State.SEALED if is_sealed.at(now) else State.DOWN
+                reason = paused.cause_at(now) if paused.at(now) else is_running.cause_at(now)
+                builder.set_state(now, state, reason or "the process resumed")
+        intervals += builder.build(horizon)
     return intervals
 
 
@@ -187,28 +194,28 @@ def build_link_intervals(topology: Topology, underlay: Underlay, horizon: float)
         epochs = range(len(underlay.times))
         all_open = [bool(underlay.open[epoch, pairs].all()) for epoch in epochs]
         any_open = [bool(underlay.open[epoch, pairs].any()) for epoch in epochs]
-        slow = [
+        is_impaired = [
             bool(
                 (underlay.latency[epoch, pairs] > 0).any()
                 or (underlay.loss[epoch, pairs] > link.loss + 1e-12).any()
             )
             for epoch in epochs
         ]
-        if all(all_open) and not any(slow):
+        if all(all_open) and not any(is_impaired):
             continue
-        lane: IntervalBuilder | None = None
+        builder: IntervalBuilder | None = None
         for epoch, time in enumerate(underlay.times):
             if time >= horizon:
                 break
             if not any_open[epoch]:
                 state = State.DOWN
             else:
-                state = State.DEGRADED if slow[epoch] or not all_open[epoch] else State.UP
-            if lane is None:
-                lane = IntervalBuilder(link.name, state, underlay.causes[epoch])
+                state = State.DEGRADED if is_impaired[epoch] or not all_open[epoch] else State.UP
+            if builder is None:
+                builder = IntervalBuilder(link.name, state, underlay.causes[epoch])
             else:
-                lane.set_state(time, state, underlay.causes[epoch])
-        intervals += lane.build(horizon) if lane else []
+                builder.set_state(time, state, underlay.causes[epoch])
+        intervals += builder.build(horizon) if builder else []
     return intervals
 
 
@@ -271,18 +278,20 @@ def build_mesh_intervals(
             *collect_change_times(faults.power.values()),
         }
     )
-    changing: dict[float, list[tuple[str, str]]] = {}
+    pairs_by_change_time: dict[float, list[tuple[str, str]]] = {}
     for a, b in pairs:
         tracks = (overlay.get_flow(a, b), overlay.get_flow(b, a), faults.get_power(a), faults.get_power(b))
         for time in {time for track in tracks for time in track.times}:
-            changing.setdefault(time, []).append((a, b))
+            pairs_by_change_time.setdefault(time, []).append((a, b))
     disconnected: dict[tuple[str, str], Track[bool]] = {}
-    lane: IntervalBuilder | None = None
+    builder: IntervalBuilder | None = None
     for now in [t for t in times if t < horizon]:
-        for a, b in changing.get(now, ()):
-            lost = [flow for flow in (overlay.get_flow(a, b), overlay.get_flow(b, a)) if not flow.at(now)]
-            if lost and _is_up(faults, a, now) and _is_up(faults, b, now):
-                disconnected[a, b] = lost[0]
+        for a, b in pairs_by_change_time.get(now, ()):
+            down_flows = [
+                flow for flow in (overlay.get_flow(a, b), overlay.get_flow(b, a)) if not flow.at(now)
+            ]
+            if down_flows and _is_up(faults, a, now) and _is_up(faults, b, now):
+                disconnected[a, b] = down_flows[0]
             else:
                 disconnected.pop((a, b), None)
         broken_pairs = sorted(disconnected)
@@ -304,12 +313,12 @@ def build_mesh_intervals(
                 f"{len(broken_pairs)} pair{'s' if len(broken_pairs) > 1 else ''} disconnected "
                 f"({' and '.join(broken_pairs[0])}: {reason})"
             )
-        reason = reason or ("all running machines can reach each other" if lane else "")
-        if lane is None:
-            lane = IntervalBuilder(name, state, reason)
+        reason = reason or ("all running machines can reach each other" if builder else "")
+        if builder is None:
+            builder = IntervalBuilder(name, state, reason)
         else:
-            lane.set_state(now, state, reason)
-    return (lane or IntervalBuilder(name)).build(horizon)
+            builder.set_state(now, state, reason)
+    return (builder or IntervalBuilder(name)).build(horizon)
 
 
 def _explain_disconnection(
@@ -331,11 +340,11 @@ def _select_pairs(
     key_machines: list[str], underlay: Underlay, faults: FaultTracks, overlay: OverlayHistory
 ) -> list[tuple[str, str]]:
     """Return the machine pairs to check: class representatives with each other and with every faulted machine."""
-    faulted = sorted(faults.power.keys() | faults.frozen.keys())
+    faulted_machines = sorted(faults.power.keys() | faults.frozen.keys())
     first_members = [members[0] for members in underlay.members]
     second_members = [members[1] for members in underlay.members if len(members) > 1]
     representatives = {*first_members, *second_members, *key_machines}
-    names = sorted({*faulted, *representatives})
+    names = sorted({*faulted_machines, *representatives})
     pairs = []
     for i, a in enumerate(names):
         for b in names[i + 1 :]:
@@ -350,18 +359,18 @@ def build_management_intervals(topology: Topology, faults: FaultTracks, horizon:
     for service in topology.services:
         if service.role != "management":
             continue
-        lane = IntervalBuilder(service.name)
+        builder = IntervalBuilder(service.name)
         names = [service.name, *(m for m in service.members if m in topology)]
         tracks = [faults.get_broken(n) for n in names]
-        powers = [faults.get_power(n) for n in names]
+        power_tracks = [faults.get_power(n) for n in names]
         for now in sorted(
-            t for t in {*collect_change_times(tracks), *collect_change_times(powers)} if t < horizon
+            t for t in {*collect_change_times(tracks), *collect_change_times(power_tracks)} if t < horizon
         ):
             if not management_available(_ClusterInstant(topology, faults, now), service):
-                causes = [t.cause_at(now) for t in powers if t.at(now) is not State.UP]
+                causes = [t.cause_at(now) for t in power_tracks if t.at(now) is not State.UP]
                 causes += [t.cause_at(now) for t in tracks if t.at(now)]
-                lane.set_state(now, State.DOWN, causes[-1])
+                builder.set_state(now, State.DOWN, causes[-1])
             elif now > 0:
-                lane.set_state(now, State.UP, "responding again")
-        intervals += lane.build(horizon)
+                builder.set_state(now, State.UP, "responding again")
+        intervals += builder.build(horizon)
     return intervals

@@ -1,4 +1,5 @@
-"""Layer 3, overlay: when each direction of each KubeSpan tunnel carries packets.
+"""Simulation layer 3, overlay: when each direction of each tunnel of KubeSpan, the Talos WireGuard mesh,
+carries packets. Results are tracks (values over time), and a flow is the track of one direction.
 
 The rules follow WireGuard's timers and the Talos peer state machine:
 
@@ -46,7 +47,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class OverlayTimers:
-    """WireGuard and KubeSpan timers in seconds. `stuck` is the probability that a pair stays down."""
+    """WireGuard and KubeSpan timers in seconds. `p_stuck` is the probability that a pair stays down."""
 
     rekey: float
     reject: float
@@ -99,9 +100,9 @@ class OverlayHistory:
             return False
         if self._has_black_holes and self._find_black_hole(a, b):
             return False
-        x = self.underlay.class_of[a]
-        y = self.underlay.class_of[b]
-        return self.underlay.always_open[x][y] and not self._cannot_connect(a, b)
+        class_a = self.underlay.class_of[a]
+        class_b = self.underlay.class_of[b]
+        return self.underlay.always_open[class_a][class_b] and not self._cannot_connect(a, b)
 
     def _cannot_connect(self, a: str, b: str) -> bool:
         return can_never_connect(self.topology, self.topology.machine(a), self.topology.machine(b))
@@ -126,9 +127,9 @@ class OverlayHistory:
             )
             closed: Track[bool] = Track(False, f"{a} and {b} {reason}")
             return closed, closed
-        hole = self._find_black_hole(a, b) if self._has_black_holes else ""
-        if hole:
-            dropped: Track[bool] = Track(False, hole)
+        black_hole_cause = self._find_black_hole(a, b) if self._has_black_holes else ""
+        if black_hole_cause:
+            dropped: Track[bool] = Track(False, black_hole_cause)
             return dropped, dropped
         return _TunnelSimulation(self, a, b).run()
 
@@ -161,7 +162,7 @@ def build_overlay(
     streams: RandomStreams,
 ) -> OverlayHistory:
     """Build the overlay of one replicate, determining when each rebooted machine rediscovers its peers."""
-    joined: dict[str, Track[bool]] = {}
+    peers_discovered: dict[str, Track[bool]] = {}
     discovery = topology.discovery
     discovery_down = faults.get_broken(discovery.name) if discovery else None
     fetch = parameters.distribution("discovery.fetch")
@@ -175,14 +176,20 @@ def build_overlay(
                 queried_at = discovery_down.next_at(time, False) if discovery_down else time
                 if queried_at < FOREVER:
                     suffix = " (the discovery service was down)" if queried_at > time else ""
-                    ready = queried_at + float(fetch.sample(streams.get(f"{name}/discovery")))
-                    track.set(ready, True, f"{name} discovered its KubeSpan peers{suffix}")
+                    discovered_at = queried_at + float(fetch.sample(streams.get(f"{name}/discovery")))
+                    track.set(discovered_at, True, f"{name} discovered its KubeSpan peers{suffix}")
             else:
                 track.set(time, False, cause)
-        joined[name] = track
-    closed = _build_mesh_outages(topology, parameters, faults, streams)
+        peers_discovered[name] = track
+    mesh_down = _build_mesh_outages(topology, parameters, faults, streams)
     return OverlayHistory(
-        topology, underlay, faults, streams, OverlayTimers.from_parameters(parameters), joined, closed
+        topology,
+        underlay,
+        faults,
+        streams,
+        OverlayTimers.from_parameters(parameters),
+        peers_discovered,
+        mesh_down,
     )
 
 
@@ -194,17 +201,19 @@ def _build_mesh_outages(
     windows: list[tuple[float, float, str]] = []
     if topology.overlay is None:
         return track
-    for start, end, value, cause in faults.get_broken(topology.overlay.name).spans(FOREVER):
-        if value:
+    for start, end, is_broken, cause in faults.get_broken(topology.overlay.name).spans(FOREVER):
+        if is_broken:
             windows.append((start, end, cause))
     if topology.discovery is not None:
         ttl = parameters.value("discovery.ttl")
-        for start, end, value, _ in faults.get_broken(topology.discovery.name).spans(FOREVER):
-            if value and end < FOREVER and end - start > ttl:
-                drop = parameters.distribution("discovery.empty-drop").sample(streams.get("discovery/drop"))
+        for start, end, is_broken, _ in faults.get_broken(topology.discovery.name).spans(FOREVER):
+            if is_broken and end < FOREVER and end - start > ttl:
+                outage_s = parameters.distribution("discovery.empty-drop").sample(
+                    streams.get("discovery/drop")
+                )
                 downtime = humanize_duration(end - start)
                 cause = f"{topology.discovery.name} restarted with no peer records after {downtime}"
-                windows.append((end, end + float(drop), cause))
+                windows.append((end, end + float(outage_s), cause))
     from meshlab.simulate.layers.faults import merge_windows
 
     for start, end, cause in merge_windows(windows):
@@ -235,27 +244,32 @@ class _TunnelSimulation:
         a, b = self.names
         power = [overlay.faults.get_power(n) for n in self.names]
         frozen = [overlay.faults.get_frozen(n) for n in self.names]
-        joined = [overlay.joined.get(n, _OPEN) for n in self.names]
+        peers_discovered = [overlay.joined.get(n, _OPEN) for n in self.names]
         paths = (overlay.underlay.get_path(a, b), overlay.underlay.get_path(b, a))
         times = sorted(
-            {*collect_change_times(power), *collect_change_times(frozen, joined, paths, [overlay.closed])}
+            {
+                *collect_change_times(power),
+                *collect_change_times(frozen, peers_discovered, paths, [overlay.closed]),
+            }
         )
         flows: tuple[Track[bool], Track[bool]] = (Track(True), Track(True))
         keyed_at = -float(self.rng.random()) * self.constants.rekey
         has_session = bidirectional = True
         both_blocked = False
-        booted = ""
-        established = FOREVER
+        rebooted_machine = ""
+        established_at = FOREVER
         lost_at = 0.0
         for now, until in zip(times, [*times[1:], FOREVER], strict=True):
-            cause = self._find_cause(now, power, frozen, joined, paths)
+            cause = self._find_cause(now, power, frozen, peers_discovered, paths)
             down_machine = next(
                 (n for n, p in zip(self.names, power, strict=True) if p.at(now) is not State.UP), ""
             )
-            ready = not down_machine and all(j.at(now) for j in joined) and not overlay.closed.at(now)
+            ready = (
+                not down_machine and all(j.at(now) for j in peers_discovered) and not overlay.closed.at(now)
+            )
             directions = tuple(p.at(now) and not any(f.at(now) for f in frozen) for p in paths)
             if down_machine:
-                booted = down_machine
+                rebooted_machine = down_machine
             if self.without_overlay:
                 for track, is_open in zip(flows, directions, strict=True):
                     track.set(now, is_open and not down_machine, cause)
@@ -266,7 +280,7 @@ class _TunnelSimulation:
                     lost_at = now
                 has_session = False
                 bidirectional = False
-                established = FOREVER
+                established_at = FOREVER
                 _set_both(flows, now, False, cause)
                 self._record_peer_down(keyed_at, now, until)
                 if (
@@ -299,18 +313,18 @@ class _TunnelSimulation:
                     bidirectional = True
                 _set_both(flows, now, True, cause)
             elif all(directions):
-                if established == FOREVER:
-                    rotated = now > keyed_at + self.constants.peer_down + self.constants.tick
-                    just_discovered = bool(booted) and any(now in j.times for j in joined)
-                    established = now + self._draw_handshake_delay(
-                        booted, rotated, just_discovered, both_blocked
+                if established_at == FOREVER:
+                    endpoint_rotated = now > keyed_at + self.constants.peer_down + self.constants.tick
+                    just_discovered = bool(rebooted_machine) and any(now in j.times for j in peers_discovered)
+                    established_at = now + self._draw_handshake_delay(
+                        rebooted_machine, endpoint_rotated, just_discovered, both_blocked
                     )
-                    booted = "" if established < FOREVER else booted
-                if established < until:
-                    _set_both(flows, established, True, self._record_handshake(established, lost_at))
-                    has_session, bidirectional, keyed_at, established = True, True, established, FOREVER
+                    rebooted_machine = "" if established_at < FOREVER else rebooted_machine
+                if established_at < until:
+                    _set_both(flows, established_at, True, self._record_handshake(established_at, lost_at))
+                    has_session, bidirectional, keyed_at, established_at = True, True, established_at, FOREVER
             else:
-                established = FOREVER
+                established_at = FOREVER
                 _set_both(flows, now, False, cause)
             if not bidirectional:
                 self._record_peer_down(keyed_at, now, until)
@@ -351,11 +365,11 @@ class _TunnelSimulation:
 
     def _record_peer_down(self, keyed_at: float, now: float, until: float) -> None:
         """Record an event if Talos marks the peer down between `now` and `until`."""
-        marked = self._get_peer_down_time(keyed_at)
-        if now <= marked < until:
+        marked_down_at = self._get_peer_down_time(keyed_at)
+        if now <= marked_down_at < until:
             a, b = self.names
-            text = f"peers {a} and {b} marked down: no handshake for {humanize_duration(marked - keyed_at)}"
-            self.overlay.events.append(Event(marked, a, text, "peer-down"))
+            text = f"peers {a} and {b} marked down: no handshake for {humanize_duration(marked_down_at - keyed_at)}"
+            self.overlay.events.append(Event(marked_down_at, a, text, "peer-down"))
 
     def _record_handshake(self, now: float, lost_at: float) -> str:
         a, b = self.names

@@ -1,4 +1,5 @@
-"""The KubeSpan peer state that Talos reports. It can stay `up` for minutes after traffic has stopped.
+"""The state that Talos reports for a peer in KubeSpan, its WireGuard mesh. It can stay `up` for minutes after
+traffic has stopped.
 
 Talos evaluates it every 30 s (adapters/kubespan/peer_status.go). If the endpoint was set more than 275 s ago,
 the peer is `up` when its last handshake is less than 275 s old. With a newer endpoint, the peer is `up` after
@@ -52,17 +53,17 @@ def build_peer_state_track(overlay: OverlayHistory, a: str, b: str) -> Track[Pee
             and event.text.startswith(f"handshake of {first} and {second},")
         ):
             changes.append((event.time, "up", event.text))
-    joined = overlay.joined.get(a)
-    if joined is not None:
-        for time, discovered, cause in joined.changes():
+    peers_discovered = overlay.joined.get(a)
+    if peers_discovered is not None:
+        for time, discovered, cause in peers_discovered.changes():
             if discovered:
                 changes.append((time, "unknown", cause))
                 changes.append((time + overlay.timers.endpoint, "down", f"no handshake with {b} yet"))
     track: Track[PeerState] = Track("up")
-    latest = 0.0
+    previous_time = 0.0
     for time, state, cause in sorted(changes, key=lambda change: (change[0], change[1] == "up")):
         if state == "down" and track.at(time) == "up" and cause.startswith("no handshake"):
             continue  # the handshake completed before the endpoint timeout
-        track.set(max(time, latest), state, cause)
-        latest = time
+        track.set(max(time, previous_time), state, cause)
+        previous_time = time
     return track

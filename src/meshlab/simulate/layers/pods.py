@@ -1,6 +1,7 @@
-"""The pods of ordinary workloads over time: eviction, rescheduling and restarts.
+"""Simulate the pods of application workloads over time: eviction, rescheduling and restarts.
 
-`model.failover` decides which pods are replaced while their node is unreachable. The others are recreated when the node
+`model.failover` decides which pods are replaced while their node is unreachable. The others are recreated when
+the node
 returns or its Node object is deleted. A pod on a node that is only cut off keeps serving until its kubelet learns of
 the eviction. A graceful reboot terminates pods first, so they are replaced without the eviction delay.
 Pods never move back.
@@ -102,7 +103,7 @@ class PodSimulation:
                     self._enqueue(due, partial(self._evict, outage, delay))
         for machine, missing in control.no_node.items():
             self._unschedulable += [
-                (start, end, machine) for start, end, gone, _ in missing.spans(FOREVER) if gone
+                (start, end, machine) for start, end, is_missing, _ in missing.spans(FOREVER) if is_missing
             ]
         for time, machine in control.orphaned:
             self._enqueue(time, partial(self._collect_orphans, machine))
@@ -111,8 +112,8 @@ class PodSimulation:
                 self._unschedulable.append(
                     (time, self._faults.get_power(machine).next_at(time, State.UP), machine)
                 )
-                before = max(0.0, time - 1e-6)
-                if not time or control.find_pod_sync_time(machine, before) == before:
+                just_before = max(0.0, time - 1e-6)
+                if not time or control.find_pod_sync_time(machine, just_before) == just_before:
                     self._enqueue(time, partial(self._shut_down, machine))
         for end in sorted({end for _, end, _ in self._unschedulable}):
             self._schedule_from(end)
@@ -125,18 +126,18 @@ class PodSimulation:
 
     def _evict(self, outage: NodeOutage, delay: float, now: float) -> None:
         machine = outage.machine
-        confirmed = self._control.find_pod_sync_time(machine, outage.end)
+        kubelet_synced_at = self._control.find_pod_sync_time(machine, outage.end)
         for pod, workload in self._iter_node_pods(machine):
             if workload.eviction_delay == delay and workload.evictable and workload.controller != "daemonset":
-                delete = partial(self._delete, pod, machine, confirmed, f"evicted from {machine}")
-                self._enqueue(confirmed if find_failover_blocker(workload) else now, delete)
+                delete = partial(self._delete, pod, machine, kubelet_synced_at, f"evicted from {machine}")
+                self._enqueue(kubelet_synced_at if find_failover_blocker(workload) else now, delete)
 
     def _collect_orphans(self, machine: str, now: float) -> None:
-        stopped = self._control.find_pod_sync_time(machine, now)
+        stopped_at = self._control.find_pod_sync_time(machine, now)
         for pod, workload in self._iter_node_pods(machine):
             if workload.mobility == "zone":
-                self._detached[pod] = min(stopped, now + self._parameters.value("volume.force-detach"))
-            self._delete(pod, machine, stopped, f"deleted with the Node {machine}", now)
+                self._detached[pod] = min(stopped_at, now + self._parameters.value("volume.force-detach"))
+            self._delete(pod, machine, stopped_at, f"deleted with the Node {machine}", now)
 
     def _shut_down(self, machine: str, now: float) -> None:
         for pod, workload in self._iter_node_pods(machine):
@@ -152,13 +153,13 @@ class PodSimulation:
                 self._schedule_from(now)
 
     def _stop(self, pod: Pod, time: float, cause: str) -> None:
-        last = self._bindings.setdefault(pod, self._get_bindings(pod))[-1]
-        last.stopped = time
-        last.cause = f"a pod was {cause}"
+        last_binding = self._bindings.setdefault(pod, self._get_bindings(pod))[-1]
+        last_binding.stopped = time
+        last_binding.cause = f"a pod was {cause}"
 
     def _schedule_from(self, time: float) -> None:
-        creating = subtract_track(self._control.responding, self._control.no_pods)
-        due = find_all_true_time(time, self._controllers, creating)
+        can_create_pods = subtract_track(self._control.responding, self._control.no_pods)
+        due = find_all_true_time(time, self._controllers, can_create_pods)
         if due not in self._cycles:
             self._cycles.add(due)
             self._enqueue(due, self._schedule)
@@ -175,19 +176,20 @@ class PodSimulation:
         state.open[[cluster.node_index[m] for start, end, m in self._unschedulable if start <= now < end]] = (
             False
         )
-        tried = state.run(sorted(self._pending))
-        for pod in tried:
+        attempts = state.run(sorted(self._pending))
+        for pod in attempts:
             if pod not in self._pending:
                 self._stop(pod, now, "preempted by a pod of higher priority")
             if pod not in state.homes:
                 workload = cluster.workloads[pod[0]]
                 machine = cluster.names[state.where[pod[0]][pod[1]]]
-                starts = self._control.find_pod_sync_time(machine, max(now, self._detached.pop(pod, now)))
-                self._bindings[pod].append(_Binding(machine, starts + self._draw_startup(workload)))
-        self._pending = tried.keys() & state.homes.keys()
-        new = {pod: tried[pod] for pod in self._pending - self._reported}
+                starts_at = self._control.find_pod_sync_time(machine, max(now, self._detached.pop(pod, now)))
+                self._bindings[pod].append(_Binding(machine, starts_at + self._draw_startup(workload)))
+        self._pending = attempts.keys() & state.homes.keys()
+        newly_pending = {pod: attempts[pod] for pod in self._pending - self._reported}
         self.events += [
-            Event(now, p.workload, f"Pending: {p}", "pending") for p in Placement(state, new, {}).pending
+            Event(now, p.workload, f"Pending: {p}", "pending")
+            for p in Placement(state, newly_pending, {}).pending
         ]
         self._reported = set(self._pending)
 
@@ -196,8 +198,8 @@ class PodSimulation:
         return workload.startup or float(default.sample(self._streams.get(f"{workload.name}/start")))
 
     def _get_bindings(self, pod: Pod) -> list[_Binding]:
-        home = self._initial.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
-        return self._bindings.get(pod) or ([_Binding(home)] if home else [])
+        initial_node = self._initial.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
+        return self._bindings.get(pod) or ([_Binding(initial_node)] if initial_node else [])
 
     def build_node_track(self, workload: Workload) -> Track[tuple[str, ...]]:
         """Return the machines on which a workload's pods were last ready."""
@@ -205,9 +207,9 @@ class PodSimulation:
         nodes = list(self._initial.nodes[workload.name])
         track = Track(tuple(nodes))
         moves = (
-            (b.ready, i, b.machine)
+            (binding.ready, i, binding.machine)
             for i in range(len(nodes))
-            for b in self._bindings.get((workload_id, i), ())
+            for binding in self._bindings.get((workload_id, i), ())
         )
         for time, replica, machine in sorted(moves):
             nodes[replica] = machine
@@ -217,32 +219,41 @@ class PodSimulation:
     def build_intervals(self, workload: Workload) -> list[Interval]:
         """Return a workload's states, without regard to its dependencies."""
         workload_id = self._cluster.workload_index[workload.name]
-        homes = self._initial.nodes[workload.name]
-        failed = workload.name in self._faults.broken
-        complete = all(homes) and len(homes) >= workload.min_ready
-        if complete and not failed and workload_id not in self._moved and self._disturbed.isdisjoint(homes):
+        initial_nodes = self._initial.nodes[workload.name]
+        has_failed = workload.name in self._faults.broken
+        is_fully_placed = all(initial_nodes) and len(initial_nodes) >= workload.min_ready
+        if (
+            is_fully_placed
+            and not has_failed
+            and workload_id not in self._moved
+            and self._disturbed.isdisjoint(initial_nodes)
+        ):
             return IntervalBuilder(workload.name).build(self._horizon)
         changes = [(0.0, 0, 0, "")]
-        for replica in range(len(homes)):
+        for replica in range(len(initial_nodes)):
             for binding in self._get_bindings((workload_id, replica)):
                 for start, end, cause in self._iter_ready_periods(workload, binding):
-                    started = f"a pod is ready on {binding.machine}" if start else ""
-                    changes += [(start, 1, replica, started), (end, -1, replica, cause)]
-        lane = IntervalBuilder(workload.name)
-        needed = required_pods(workload, len(homes))
-        ready: Counter[int] = Counter()
+                    ready_cause = f"a pod is ready on {binding.machine}" if start else ""
+                    changes += [(start, 1, replica, ready_cause), (end, -1, replica, cause)]
+        builder = IntervalBuilder(workload.name)
+        required_count = required_pods(workload, len(initial_nodes))
+        ready_by_replica: Counter[int] = Counter()
         for now, group in groupby(sorted(changes), key=lambda change: change[0]):
-            first = ""
+            first_cause = ""
             for _, step, replica, cause in group:
-                ready[replica] += step
-                first = first or cause
-            pods = sum(map(bool, ready.values()))
-            if pods < needed:
+                ready_by_replica[replica] += step
+                first_cause = first_cause or cause
+            ready_count = sum(map(bool, ready_by_replica.values()))
+            if ready_count < required_count:
                 state = State.DOWN
             else:
-                state = State.DEGRADED if pods < len(homes) else State.UP
-            lane.set_state(now, state, f"{pods} of {len(homes)} pods ready: {first or 'pods are Pending'}")
-        return lane.build(self._horizon)
+                state = State.DEGRADED if ready_count < len(initial_nodes) else State.UP
+            builder.set_state(
+                now,
+                state,
+                f"{ready_count} of {len(initial_nodes)} pods ready: {first_cause or 'pods are Pending'}",
+            )
+        return builder.build(self._horizon)
 
     def _iter_ready_periods(self, workload: Workload, binding: _Binding) -> Iterator[Window]:
         """Yield the periods in which a pod is ready, each with the cause of its end."""
@@ -269,12 +280,12 @@ class PodSimulation:
         for start, end, state, cause in power.spans(FOREVER):
             if state is not State.UP:
                 if power.at(end) is State.UP:
-                    known = (
+                    synced_at = (
                         end
                         if workload.controller == "static"
                         else self._control.find_pod_sync_time(machine, end)
                     )
-                    end = known + self._draw_startup(workload)
+                    end = synced_at + self._draw_startup(workload)
                 yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
         stalled = build_pause_track(name, machine, faults)
         if any(claim.type == "local" for claim in workload.claims):

@@ -26,13 +26,13 @@ def compute_container_restart(crashed_at: float, fixed_at: float, parameters: Pa
     """
     if fixed_at == FOREVER:
         return FOREVER
-    wait = parameters.value("pod.backoff")
-    max_wait = parameters.value("pod.backoff-most")
-    attempt = crashed_at
-    while attempt < fixed_at:
-        attempt += wait
-        wait = min(2 * wait, max_wait)
-    return attempt
+    backoff_s = parameters.value("pod.backoff")
+    max_backoff_s = parameters.value("pod.backoff-most")
+    attempt_at = crashed_at
+    while attempt_at < fixed_at:
+        attempt_at += backoff_s
+        backoff_s = min(2 * backoff_s, max_backoff_s)
+    return attempt_at
 
 
 def build_etcd_outages(
@@ -43,8 +43,10 @@ def build_etcd_outages(
     for crashed_at, fixed_at, cause in faults.get_crashes(group, machine):
         restored_at = compute_service_restart(crashed_at, fixed_at, parameters)
         if restored_at < FOREVER:
-            start = parameters.distribution("etcd.start").sample(streams.get(f"{machine}/etcd-process"))
-            restored_at += float(start)
+            startup_time = parameters.distribution("etcd.start").sample(
+                streams.get(f"{machine}/etcd-process")
+            )
+            restored_at += float(startup_time)
         outages.append((crashed_at, restored_at, cause))
     return outages
 
@@ -61,19 +63,25 @@ def build_api_server_outages(
     if not crashes and pauses.constant and not pauses.values[0]:
         return pauses
     rng = streams.get(f"{machine}/apiserver-process")
-    start, liveness = (parameters.distribution(f"apiserver.{name}") for name in ("restart", "liveness"))
+    startup_time, liveness = (
+        parameters.distribution(f"apiserver.{name}") for name in ("restart", "liveness")
+    )
     outages: list[Window] = []
     for since, until, cause in crashes:
         restarted_at = faults.find_kubelet_up_time(
             machine, compute_container_restart(since, until, parameters)
         )
         outages.append(
-            (since, restarted_at + float(start.sample(rng)) if restarted_at < FOREVER else FOREVER, cause)
+            (
+                since,
+                restarted_at + float(startup_time.sample(rng)) if restarted_at < FOREVER else FOREVER,
+                cause,
+            )
         )
     for since, until, hangs, cause in pauses.spans(FOREVER):
         if hangs:
-            killed = faults.find_kubelet_up_time(machine, since + float(liveness.sample(rng)))
-            outages.append((since, min(until, killed + float(start.sample(rng))), cause))
+            killed_at = faults.find_kubelet_up_time(machine, since + float(liveness.sample(rng)))
+            outages.append((since, min(until, killed_at + float(startup_time.sample(rng))), cause))
     track: Track[bool] = Track(False)
     for since, until, cause in merge_windows(outages):
         track.set(since, True, cause)

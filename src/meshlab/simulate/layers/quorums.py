@@ -1,4 +1,7 @@
-"""Layer 4, quorums: the leaders and states of each Raft group over time."""
+"""Simulation layer 4, quorums: the leaders and states of each Raft group (etcd or Vault) over time.
+
+A leadership is one leader's time in office. A track is a value over time, and a replicate is one random run.
+"""
 
 from __future__ import annotations
 
@@ -211,9 +214,9 @@ class DelaySampler:
         self.retransmit = parameters.value("tcp.retransmit")
 
     def __call__(self, a: str, b: str, time: float) -> float:
-        link, added, loss = self.underlay.quality_at(a, b, time)
+        link, injected_delay_s, loss = self.underlay.quality_at(a, b, time)
         distribution = self.links[link] if link >= 0 else self.local
-        delay = float(distribution.sample(self.rng)) + self.added + added
+        delay = float(distribution.sample(self.rng)) + self.added + injected_delay_s
         wait = self.retransmit
         while loss > 0 and wait < 60 and self.rng.random() < loss:
             delay += wait
@@ -224,7 +227,7 @@ class DelaySampler:
 def _build_intervals(group: RaftHistory, horizon: float, sealed: SealTracks) -> list[Interval]:
     """Return the group's states with their causes."""
     environment = group.environment
-    lane: IntervalBuilder | None = None
+    builder: IntervalBuilder | None = None
     last_loss: tuple[float, str] = (0.0, "")
     previous: Leadership | None = None
     times = sorted({*group.list_change_times(), *collect_change_times(sealed.values())})
@@ -232,17 +235,21 @@ def _build_intervals(group: RaftHistory, horizon: float, sealed: SealTracks) -> 
         leadership = group.leader_at(now)
         voters = environment.voters_at(now)
         if leadership is not None:
-            missing = [v for v in voters if v not in environment.list_writing_voters(leadership.leader, now)]
-            missing += [v for v in group.spec.voters if v not in voters]
-            state = State.DEGRADED if missing else State.UP
+            missing_voters = [
+                v for v in voters if v not in environment.list_writing_voters(leadership.leader, now)
+            ]
+            missing_voters += [v for v in group.spec.voters if v not in voters]
+            state = State.DEGRADED if missing_voters else State.UP
             reason = (
                 _describe_recovery(group, leadership, last_loss)
                 if previous is None or previous.leader != leadership.leader
                 else ""
             )
-            if missing:
-                missing_cause = _explain_missing_voter(environment, missing[0], now, leadership.leader)
-                reason = "; ".join(filter(None, (reason, f"missing {', '.join(missing)} ({missing_cause})")))
+            if missing_voters:
+                missing_cause = _explain_missing_voter(environment, missing_voters[0], now, leadership.leader)
+                reason = "; ".join(
+                    filter(None, (reason, f"missing {', '.join(missing_voters)} ({missing_cause})"))
+                )
             else:
                 reason = reason or "all voters follow the leader again"
             if group.full.at(now):
@@ -253,12 +260,12 @@ def _build_intervals(group: RaftHistory, horizon: float, sealed: SealTracks) -> 
             ).at(now):
                 state = State.DOWN
                 reason = f"the leader {leadership.leader} serves no requests: {audit_blocked.cause_at(now)}"
-            elif lane is not None and lane.state is State.DOWN:
-                reason = "writes are accepted again" + f"; {reason}" * bool(missing)
-            if lane is None and not missing:
+            elif builder is not None and builder.state is State.DOWN:
+                reason = "writes are accepted again" + f"; {reason}" * bool(missing_voters)
+            if builder is None and not missing_voters:
                 reason = ""
         else:
-            if lane is None or previous is not None:
+            if builder is None or previous is not None:
                 last_loss = (now, _explain_leader_loss(group, previous, now))
             stalled_leader = group.followed_leader_at(now)
             if stalled_leader is not None:
@@ -267,7 +274,7 @@ def _build_intervals(group: RaftHistory, horizon: float, sealed: SealTracks) -> 
             elif environment.has_quorum(now):
                 state = State.NO_LEADER
                 reason = last_loss[1]
-                if lane is not None and lane.state in (State.NO_QUORUM, State.SEALED):
+                if builder is not None and builder.state in (State.NO_QUORUM, State.SEALED):
                     last_loss = (now, "quorum is restored")
                     reason = last_loss[1]
             else:
@@ -279,11 +286,11 @@ def _build_intervals(group: RaftHistory, horizon: float, sealed: SealTracks) -> 
                 state = State.SEALED if blocked_by_seal else State.NO_QUORUM
                 reason = _explain_no_quorum(environment, sealed_members, now)
         previous = leadership
-        if lane is None:
-            lane = IntervalBuilder(group.spec.name, state, reason)
+        if builder is None:
+            builder = IntervalBuilder(group.spec.name, state, reason)
         else:
-            lane.set_state(now, state, reason)
-    return (lane or IntervalBuilder(group.spec.name)).build(horizon)
+            builder.set_state(now, state, reason)
+    return (builder or IntervalBuilder(group.spec.name)).build(horizon)
 
 
 def _explain_leader_loss(group: RaftHistory, previous: Leadership | None, now: float) -> str:
@@ -301,13 +308,13 @@ def _explain_leader_loss(group: RaftHistory, previous: Leadership | None, now: f
         _explain_broken_path(group.environment, previous.leader, member, now)
         for member in group.environment.members
     )
-    cut = next(filter(None, causes), "")
-    return f"the leader {previous.leader} lost quorum" + (f": {cut}" if cut else "")
+    partition_cause = next(filter(None, causes), "")
+    return f"the leader {previous.leader} lost quorum" + (f": {partition_cause}" if partition_cause else "")
 
 
 def _explain_stalled_writes(environment: RaftEnvironment, leader: str, now: float) -> str:
-    slow = next(m for m in (leader, *environment.members) if not environment.can_write(m, now))
-    return f"the leader {leader} cannot commit writes: {environment.stalled[slow].cause_at(now)}"
+    stalled_member = next(m for m in (leader, *environment.members) if not environment.can_write(m, now))
+    return f"the leader {leader} cannot commit writes: {environment.stalled[stalled_member].cause_at(now)}"
 
 
 def _explain_missing_voter(environment: RaftEnvironment, member: str, now: float, leader: str) -> str:
@@ -332,23 +339,23 @@ def _explain_broken_path(environment: RaftEnvironment, a: str, b: str, now: floa
 
 
 def _explain_no_quorum(environment: RaftEnvironment, sealed_members: list[str], now: float) -> str:
-    parts = []
+    reasons = []
     for member in environment.members:
         if member in environment.without_machine and not environment.voting[member].at(now):
             continue
         if member in sealed_members:
-            parts.append(f"{member} is sealed")
+            reasons.append(f"{member} is sealed")
         elif not environment.running[member].at(now):
-            parts.append(f"{member}: {environment.running[member].cause_at(now)}")
+            reasons.append(f"{member}: {environment.running[member].cause_at(now)}")
         elif environment.frozen[member].at(now):
-            parts.append(f"{member}: {environment.frozen[member].cause_at(now)}")
+            reasons.append(f"{member}: {environment.frozen[member].cause_at(now)}")
         elif not environment.voting[member].at(now):
-            parts.append(f"{member} is not a voter: {environment.voting[member].cause_at(now)}")
-    if not parts:
-        parts = sorted({_explain_broken_path(environment, a, b, now) for a, b in environment.flows} - {""})[
+            reasons.append(f"{member} is not a voter: {environment.voting[member].cause_at(now)}")
+    if not reasons:
+        reasons = sorted({_explain_broken_path(environment, a, b, now) for a, b in environment.flows} - {""})[
             :2
         ]
-    return "no quorum: " + "; ".join(dict.fromkeys(parts))
+    return "no quorum: " + "; ".join(dict.fromkeys(reasons))
 
 
 def _describe_recovery(group: RaftHistory, leadership: Leadership, last_loss: tuple[float, str]) -> str:

@@ -1,4 +1,7 @@
-"""The lifecycle of Vault pods. A pod starts sealed, and operators or a KMS unseal it."""
+"""Simulate the lifecycle of Vault pods. A pod starts sealed, and operators or a KMS unseal it.
+
+A track is a value over time. A window is a (start, end, cause) tuple in seconds.
+"""
 
 from __future__ import annotations
 
@@ -56,11 +59,11 @@ def simulate_vault_pods(
         m: _list_pod_outages(m, group, topology, faults, workload.name if workload else "")
         for m in group.voters
     }
-    wiped = _build_disk_outages(group.voters, faults, parameters, streams)
+    data_loss_windows = _build_disk_outages(group.voters, faults, parameters, streams)
     for member in group.voters:
-        if removed := get_removal_outages(group.name, member, faults, parameters):
-            wiped[member] = sorted([*wiped.get(member, ()), *removed])
-    for member, windows in wiped.items():
+        if removal_windows := get_removal_outages(group.name, member, faults, parameters):
+            data_loss_windows[member] = sorted([*data_loss_windows.get(member, ()), *removal_windows])
+    for member, windows in data_loss_windows.items():
         outages[member] += windows
     restarts: list[tuple[float, str, float, str]] = []  # (pod starts, member, down since, cause)
     for member in group.voters:
@@ -77,35 +80,37 @@ def simulate_vault_pods(
             if any(start <= evicted_at <= end for evicted_at, _, _ in evictions):
                 started_at += control.get_replacement_delay(member, end)[0]
             restarts.append((started_at, member, start, cause))
-    unsealed = _schedule_unseals(restarts, by_kms, parameters, streams, pods, horizon)
+    unseal_schedule = _schedule_unseals(restarts, by_kms, parameters, streams, pods, horizon)
     for member in group.voters:
-        running: Track[bool] = Track(True)
-        sealed: Track[bool] = Track(False)
+        is_unsealed: Track[bool] = Track(True)
+        is_sealed: Track[bool] = Track(False)
         member_restarts = sorted(
             (since, started_at, cause) for started_at, name, since, cause in restarts if name == member
         )
         for index, (since, started_at, cause) in enumerate(member_restarts):
             next_outage = member_restarts[index + 1][0] if index + 1 < len(member_restarts) else FOREVER
-            running.set(since, False, cause)
-            sealed.set(since, False, cause)
+            is_unsealed.set(since, False, cause)
+            is_sealed.set(since, False, cause)
             if started_at >= next_outage:
                 continue
-            sealed.set(started_at, True, f"the Vault pod on {member} started sealed")
-            unsealed_at, reason = unsealed[started_at, member]
-            running.set(started_at, False, f"the pod is sealed ({cause})")
+            is_sealed.set(started_at, True, f"the Vault pod on {member} started sealed")
+            unsealed_at, reason = unseal_schedule[started_at, member]
+            is_unsealed.set(started_at, False, f"the pod is sealed ({cause})")
             if unsealed_at < next_outage:
-                sealed.set(unsealed_at, False, reason)
-                running.set(unsealed_at, True, reason)
+                is_sealed.set(unsealed_at, False, reason)
+                is_unsealed.set(unsealed_at, True, reason)
         manual_seal = _build_manual_seal_track(
-            faults.sealed.get((group.name, member), []), running, parameters, streams
+            faults.sealed.get((group.name, member), []), is_unsealed, parameters, streams
         )
         pods.unsealed[member], pods.sealed[member] = (
-            subtract_track(running, manual_seal),
-            union_tracks(sealed, manual_seal),
+            subtract_track(is_unsealed, manual_seal),
+            union_tracks(is_sealed, manual_seal),
         )
-        if member in wiped:
-            promoted = _build_voting_track(member, wiped[member], running, parameters, streams)
-            pods.voting[member] = exclude_removals(promoted, group.name, member, faults)
+        if member in data_loss_windows:
+            is_voter = _build_voting_track(
+                member, data_loss_windows[member], is_unsealed, parameters, streams
+            )
+            pods.voting[member] = exclude_removals(is_voter, group.name, member, faults)
     return pods
 
 
@@ -163,13 +168,13 @@ def _build_voting_track(
     for _, replaced_at, _ in windows:
         if replaced_at == FOREVER:
             continue
-        wait = parameters.value("vault.stabilization") + float(
+        promotion_delay_s = parameters.value("vault.stabilization") + float(
             parameters.distribution("vault.reconcile").sample(streams.get(f"{member}/autopilot"))
         )
         track.set(replaced_at, False, f"{member} rejoined and is not a voter yet")
-        joined = running.next_at(replaced_at, True)
-        if joined < FOREVER:
-            track.set(joined + wait, True, f"autopilot promoted {member} to voter")
+        joined_at = running.next_at(replaced_at, True)
+        if joined_at < FOREVER:
+            track.set(joined_at + promotion_delay_s, True, f"autopilot promoted {member} to voter")
     return track
 
 
@@ -183,8 +188,13 @@ def _list_pod_outages(
     ]
     for name in (workload, group.name):
         if name:
-            spans += [(s, e, c) for s, e, broken, c in faults.get_broken(name).spans(FOREVER) if broken]
-    return [(s, e, next(c for a, _, c in spans if a == s)) for s, e, _ in merge_windows(spans)]
+            failures = faults.get_broken(name).spans(FOREVER)
+            spans += [(start, end, cause) for start, end, is_broken, cause in failures if is_broken]
+    outages = []
+    for start, end, _ in merge_windows(spans):
+        first_cause = next(cause for span_start, _, cause in spans if span_start == start)
+        outages.append((start, end, first_cause))
+    return outages
 
 
 def _schedule_unseals(
@@ -197,25 +207,25 @@ def _schedule_unseals(
 ) -> dict[tuple[float, str], tuple[float, str]]:
     """Map each (pod start, member) to its (unseal time, reason), and record the events in `pods`."""
     unseals: dict[tuple[float, str], tuple[float, str]] = {}
-    arrival = -1.0
+    operator_arrival = -1.0
     for started_at, member, _, _ in sorted(restarts):
         if started_at == FOREVER:
             unseals[started_at, member] = (FOREVER, "")
             continue
         if by_kms:
             draw = parameters.distribution("vault.unseal-by-kms").sample(streams.get(f"{member}/kms"))
-            at = started_at + float(draw)
+            unsealed_at = started_at + float(draw)
             reason = f"the KMS unsealed the pod on {member}"
         else:
-            if started_at > arrival:
+            if started_at > operator_arrival:
                 wait = parameters.distribution("vault.unseal-by-people").sample(streams.get("vault/people"))
-                arrival = started_at + float(wait)
-            at = arrival
-            sealed_for = humanize_duration(arrival - started_at)
+                operator_arrival = started_at + float(wait)
+            unsealed_at = operator_arrival
+            sealed_for = humanize_duration(operator_arrival - started_at)
             reason = f"operators unsealed the pod on {member} {sealed_for} after it started"
-        unseals[started_at, member] = (at, reason)
-        if at < horizon:
-            pods.events.append(Event(at, "vault", reason, "unseal"))
+        unseals[started_at, member] = (unsealed_at, reason)
+        if unsealed_at < horizon:
+            pods.events.append(Event(unsealed_at, "vault", reason, "unseal"))
     return unseals
 
 

@@ -1,4 +1,5 @@
-"""Layer 2, underlay: reachability, latency and packet loss between machines, per direction.
+"""Simulation layer 2, underlay: reachability, latency and packet loss of the physical network, per direction.
+An epoch is a period in which none of these changes.
 
 Machines in one location that no link or fault distinguishes form an equivalence class. The network state is
 stored per pair of classes, so its size does not grow with the number of machines.
@@ -51,14 +52,14 @@ class Underlay:
     @cached_property
     def always_open(self) -> list[list[bool]]:
         """For each pair of classes, whether both directions are open at all times."""
-        both: list[list[bool]] = (self.open & self.open.transpose(0, 2, 1)).min(axis=0).tolist()
-        return both
+        bidirectional: list[list[bool]] = (self.open & self.open.transpose(0, 2, 1)).min(axis=0).tolist()
+        return bidirectional
 
     def get_path(self, a: str, b: str) -> Track[bool]:
         """Return when packets from machine a can reach machine b, assuming that both are up."""
-        x = self.class_of[a]
-        y = self.class_of[b]
-        return self.get_class_path(x, y)
+        source_class = self.class_of[a]
+        target_class = self.class_of[b]
+        return self.get_class_path(source_class, target_class)
 
     def get_class_path(self, x: int, y: int) -> Track[bool]:
         column = self.open[:, x, y].tolist()
@@ -75,9 +76,13 @@ class Underlay:
     def quality_at(self, a: str, b: str, time: float) -> tuple[int, float, float]:
         """Return (link index, added latency, loss) for the path from a to b."""
         epoch = self.epoch_at(time)
-        x = self.class_of[a]
-        y = self.class_of[b]
-        return int(self.link[x, y]), float(self.latency[epoch, x, y]), float(self.loss[epoch, x, y])
+        source_class = self.class_of[a]
+        target_class = self.class_of[b]
+        return (
+            int(self.link[source_class, target_class]),
+            float(self.latency[epoch, source_class, target_class]),
+            float(self.loss[epoch, source_class, target_class]),
+        )
 
 
 def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
@@ -85,29 +90,29 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
     import numpy as np
 
     class_of, members = _classify_machines(topology, scenario)
-    n = len(members)
-    link = np.full((n, n), -1, dtype=np.int64)
-    index = {name: i for i, name in enumerate(declared.name for declared in topology.links)}
+    class_count = len(members)
+    link = np.full((class_count, class_count), -1, dtype=np.int64)
+    index = {name: i for i, name in enumerate(link_spec.name for link_spec in topology.links)}
     sites = {machine.name: machine.site for machine in topology.machines}
-    for x in range(n):
-        for y in range(n):
-            a = members[x][0]
-            b = members[y][0]
-            if x == y and len(members[x]) == 1:
+    for source_class in range(class_count):
+        for target_class in range(class_count):
+            a = members[source_class][0]
+            b = members[target_class][0]
+            if source_class == target_class and len(members[source_class]) == 1:
                 continue
-            between = topology.link_between(a, b if b != a else members[y][1])
-            if between is not None:
-                link[x, y] = index[between.name]
+            direct_link = topology.link_between(a, b if b != a else members[target_class][1])
+            if direct_link is not None:
+                link[source_class, target_class] = index[direct_link.name]
             elif sites[a] != sites[b]:
-                link[x, y] = -2
+                link[source_class, target_class] = -2
     changes = _list_changes(topology, scenario, class_of)
     times = sorted({0.0, *(t for start, end, *_ in changes for t in (start, end) if t < FOREVER)})
-    opened = np.repeat((link != -2)[None], len(times), axis=0)
-    latency = np.zeros((len(times), n, n))
-    loss = np.zeros((len(times), n, n))
+    is_open = np.repeat((link != -2)[None], len(times), axis=0)
+    latency = np.zeros((len(times), class_count, class_count))
+    loss = np.zeros((len(times), class_count, class_count))
     causes = [""] * len(times)
-    for start, end, mask, added, lost, cause in changes:
-        cut = lost >= 1.0
+    for start, end, mask, added_latency, loss_fraction, cause in changes:
+        is_partition = loss_fraction >= 1.0
         for epoch, time in enumerate(times):
             if time == start:
                 causes[epoch] = cause
@@ -115,45 +120,45 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
                 causes[epoch] = causes[epoch] or f"path restored at {humanize_duration(end)}"
             if start <= time < end:
                 affected = mask if mask.dtype == bool else (link == int(mask[0]))
-                if cut:
-                    opened[epoch][affected] = False
+                if is_partition:
+                    is_open[epoch][affected] = False
                 else:
-                    latency[epoch][affected] += added
-                    loss[epoch][affected] = 1 - (1 - loss[epoch][affected]) * (1 - lost)
-    base_loss = np.array([declared.loss for declared in topology.links] or [0.0])
+                    latency[epoch][affected] += added_latency
+                    loss[epoch][affected] = 1 - (1 - loss[epoch][affected]) * (1 - loss_fraction)
+    base_loss = np.array([link_spec.loss for link_spec in topology.links] or [0.0])
     loss = 1 - (1 - loss) * (1 - np.where(link >= 0, base_loss[np.maximum(link, 0)], 0.0))
     return Underlay(
-        class_of, members, times, opened, latency, loss, link, topology.links, causes, not changes
+        class_of, members, times, is_open, latency, loss, link, topology.links, causes, not changes
     )
 
 
 def _classify_machines(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], list[list[str]]]:
     endpoints = {end for link in topology.links for end in (link.a, link.b)}
-    faulty: dict[str, set[str]] = {}
+    fault_targets: dict[str, set[str]] = {}
     for fault in scenario.faults:
         for name in fault.names:
             component = topology[name]
             if isinstance(component, Machine):
-                faulty.setdefault(name, set()).add(name)
+                fault_targets.setdefault(name, set()).add(name)
             elif isinstance(component, Host | MachineGroup):
                 for member in topology.machines_in(name):
-                    faulty.setdefault(member.name, set()).add(component.name)
+                    fault_targets.setdefault(member.name, set()).add(component.name)
     voters = {voter for group in topology.raft_groups for voter in group.voters}
-    small = len(topology.machines) <= MAX_UNGROUPED_MACHINES
+    is_small_cluster = len(topology.machines) <= MAX_UNGROUPED_MACHINES
     class_of: dict[str, int] = {}
     members: list[list[str]] = []
     class_by_key: dict[object, int] = {}
     for machine in topology.machines:
         is_distinct = (
-            small
+            is_small_cluster
             or machine.name in endpoints
             or machine.name in voters
-            or machine.name in faulty.get(machine.name, ())
+            or machine.name in fault_targets.get(machine.name, ())
         )
         key = (
             machine.name
             if is_distinct
-            else (machine.site, machine.zone, machine.nat, frozenset(faulty.get(machine.name, ())))
+            else (machine.site, machine.zone, machine.nat, frozenset(fault_targets.get(machine.name, ())))
         )
         if key not in class_by_key:
             class_by_key[key] = len(members)
@@ -170,21 +175,21 @@ def _list_changes(topology: Topology, scenario: Scenario, class_of: dict[str, in
     """Return (start, end, mask of class pairs or link index, added latency, loss, cause) for each network fault."""
     import numpy as np
 
-    n = max(class_of.values()) + 1
+    class_count = max(class_of.values()) + 1
     changes: list[NetworkChange] = []
     index = {link.name: i for i, link in enumerate(topology.links)}
     fault_effects = collect_effects(scenario.faults, topology)
     for path in fault_effects.paths:
-        mask = np.zeros((n, n), dtype=bool)
+        mask = np.zeros((class_count, class_count), dtype=bool)
         sides = [
             sorted({class_of[m.name] for place in group for m in topology.machines_in(place)})
             for group in path.groups
         ]
-        for i, first in enumerate(sides):
-            for second in sides[i + 1 :]:
-                mask[np.ix_(first, second)] = True
+        for i, source_side in enumerate(sides):
+            for target_side in sides[i + 1 :]:
+                mask[np.ix_(source_side, target_side)] = True
                 if not path.forward:
-                    mask[np.ix_(second, first)] = True
+                    mask[np.ix_(target_side, source_side)] = True
         start, end, cause = path.window
         changes.append((start, end, mask, path.latency, path.loss, cause))
     for name in (name for name in fault_effects.broken if name in index):

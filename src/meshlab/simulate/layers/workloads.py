@@ -1,4 +1,4 @@
-"""Layer 6, workloads: blockchain nodes on local disks.
+"""Simulation layer 6, workloads: blockchain ("chain") nodes that keep their data on local disks.
 
 A chain pod never moves, because its data is on one machine. After a reboot it warms up and is `syncing` until
 its lag is within the chain's health limit. A crashed container restarts with the kubelet's backoff (0, 10, 20,
@@ -33,7 +33,11 @@ if TYPE_CHECKING:
     from meshlab.simulate.streams import RandomStreams
 
 ChainOutage = tuple[float, float, str, str]
-"""(start, end, cause, recovery). Recovery is warm, resume (after a pause), restart (new pod) or empty (new disk)."""
+"""An outage of a blockchain node as (start, end, cause, recovery).
+
+The recovery is "warm" (restart with data intact), "resume" (after a pause), "restart" (new pod) or "empty" (new
+disk).
+"""
 
 
 def run_chains(
@@ -60,7 +64,7 @@ def _apply_halts(
     halted = faults.get_halted(workload.name)
     if halted.constant or not intervals:
         return intervals
-    lane: IntervalBuilder | None = None
+    builder: IntervalBuilder | None = None
     change_times = sorted({0.0, *(i.start for i in intervals), *(t for t in halted.times if t < horizon)})
     for now in change_times:
         interval = next(i for i in intervals if i.start <= now < i.end)
@@ -70,14 +74,17 @@ def _apply_halts(
             state = State.DEGRADED
             reason = f"{halted.cause_at(now)}; the pod is healthy but receives no new blocks"
         elif (
-            state is State.UP and lane is not None and lane.state is State.DEGRADED and interval.start != now
+            state is State.UP
+            and builder is not None
+            and builder.state is State.DEGRADED
+            and interval.start != now
         ):
             reason = "the blockchain produces blocks again"
-        if lane is None:
-            lane = IntervalBuilder(workload.name, state, reason)
+        if builder is None:
+            builder = IntervalBuilder(workload.name, state, reason)
         else:
-            lane.set_state(now, state, reason)
-    return lane.build(horizon) if lane else intervals
+            builder.set_state(now, state, reason)
+    return builder.build(horizon) if builder else intervals
 
 
 def _simulate_chain(
@@ -90,7 +97,7 @@ def _simulate_chain(
     horizon: float,
 ) -> list[Interval]:
     """Combine the replicas' states. A workload is degraded if some are down but `min_ready` are serving."""
-    lanes = [
+    replica_builders = [
         IntervalBuilder(
             workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods"
         )
@@ -98,22 +105,26 @@ def _simulate_chain(
         else _simulate_replica(workload, machine, parameters, faults, control, streams, horizon)
         for machine in workload.machines[: workload.replicas]
     ]
-    if len(lanes) == 1:
-        return lanes[0].build(horizon)
-    histories = [lane.build(horizon) for lane in lanes]
-    combined: IntervalBuilder | None = None
+    if len(replica_builders) == 1:
+        return replica_builders[0].build(horizon)
+    histories = [builder.build(horizon) for builder in replica_builders]
+    workload_builder: IntervalBuilder | None = None
     for now in sorted({i.start for history in histories for i in history}):
-        current = [next(i for i in history if i.start <= now < i.end) for history in histories]
-        serving = [i for i in current if i.state.serving]
-        worst = max(current, key=lambda i: i.state.severity)
-        state = min((i.state for i in current), key=lambda s: s.severity) if not serving else State.UP
-        if serving and len(serving) < len(current):
-            state = State.DEGRADED if len(serving) >= workload.min_ready else worst.state
-        if combined is None:
-            combined = IntervalBuilder(workload.name, state, worst.cause)
+        replica_intervals = [next(i for i in history if i.start <= now < i.end) for history in histories]
+        serving_intervals = [i for i in replica_intervals if i.state.serving]
+        worst_interval = max(replica_intervals, key=lambda i: i.state.severity)
+        state = (
+            min((i.state for i in replica_intervals), key=lambda s: s.severity)
+            if not serving_intervals
+            else State.UP
+        )
+        if serving_intervals and len(serving_intervals) < len(replica_intervals):
+            state = State.DEGRADED if len(serving_intervals) >= workload.min_ready else worst_interval.state
+        if workload_builder is None:
+            workload_builder = IntervalBuilder(workload.name, state, worst_interval.cause)
         else:
-            combined.set_state(now, state, worst.cause)
-    return combined.build(horizon) if combined else []
+            workload_builder.set_state(now, state, worst_interval.cause)
+    return workload_builder.build(horizon) if workload_builder else []
 
 
 def _simulate_replica(
@@ -126,12 +137,12 @@ def _simulate_replica(
     horizon: float,
 ) -> IntervalBuilder:
     role = workload.role
-    lane = IntervalBuilder(workload.name)
+    builder = IntervalBuilder(workload.name)
     outages = _list_outages(workload, machine, parameters, faults, control, streams)
     for index, (start, end, cause, recovery) in enumerate(outages):
         if start >= horizon:
             break
-        lane.set_state(start, State.DOWN, cause)
+        builder.set_state(start, State.DOWN, cause)
         if end == FOREVER:
             break
         rng = streams.get(f"{workload.name}/{machine}")
@@ -164,10 +175,10 @@ def _simulate_replica(
                 ", restoring a snapshot to catch up faster" if resync_s < catch_up_s else ""
             )
         if end < next_outage:
-            lane.set_state(end, State.SYNCING, text)
+            builder.set_state(end, State.SYNCING, text)
         if end + sync_s < next_outage:
-            lane.set_state(end + sync_s, State.UP, f"{workload.name} has caught up and is healthy")
-    return lane
+            builder.set_state(end + sync_s, State.UP, f"{workload.name} has caught up and is healthy")
+    return builder
 
 
 def _compute_unhalted_catch_up(role: str, lag: float, parameters: Parameters, rate: float) -> float:
@@ -190,11 +201,11 @@ def _list_outages(
                 end = control.find_pod_sync_time(machine, end)
             spans.append((start, end, cause, "warm"))
     blocked = union_tracks(build_pause_track(workload.name, machine, faults), faults.get_stalled(machine))
-    for start, end, value, cause in blocked.spans(FOREVER):
-        if value:
+    for start, end, is_active, cause in blocked.spans(FOREVER):
+        if is_active:
             spans.append((start, end, cause, "resume"))
-    for start, end, value, cause in faults.get_broken(workload.name).spans(FOREVER):
-        if value:
+    for start, end, is_active, cause in faults.get_broken(workload.name).spans(FOREVER):
+        if is_active:
             restarted_at = faults.find_kubelet_up_time(
                 machine, compute_container_restart(start, end, parameters)
             )
@@ -207,13 +218,13 @@ def _list_outages(
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
     for _, evicted_at in control.evictions.get(machine, ()):
         if evicted_at < FOREVER and faults.get_power(machine).at(evicted_at) is State.UP:
-            restart = float(parameters.distribution("pod.restart").sample(streams.get(stream)))
+            restart_s = float(parameters.distribution("pod.restart").sample(streams.get(stream)))
             reason = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
             replacement_delay, blocker = control.get_replacement_delay(machine, evicted_at)
             if replacement_delay:
                 reason = f"the pod on {machine} was deleted and cannot be recreated: {blocker}"
             if replacement_delay or not any(s <= evicted_at < e for s, e, *_ in spans):
-                spans.append((evicted_at, evicted_at + replacement_delay + restart, reason, "restart"))
+                spans.append((evicted_at, evicted_at + replacement_delay + restart_s, reason, "restart"))
     outages: list[ChainOutage] = []
     for start, end, cause in merge_windows([(s, e, c) for s, e, c, _ in spans]):
         recoveries = [recovery for s, e, _, recovery in spans if start <= s and e <= end]

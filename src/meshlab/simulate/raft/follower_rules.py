@@ -1,4 +1,4 @@
-"""Message handling for Raft followers, candidates and pre-candidates."""
+"""Message handling for simulated Raft followers, candidates and pre-candidates, following etcd-io/raft."""
 
 from __future__ import annotations
 
@@ -106,9 +106,9 @@ def _handle_append(member: RaftMemberState, message: RaftMessage) -> None:
     if message.index < log.committed:
         member.send(RaftMessage(MessageType.APP_RESP, to=leader, index=log.committed))
         return
-    last = log.try_append(message.log_term, message.index, message.entries, message.commit)
-    if last is not None:
-        member.send(RaftMessage(MessageType.APP_RESP, to=leader, index=last))
+    last_index = log.try_append(message.log_term, message.index, message.entries, message.commit)
+    if last_index is not None:
+        member.send(RaftMessage(MessageType.APP_RESP, to=leader, index=last_index))
         return
     member.emit(
         f"{member.id:x} [logterm: {log.term_or_zero(message.index)}, index: {message.index}] rejected MsgApp "

@@ -1,4 +1,7 @@
-"""Message handling for a Raft leader: replication, commits, quorum checks, reads and leadership transfer."""
+"""Message handling for a simulated Raft leader, following etcd-io/raft.
+
+Covers replication, commits, quorum checks, reads and leadership transfer.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,7 @@ def broadcast_heartbeat(leader: RaftMemberState) -> None:
 def try_append(leader: RaftMemberState, to: int, *, empty: bool = True) -> bool:
     """Send a follower its next entries, or a snapshot if they are compacted. Return whether a message was sent.
 
-    `empty` allows a message that carries only the commit index.
+    `allow_empty` permits a message that carries only the commit index.
     """
     progress = leader.followers[to]
     if progress.is_blocked:
@@ -246,8 +249,8 @@ def _handle_append_response(
         return
     index = message.index
     log = leader.log
-    probed = progress.match == index and progress.flow is ReplicationMode.PROBE
-    if not progress.record_ack(index) and not probed:
+    confirms_probe = progress.match == index and progress.flow is ReplicationMode.PROBE
+    if not progress.record_ack(index) and not confirms_probe:
         return
     if progress.flow is ReplicationMode.PROBE:
         progress.become_replicate()
@@ -295,8 +298,8 @@ def _handle_append_rejection(
 
 
 def _release_early_reads(leader: RaftMemberState) -> None:
-    waiting, leader.early_reads = leader.early_reads, []
-    for message in waiting:
+    deferred_reads, leader.early_reads = leader.early_reads, []
+    for message in deferred_reads:
         _confirm_read(leader, message)
 
 

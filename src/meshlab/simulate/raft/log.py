@@ -1,4 +1,7 @@
-"""A member's Raft log: persisted entries, an unpersisted tail, and the commit and apply indices."""
+"""A simulated member's Raft log: persisted entries, an unpersisted tail, and the commit and apply indices.
+
+As in etcd-io/raft, "stable" means persisted and "unstable" means not yet persisted.
+"""
 
 from __future__ import annotations
 
@@ -79,17 +82,17 @@ class UnstableLog:
 
     def append(self, entries: tuple[RaftEntry, ...]) -> None:
         """Append entries, replacing any existing ones from their first index onwards."""
-        first = entries[0].index
-        if first == self.offset + len(self.entries):
+        first_index = entries[0].index
+        if first_index == self.offset + len(self.entries):
             self.entries += entries
-        elif first <= self.offset:
-            self._log_info(f"replace the unstable entries from index {first}")
+        elif first_index <= self.offset:
+            self._log_info(f"replace the unstable entries from index {first_index}")
             self.entries = entries
-            self.offset = self.in_progress = first
+            self.offset = self.in_progress = first_index
         else:
-            self._log_info(f"truncate the unstable entries before index {first}")
-            self.entries = self.entries[: first - self.offset] + entries
-            self.in_progress = min(self.in_progress, first)
+            self._log_info(f"truncate the unstable entries before index {first_index}")
+            self.entries = self.entries[: first_index - self.offset] + entries
+            self.in_progress = min(self.in_progress, first_index)
 
     def slice(self, low: int, high: int) -> tuple[RaftEntry, ...]:
         return self.entries[low - self.offset : high - self.offset]
@@ -179,14 +182,14 @@ class RaftLog:
         """Append a leader's entries and return the last new index, or None if the preceding entry differs."""
         if not self.matches(prev_term, prev_index):
             return None
-        last = prev_index + len(entries)
-        conflict = self._find_conflict(entries)
-        if conflict:
-            if conflict <= self.committed:
-                raise AssertionError(f"entry {conflict} conflicts with the committed one")
-            self.append(entries[conflict - prev_index - 1 :])
-        self.commit_to(min(committed, last))
-        return last
+        last_index = prev_index + len(entries)
+        conflict_index = self._find_conflict(entries)
+        if conflict_index:
+            if conflict_index <= self.committed:
+                raise AssertionError(f"entry {conflict_index} conflicts with the committed one")
+            self.append(entries[conflict_index - prev_index - 1 :])
+        self.commit_to(min(committed, last_index))
+        return last_index
 
     def append(self, entries: tuple[RaftEntry, ...]) -> int:
         """Append entries without a consistency check and return the last index."""
@@ -285,8 +288,8 @@ class RaftLog:
 
     def entries_from(self, index: int, limit: int) -> tuple[RaftEntry, ...]:
         """Return the entries from `index` onwards, up to `limit` bytes. Raises CompactedError."""
-        last = self.last_index
-        return () if index > last else self.slice(index, last + 1, limit)
+        last_index = self.last_index
+        return () if index > last_index else self.slice(index, last_index + 1, limit)
 
     def slice(self, low: int, high: int, limit: int = INFINITE_BYTES) -> tuple[RaftEntry, ...]:
         """Return the entries in [low, high), up to `limit` bytes. Raises CompactedError."""
@@ -300,13 +303,13 @@ class RaftLog:
         if low >= offset:
             return limit_size(self.unstable.slice(low, high), limit)
         stable_end = min(high, offset)
-        stable = self.storage.entries(low, stable_end, limit)
-        if high <= offset or len(stable) < stable_end - low:
-            return stable
-        size = count_encoded_bytes(stable) if limit < INFINITE_BYTES else 0
+        stable_entries = self.storage.entries(low, stable_end, limit)
+        if high <= offset or len(stable_entries) < stable_end - low:
+            return stable_entries
+        size = count_encoded_bytes(stable_entries) if limit < INFINITE_BYTES else 0
         if size >= limit:
-            return stable
-        rest = limit_size(self.unstable.slice(offset, high), limit - size)
-        if len(rest) == 1 and limit < INFINITE_BYTES and size + rest[0].size > limit:
-            return stable
-        return stable + rest
+            return stable_entries
+        unstable_entries = limit_size(self.unstable.slice(offset, high), limit - size)
+        if len(unstable_entries) == 1 and limit < INFINITE_BYTES and size + unstable_entries[0].size > limit:
+            return stable_entries
+        return stable_entries + unstable_entries

@@ -193,7 +193,12 @@ class RaftMember(RaftMemberState):
 
     def apply_change(self, change: ConfChange) -> Membership:
         """Apply a committed configuration change and return the new membership."""
-        state = self.switch_configuration(*self.create_changer().apply(change))
-        if self.role is RaftRole.LEADER and self.id in self.followers and not self.learner and state.voters:
+        membership = self.switch_configuration(*self.create_changer().apply(change))
+        if (
+            self.role is RaftRole.LEADER
+            and self.id in self.followers
+            and not self.learner
+            and membership.voters
+        ):
             leader_rules.handle_reconfiguration(self)
-        return state
+        return membership

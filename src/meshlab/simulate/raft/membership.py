@@ -1,4 +1,8 @@
-"""Raft membership changes, either one voter at a time or through joint consensus."""
+"""Raft membership changes, either one voter at a time or through joint consensus.
+
+In a joint configuration, decisions need a majority of both the old (outgoing) and the new (incoming) voters. A
+learner receives the log but does not count towards the quorum.
+"""
 
 from __future__ import annotations
 

@@ -15,7 +15,11 @@ APPLY_THREAD = 2**64 - 2
 
 
 class MessageType(IntEnum):
-    """Raft message types. Those up to STORAGE_APPLY_RESP are local to a member."""
+    """Raft message types, named as in etcd-io/raft. Those up to STORAGE_APPLY_RESP are local to a member.
+
+    HUP starts an election and BEAT triggers heartbeats. PROP is a proposal, APP an append, SNAP a snapshot and
+    RESP a response.
+    """
 
     HUP = 0
     BEAT = 1
@@ -108,11 +112,11 @@ class ConfChange(NamedTuple):
     @property
     def size(self) -> int:
         """The protobuf size in bytes (raftpb.ConfChange or ConfChangeV2)."""
-        parts = [3 + _count_varint_bytes(change.member) for change in self.changes]
+        change_sizes = [3 + _count_varint_bytes(change.member) for change in self.changes]
         if self.simple:
-            return sum(parts)
-        return sum(part + 2 for part in parts) + 2 * (
-            self.transition is not ConfChangeTransition.AUTO or bool(parts)
+            return sum(change_sizes)
+        return sum(change_size + 2 for change_size in change_sizes) + 2 * (
+            self.transition is not ConfChangeTransition.AUTO or bool(change_sizes)
         )
 
 

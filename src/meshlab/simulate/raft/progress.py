@@ -1,4 +1,4 @@
-"""The leader's replication progress and flow control for each follower."""
+"""A Raft leader's replication progress and flow control for each follower, following etcd-io/raft's tracker."""
 
 from __future__ import annotations
 
@@ -50,7 +50,11 @@ class Inflights:
 
 
 class FollowerProgress:
-    """The leader's view of a follower. `match` and `next` are log indices, with `match` < `next`."""
+    """The leader's view of a follower.
+
+    `match` is the highest log index known to be replicated, and `next` is the index to send next. `flow` is the
+    replication mode. `active` is whether the follower has responded since the last quorum check.
+    """
 
     __slots__ = (
         "active",

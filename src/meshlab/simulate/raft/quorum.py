@@ -1,4 +1,7 @@
-"""Commit indices and vote results for majority and joint-consensus quorums."""
+"""Raft commit indices and vote results, for a simple majority and for joint consensus.
+
+Joint consensus applies during a membership change, when both the old and the new voters need a majority.
+"""
 
 from __future__ import annotations
 
@@ -65,15 +68,21 @@ class JointConfig(NamedTuple):
 
     def find_committed_index(self, acknowledged: Mapping[int, int]) -> int:
         """Return the highest index that both majorities have acknowledged."""
-        first = committed_index(self.incoming, acknowledged)
-        return min(first, committed_index(self.outgoing, acknowledged)) if self.outgoing else first
+        incoming_index = committed_index(self.incoming, acknowledged)
+        return (
+            min(incoming_index, committed_index(self.outgoing, acknowledged))
+            if self.outgoing
+            else incoming_index
+        )
 
     def tally(self, votes: Mapping[int, bool]) -> VoteResult:
         """Return WON if both majorities agree, and LOST as soon as either rejects."""
-        first = tally_votes(self.incoming, votes)
+        incoming_result = tally_votes(self.incoming, votes)
         if not self.outgoing:
-            return first
-        second = tally_votes(self.outgoing, votes)
-        if first is second:
-            return first
-        return VoteResult.LOST if VoteResult.LOST in (first, second) else VoteResult.PENDING
+            return incoming_result
+        outgoing_result = tally_votes(self.outgoing, votes)
+        if incoming_result is outgoing_result:
+            return incoming_result
+        return (
+            VoteResult.LOST if VoteResult.LOST in (incoming_result, outgoing_result) else VoteResult.PENDING
+        )

@@ -1,4 +1,8 @@
-"""A member's output in batches of entries to persist, messages to send and entries to apply."""
+"""A Raft member's output, in batches of entries to persist, messages to send and entries to apply.
+
+`Ready` and `RawNode` are named after their counterparts in etcd-io/raft. Hard state must be persisted, and soft
+state need not be.
+"""
 
 from __future__ import annotations
 
@@ -77,18 +81,18 @@ class RawNode:
     @property
     def has_ready(self) -> bool:
         member = self.member
-        hard = self._hard
-        soft = self._soft
+        hard_state = self._hard
+        soft_state = self._soft
         if member.outbox or member.outbox_after_write or member.read_states:
             return True
         log = member.log
         unstable = log.unstable
         return (
-            log.committed != hard.commit
-            or member.term != hard.term
-            or member.vote != hard.vote
-            or member.lead != soft.lead
-            or member.role is not soft.role
+            log.committed != hard_state.commit
+            or member.term != hard_state.term
+            or member.vote != hard_state.vote
+            or member.lead != soft_state.lead
+            or member.role is not soft_state.role
             or unstable.in_progress < unstable.offset + len(unstable.entries)
             or (unstable.snapshot is not None and not unstable.snapshot_in_progress)
             or log.has_committed(not self._asynchronous)
@@ -99,20 +103,20 @@ class RawNode:
         member = self.member
         log = self.member.log
         entries = log.unstable.next_entries()
-        committed = log.next_committed(not self._asynchronous)
-        soft = self._get_soft_state()
-        hard = member.hard_state
+        committed_entries = log.next_committed(not self._asynchronous)
+        soft_state = self._get_soft_state()
+        hard_state = member.hard_state
         snapshot = log.unstable.next_snapshot()
-        must_sync = bool(entries) or hard[:2] != self._hard[:2]
-        changed_hard = hard if hard not in (self._hard, HardState()) else None
+        must_sync = bool(entries) or hard_state[:2] != self._hard[:2]
+        changed_hard_state = hard_state if hard_state not in (self._hard, HardState()) else None
         messages = list(member.outbox)
         responses = member.outbox_after_write
         append_ack = self._build_append_ack(snapshot)
         if self._asynchronous:
-            if entries or changed_hard or snapshot or responses:
-                messages.append(self._build_append_message(entries, changed_hard, snapshot, append_ack))
-            if committed:
-                messages.append(self._build_apply_message(committed))
+            if entries or changed_hard_state or snapshot or responses:
+                messages.append(self._build_append_message(entries, changed_hard_state, snapshot, append_ack))
+            if committed_entries:
+                messages.append(self._build_apply_message(committed_entries))
         else:
             if self._on_advance:
                 raise AssertionError("the previous Raft Ready batch has not been acknowledged")
@@ -120,19 +124,19 @@ class RawNode:
             self._on_advance = [response for response in responses if response.to == member.id]
             if append_ack is not None:
                 self._on_advance.append(append_ack)
-            if committed:
-                self._on_advance.append(self._build_apply_ack(committed))
+            if committed_entries:
+                self._on_advance.append(self._build_apply_ack(committed_entries))
         batch = Ready(
-            soft if soft != self._soft else None,
-            changed_hard,
+            soft_state if soft_state != self._soft else None,
+            changed_hard_state,
             tuple(member.read_states),
             entries,
             snapshot,
-            committed,
+            committed_entries,
             tuple(messages),
             must_sync,
         )
-        self._accept(batch, soft)
+        self._accept(batch, soft_state)
         return batch
 
     def _accept(self, batch: Ready, soft: SoftState) -> None:
@@ -145,9 +149,9 @@ class RawNode:
         member.outbox_after_write = []
         member.log.unstable.accept_in_progress()
         if batch.committed:
-            last = batch.committed[-1].index
+            last_index = batch.committed[-1].index
             size = count_encoded_bytes(batch.committed) if member.log.has_apply_limit else 0
-            member.log.accept_applying(last, size, not self._asynchronous)
+            member.log.accept_applying(last_index, size, not self._asynchronous)
 
     def sync_state(self) -> None:
         """Treat the member's current state as reported and persisted, after it was changed outside a batch."""
@@ -155,8 +159,8 @@ class RawNode:
 
     def advance(self) -> None:
         """Acknowledge that the last batch has been persisted and applied."""
-        steps, self._on_advance = self._on_advance, []
-        for message in steps:
+        pending_acks, self._on_advance = self._on_advance, []
+        for message in pending_acks:
             self.member.step(message)
 
     def _build_append_ack(self, snapshot: RaftSnapshot | None) -> RaftMessage | None:

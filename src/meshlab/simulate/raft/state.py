@@ -1,4 +1,4 @@
-"""A Raft member's state, role transitions, campaigns and outgoing messages."""
+"""A simulated Raft member's state, role transitions, campaigns and outgoing messages, following etcd-io/raft."""
 
 from __future__ import annotations
 
@@ -108,13 +108,13 @@ class RaftMemberState:
         self.outbox: list[RaftMessage] = []
         self.outbox_after_write: list[RaftMessage] = []
         self.switch_configuration(*restore(self.create_changer(), storage.snapshot().members))
-        hard = storage.hard
-        if hard != HardState():
-            if not self.log.committed <= hard.commit <= self.log.last_index:
-                raise ValueError(f"stored commit index {hard.commit} is not within the stored log")
-            self.term = hard.term
-            self.vote = hard.vote
-            self.log.committed = hard.commit
+        hard_state = storage.hard
+        if hard_state != HardState():
+            if not self.log.committed <= hard_state.commit <= self.log.last_index:
+                raise ValueError(f"stored commit index {hard_state.commit} is not within the stored log")
+            self.term = hard_state.term
+            self.vote = hard_state.vote
+            self.log.committed = hard_state.commit
         if applied:
             self.log.applied_to(applied, 0)
         self.become_follower(self.term, NOBODY)
@@ -210,11 +210,14 @@ class RaftMemberState:
         self._reset(self.term)
         self.lead = self.id
         self.role = RaftRole.LEADER
-        last = self.log.last_index
-        for member, old in self.followers.items():
+        last_index = self.log.last_index
+        for member, old_progress in self.followers.items():
             inflights = Inflights(self.settings.max_inflight, self.settings.max_inflight_bytes)
             self.followers[member] = FollowerProgress(
-                last if member == self.id else 0, last + 1, inflights, learner=old.learner
+                last_index if member == self.id else 0,
+                last_index + 1,
+                inflights,
+                learner=old_progress.learner,
             )
         progress = self.followers[self.id]
         progress.become_replicate()
@@ -226,12 +229,12 @@ class RaftMemberState:
 
     def append(self, entries: tuple[RaftEntry, ...]) -> bool:
         """Append entries as the leader. Return False if they would exceed the uncommitted size limit."""
-        last = self.log.last_index
-        numbered = tuple(
-            RaftEntry(self.term, last + offset, entry.data, entry.change)
+        last_index = self.log.last_index
+        indexed_entries = tuple(
+            RaftEntry(self.term, last_index + offset, entry.data, entry.change)
             for offset, entry in enumerate(entries, 1)
         )
-        size = count_payload_bytes(numbered)
+        size = count_payload_bytes(indexed_entries)
         if self.uncommitted > 0 and size > 0 and self.uncommitted + size > self.settings.max_uncommitted:
             self.emit(
                 f"{self.id:x} appending new entries to log would exceed uncommitted entry size limit; "
@@ -240,7 +243,7 @@ class RaftMemberState:
             )
             return False
         self.uncommitted += size
-        self.send(RaftMessage(MessageType.APP_RESP, to=self.id, index=self.log.append(numbered)))
+        self.send(RaftMessage(MessageType.APP_RESP, to=self.id, index=self.log.append(indexed_entries)))
         return True
 
     def try_commit(self) -> bool:
@@ -282,19 +285,19 @@ class RaftMemberState:
             self.become_candidate()
             kind = MessageType.VOTE
             term = self.term
-        last_term, last = self.log.get_last_entry_id()
+        last_term, last_index = self.log.get_last_entry_id()
         for voter in sorted(self.configuration.voters.ids):
             if voter == self.id:
                 self.send(RaftMessage(VOTE_RESPONSE_TYPES[kind], to=voter, term=term))
                 continue
             if self.logger:
                 self.emit(
-                    f"{self.id:x} [logterm: {last_term}, index: {last}] sent {MESSAGE_NAMES[kind]} request "
+                    f"{self.id:x} [logterm: {last_term}, index: {last_index}] sent {MESSAGE_NAMES[kind]} request "
                     f"to {voter:x} at term {self.term}"
                 )
             self.send(
                 RaftMessage(
-                    kind, to=voter, term=term, index=last, log_term=last_term,
+                    kind, to=voter, term=term, index=last_index, log_term=last_term,
                     transfer=campaign_type is CampaignType.TRANSFER,
                 )
             )  # fmt: skip
@@ -350,10 +353,10 @@ class RaftMemberState:
         self.followers = followers
         if self.logger:
             self.emit(f"{self.id:x} switched to configuration {configuration}")
-        state = configuration.to_membership()
+        membership = configuration.to_membership()
         progress = followers.get(self.id)
         self.learner = progress is not None and progress.learner
         removed = (progress is None or self.learner) and self.role is RaftRole.LEADER
         if removed and self.settings.step_down_on_removal:
             self.become_follower(self.term, NOBODY)
-        return state
+        return membership

@@ -23,7 +23,7 @@ class RaftStorage:
     def __init__(self) -> None:
         self.hard = HardState()
         self._snapshot = RaftSnapshot()
-        self._base = (0, 0)
+        self._base = (0, 0)  # (term, index)
         self._entries: list[RaftEntry] = []
 
     @property
@@ -53,22 +53,22 @@ class RaftStorage:
             raise CompactedError
         if high > self.last_index + 1:
             raise EntryUnavailableError
-        first = self.first_index
-        return limit_size(tuple(self._entries[low - first : high - first]), limit)
+        first_index = self.first_index
+        return limit_size(tuple(self._entries[low - first_index : high - first_index]), limit)
 
     def append(self, entries: tuple[RaftEntry, ...]) -> None:
         """Store entries, replacing any existing ones from their first index onwards."""
         if not entries:
             return
-        first = self.first_index
+        first_index = self.first_index
         new_entries = (
             entries
-            if entries[0].index >= first
-            else tuple(entry for entry in entries if entry.index >= first)
+            if entries[0].index >= first_index
+            else tuple(entry for entry in entries if entry.index >= first_index)
         )
         if not new_entries:
             return
-        offset = new_entries[0].index - first
+        offset = new_entries[0].index - first_index
         if offset > len(self._entries):
             raise AssertionError(f"missing entries between {self.last_index} and {new_entries[0].index}")
         self._entries[offset:] = new_entries
@@ -87,9 +87,9 @@ class RaftStorage:
             raise CompactedError
         if index > self.last_index:
             raise EntryUnavailableError
-        base = (self.term(index), index)
+        last_compacted = (self.term(index), index)
         del self._entries[: index - self._base[1]]
-        self._base = base
+        self._base = last_compacted
 
     def save_snapshot(self, snapshot: RaftSnapshot) -> None:
         """Store the snapshot for lagging followers without discarding entries."""

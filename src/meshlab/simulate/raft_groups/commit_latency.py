@@ -1,4 +1,5 @@
-"""A queueing model of etcd put latency with closed-loop clients, batching and synchronous writes.
+"""A queueing model of etcd put latency, with batching and synchronous writes. Each client sends its next put
+only after the previous one has completed.
 
 It follows etcd's commit path (server/etcdserver/raft.go, raft/node.go). The leader collects all new proposals,
 replies to committed ones, and sends the batch to its followers while writing it locally. The next batch starts
@@ -133,18 +134,18 @@ class CommitPath:
         if leader.received == leader.written:
             return
         size = leader.received - leader.written
-        batch = leader.received
+        last_index = leader.received
         leader.busy = True
 
         def on_start(time: float) -> None:
-            for i in range(1, len(self.logs)):
-                self._send(time, (0, i), self._make_append(i, batch))
+            for follower in range(1, len(self.logs)):
+                self._send(time, (0, follower), self._make_append(follower, last_index))
             self._schedule(time + self.costs.fsync(), on_written)
 
         def on_written(time: float) -> None:
             leader.busy = False
-            leader.written = batch
-            self.match[0] = batch
+            leader.written = last_index
+            self.match[0] = last_index
             self._start_leader_batch(time)
 
         self._cpu.log(now, size, len(self.logs) - 1, 0, on_start)
@@ -165,18 +166,18 @@ class CommitPath:
         if log.busy or log.received == log.written:
             return
         size = log.received - log.written
-        batch = log.received
+        last_index = log.received
         log.busy = True
 
         def on_written(time: float) -> None:
             log.busy = False
-            log.written = batch
+            log.written = last_index
             self._cpu.state(time, size)
             self._send(time, (i, 0), on_response)
             self._start_follower_batch(i, time)
 
         def on_response(time: float) -> None:
-            self._cpu.message(time, lambda free: self._record_ack(i, batch, free))
+            self._cpu.message(time, lambda ack_time: self._record_ack(i, last_index, ack_time))
 
         self._cpu.log(now, size, 2, size, lambda time: self._schedule(time + self.costs.fsync(), on_written))
 
@@ -191,9 +192,9 @@ class CommitPath:
             client, started_at, return_delay = self.waiting[self.delivered - self.pruned]
             self.delivered += 1
             self._cpu.answer(now, self._make_reply(client, started_at, return_delay))
-        done = self.delivered - self.pruned
-        if done > 1000:  # prune completed requests
-            del self.waiting[:done]
+        completed_count = self.delivered - self.pruned
+        if completed_count > 1000:  # prune completed requests
+            del self.waiting[:completed_count]
             self.pruned = self.delivered
 
     def _make_reply(self, client: int, started_at: float, return_delay: float) -> TimedCallback:

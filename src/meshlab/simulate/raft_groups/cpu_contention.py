@@ -1,4 +1,4 @@
-"""A model of CPU contention between processes.
+"""A model of CPU contention between processes on one machine, used by the etcd latency model in `commit_latency`.
 
 A task runs until it blocks or its time slice ends. Newly woken tasks run before preempted ones, as in Linux's
 EEVDF scheduler (sched-eevdf.rst). Within each class, the next task is chosen at random.

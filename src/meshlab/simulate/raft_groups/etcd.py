@@ -1,4 +1,4 @@
-"""A timed Raft group with etcd's settings."""
+"""The discrete-event simulation of an etcd cluster: the generic `TimedGroup` with etcd's Raft settings."""
 
 from __future__ import annotations
 

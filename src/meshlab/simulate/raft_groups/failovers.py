@@ -147,13 +147,13 @@ def sample_failovers(
     if n < 1 or workers < 1 or not within > 0:
         raise _make_error(f"n ({n}), workers ({workers}) and within ({within} s) must be positive")
     fault = fault or GroupFault()
-    max_delay, arrays = _build_delay_tables(group)
-    at = 3 * group.election + 4 * max_delay
-    plan = _build_fault_rows(fault, group.members, at)
-    settings = _build_kernel_settings(group, max_delay, horizon=at + within, mark=at, early=True)
+    max_delay, delay_tables = _build_delay_tables(group)
+    fault_at = 3 * group.election + 4 * max_delay
+    fault_rows = _build_fault_rows(fault, group.members, fault_at)
+    settings = _build_kernel_settings(group, max_delay, horizon=fault_at + within, mark=fault_at, early=True)
 
     def allocate(capacity_factor: int) -> GroupArrays:
-        return _allocate_group(arrays, plan, capacity_factor=capacity_factor)
+        return _allocate_group(delay_tables, fault_rows, capacity_factor=capacity_factor)
 
     times = np.empty((n, 2))
     counts = np.empty((n, 8), np.int64)
@@ -184,13 +184,13 @@ def sample_commit_latencies(
     """
     if not 1 <= clients <= 1000 or not seconds > 0:
         raise _make_error(f"clients ({clients}) are 1 to 1000, seconds ({seconds}) positive")
-    max_delay, arrays = _build_delay_tables(group, client_delay)
+    max_delay, delay_tables = _build_delay_tables(group, client_delay)
     settings = _build_kernel_settings(
         group, max_delay, horizon=seconds + 1.0, mark=math.inf, early=False, apply=apply
     )
     samples = 100_000
     while True:
-        state = _allocate_group(arrays, [], clients=clients, samples=samples, capacity_factor=4)
+        state = _allocate_group(delay_tables, [], clients=clients, samples=samples, capacity_factor=4)
         _, counts = _run_kernel(
             lambda _, state=state: state,  # type: ignore[misc]
             settings,
@@ -246,9 +246,9 @@ def _build_quantile_table(durations: Distribution | NDArray[np.float64]) -> NDAr
 
     from meshlab.simulate.kernels.raft_state import CELLS
 
-    u = np.arange(CELLS + 1) / CELLS
+    grid = np.arange(CELLS + 1) / CELLS
     min_level = 1 / (8 * CELLS * CELLS)
-    levels = np.clip(np.array([u, (CELLS - 1 + u) / CELLS]), min_level, 1 - min_level)
+    levels = np.clip(np.array([grid, (CELLS - 1 + grid) / CELLS]), min_level, 1 - min_level)
     if isinstance(durations, Distribution):
         table = np.array([[durations.quantile(float(p)) for p in row] for row in levels])
     else:
@@ -262,20 +262,21 @@ def _build_quantile_table(durations: Distribution | NDArray[np.float64]) -> NDAr
 
 def _build_fault_rows(fault: GroupFault, members: int, at: float) -> list[tuple[float, int, int, int]]:
     """Return rows of (time, action, member, peer). Member -1 is the leader and -2 the next member."""
-    from meshlab.simulate.kernels import raft_state as x
+    from meshlab.simulate.kernels import raft_state
 
     target = -1 if fault.target == "leader" or members == 1 else -2
-    others = [-1 - k for k in range(members) if -1 - k != target]
+    peers = [-1 - k for k in range(members) if -1 - k != target]
     end = at + fault.lasts
     match fault.kind:
         case "kill":
-            rows = [(at, x.KILL, target, 0), (end, x.RESTART, target, 0)]
+            rows = [(at, raft_state.KILL, target, 0), (end, raft_state.RESTART, target, 0)]
         case "pause":
-            rows = [(at, x.PAUSE, target, 0), (end, x.RESUME, target, 0)]
+            rows = [(at, raft_state.PAUSE, target, 0), (end, raft_state.RESUME, target, 0)]
         case _:
-            pairs = [(target, other) for other in others if fault.kind != "nothing-arrives"]
-            pairs += [(other, target) for other in others if fault.kind != "nothing-leaves"]
-            rows = [(at, x.CUT, *pair) for pair in pairs] + [(end, x.HEAL, *pair) for pair in pairs]
+            pairs = [(target, peer) for peer in peers if fault.kind != "nothing-arrives"]
+            pairs += [(peer, target) for peer in peers if fault.kind != "nothing-leaves"]
+            rows = [(at, raft_state.CUT, *pair) for pair in pairs]
+            rows += [(end, raft_state.HEAL, *pair) for pair in pairs]
     return [row for row in rows if row[0] < math.inf]
 
 
@@ -291,10 +292,10 @@ def _allocate_group(
 
     from meshlab.simulate.kernels import raft_state
 
-    at = np.array([row[0] for row in plan], dtype=float)
+    fault_at = np.array([row[0] for row in plan], dtype=float)
     rows = np.array([row[1:] for row in plan], dtype=np.int64).reshape(-1, 3)
     return raft_state.allocate_group(
-        *arrays, at, rows, clients=clients, samples=samples, capacity_factor=capacity_factor
+        *arrays, fault_at, rows, clients=clients, samples=samples, capacity_factor=capacity_factor
     )
 
 
@@ -304,13 +305,24 @@ def _build_kernel_settings(
     from meshlab.simulate.kernels.raft_state import KernelSettings
 
     ticks = max(2, round(group.election / group.heartbeat))
-    steady = 2 * max_delay + 3 * group.heartbeat < ticks * group.heartbeat
+    is_leadership_stable = 2 * max_delay + 3 * group.heartbeat < ticks * group.heartbeat
     return KernelSettings(
-        tick=float(group.heartbeat), ticks=ticks, prevote=group.prevote, check_quorum=group.check_quorum,
-        fast_forward=min(group.fast_forward, ticks - 1), horizon=float(horizon), measure_from=float(mark),
-        stop_early=early, skip=steady and not apply and math.isfinite(mark), max_delay=float(max_delay),
-        first=-1, client_timeout=7.0, backoff=0.1, warm_up=1.0, apply=float(apply),
-    )  # fmt: skip
+        tick=float(group.heartbeat),
+        ticks=ticks,
+        prevote=group.prevote,
+        check_quorum=group.check_quorum,
+        fast_forward=min(group.fast_forward, ticks - 1),
+        horizon=float(horizon),
+        measure_from=float(mark),
+        stop_early=early,
+        skip=is_leadership_stable and not apply and math.isfinite(mark),
+        max_delay=float(max_delay),
+        first=-1,
+        client_timeout=7.0,
+        backoff=0.1,
+        warm_up=1.0,
+        apply=float(apply),
+    )
 
 
 # --- execution

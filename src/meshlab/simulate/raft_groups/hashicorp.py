@@ -3,9 +3,9 @@
 The rules follow raft.go in hashicorp/raft 1.7. They differ from etcd's, and failover is slower than the
 timeouts suggest. With heartbeat timeout H:
 
-- A follower's timer repeatedly runs for U(H, 2H) and is *not* reset by leader contact. On expiry, the follower
-checks
-  whether the last contact is older than H. Detecting a lost leader thus takes H plus the rest of a running timer.
+- A follower's timer repeatedly runs for a uniform time between H and 2H, and is *not* reset by leader contact. On
+  expiry, the follower checks whether the last contact is older than H. Detecting a lost leader thus takes H plus the
+  rest of a running timer.
 - A voter that still knows a leader rejects all votes and pre-votes. Of two survivors, the first to detect the loss
   cannot win until the second does too, so the second usually wins.
 - A leader steps down after its lease (2.5 s) passes without contact with a quorum.
@@ -39,8 +39,9 @@ AckCallback = Callable[[str, float], None]
 class HashicorpMember:
     """One member's state.
 
-    `log` is (term, time of the last entry), which orders logs by recency. `asleep` means that it has suspended
-    campaigning because it cannot win. `timer` and `round` are counters that invalidate pending events.
+    `log` is (term, time of the last entry), which orders logs by recency. `campaign_suspended` means that its
+    campaigns are not simulated, because it cannot win. `timer_generation` and `round` are counters that
+    invalidate pending events.
     """
 
     name: str
@@ -121,25 +122,29 @@ class HashicorpGroup:
     # --- initialisation and environment changes
 
     def _start(self, leader: str) -> None:
-        active = [v for v in self.environment.voters_at(0.0) if self.environment.is_active(v, 0.0)]
-        electable = [
-            v
-            for v in active
-            if len(self.environment.list_connected_voters(v, 0.0)) >= self.environment.quorum_at(0.0)
+        active_voters = [
+            voter for voter in self.environment.voters_at(0.0) if self.environment.is_active(voter, 0.0)
         ]
-        chosen = leader if leader in electable else ""
-        if electable and not chosen:
-            chosen = electable[int(self.rng.integers(len(electable)))]
+        electable_voters = [
+            voter
+            for voter in active_voters
+            if len(self.environment.list_connected_voters(voter, 0.0)) >= self.environment.quorum_at(0.0)
+        ]
+        initial_leader = leader if leader in electable_voters else ""
+        if electable_voters and not initial_leader:
+            initial_leader = electable_voters[int(self.rng.integers(len(electable_voters)))]
         for member in self.members.values():
             member.alive = self.environment.running[member.name].at(0.0)
-            if chosen and member.alive:
-                member.lead = chosen if self.environment.can_reach(chosen, member.name, 0.0) else ""
-                member.in_contact = member.name != chosen and bool(member.lead)
-            if member.alive and not member.in_contact and member.name != chosen:
+            if initial_leader and member.alive:
+                member.lead = (
+                    initial_leader if self.environment.can_reach(initial_leader, member.name, 0.0) else ""
+                )
+                member.in_contact = member.name != initial_leader and bool(member.lead)
+            if member.alive and not member.in_contact and member.name != initial_leader:
                 self._set_timer(member, 0.0)
-        if chosen:
-            self.members[chosen].role = "leader"
-            self._current_leaders[chosen] = (1, 0.0, 0.0)
+        if initial_leader:
+            self.members[initial_leader].role = "leader"
+            self._current_leaders[initial_leader] = (1, 0.0, 0.0)
         for time in self.environment.list_change_times():
             self.queue.add(time, self._apply_environment)
 
@@ -219,7 +224,7 @@ class HashicorpGroup:
         if not self.prevote:
             return self.environment.has_quorum(now)
         connected = self.environment.list_connected_voters(member.name, now)
-        supporters = [v for v in connected if v == member.name or not self.members[v].lead]
+        supporters = [voter for voter in connected if voter == member.name or not self.members[voter].lead]
         return len(supporters) >= self.environment.quorum_at(now)
 
     def _receives_heartbeats(self, member: HashicorpMember, lead: HashicorpMember, now: float) -> bool:
@@ -250,23 +255,23 @@ class HashicorpGroup:
         """Start a follower's timer or, if `running`, draw the remainder of a timer that is already running."""
         member.timer += 1
         timer = member.timer
-        base = self._scale_timeout(member, self.heartbeat)
+        base_timeout = self._scale_timeout(member, self.heartbeat)
         if running and member.due > now:  # the long startup timer is still running
             due = member.due
         elif running:  # residual life of a stationary U(T, 2T) renewal process
-            period = base * math.sqrt(1 + 3 * float(self.rng.random()))
+            period = base_timeout * math.sqrt(1 + 3 * float(self.rng.random()))
             due = now + period * float(self.rng.random())
         else:
-            due = now + base * (1 + float(self.rng.random()))
+            due = now + base_timeout * (1 + float(self.rng.random()))
         member.due = due
 
         def fire(time: float) -> None:
             if member.timer != timer or not member.alive or member.in_contact or member.role != "follower":
                 return
             if not self.environment.is_active(member.name, time):
-                resumed = self.environment.frozen[member.name].next_at(time, False)
-                if resumed < math.inf:
-                    self._set_timer(member, resumed)
+                resumed_at = self.environment.frozen[member.name].next_at(time, False)
+                if resumed_at < math.inf:
+                    self._set_timer(member, resumed_at)
                 return
             if time - member.contact < self._scale_timeout(member, self.heartbeat):
                 self._set_timer(member, time)
@@ -328,14 +333,14 @@ class HashicorpGroup:
         member.granted = {member.name}
         self._record(now, member, "candidate", f"{member.name} is a candidate in term {member.term}")
         self._schedule_next_round(member, now)
-        written = now + self.environment.fsync(member.name)
+        persisted_at = now + self.environment.fsync(member.name)
         if self._has_won(member, now):
             term = member.term
-            self.queue.add(written, lambda time: self._lead_if_still_candidate(member, term, time))
+            self.queue.add(persisted_at, lambda time: self._lead_if_still_candidate(member, term, time))
             return
         for voter in self.environment.voters_at(now):
             if voter != member.name:
-                self._request_vote(member, self.members[voter], written, pre=False, force=force)
+                self._request_vote(member, self.members[voter], persisted_at, pre=False, force=force)
 
     def _lead_if_still_candidate(self, member: HashicorpMember, term: int, now: float) -> None:
         if member.alive and member.role == "candidate" and member.term == term:
@@ -427,9 +432,8 @@ class HashicorpGroup:
                 self._become_leader(candidate, now)
 
     def _has_won(self, member: HashicorpMember, now: float) -> bool:
-        return sum(
-            voter in member.granted for voter in self.environment.voters_at(now)
-        ) >= self.environment.quorum_at(now)
+        vote_count = sum(voter in member.granted for voter in self.environment.voters_at(now))
+        return vote_count >= self.environment.quorum_at(now)
 
     def _become_follower(self, member: HashicorpMember, term: int, now: float, lead: str = "") -> None:
         if member.role == "leader":
@@ -437,7 +441,7 @@ class HashicorpGroup:
             member.log = (member.term, now)
         if term > member.term:
             member.vote = ""
-        changed = member.role != "follower" or not member.alive
+        role_changed = member.role != "follower" or not member.alive
         member.term = term
         member.role = "follower"
         member.lead = lead
@@ -447,7 +451,7 @@ class HashicorpGroup:
             member.in_contact = True
             member.just_started = False
             member.timer += 1
-        elif changed or member.in_contact:
+        elif role_changed or member.in_contact:
             member.in_contact = False
             self._set_timer(member, now)
 
@@ -469,9 +473,8 @@ class HashicorpGroup:
         def on_ack(voter: str, time: float) -> None:
             if member.role == "leader" and member.term == term and member.alive:
                 acks.add(voter)
-                if sum(
-                    name in acks for name in self.environment.voters_at(time)
-                ) >= self.environment.quorum_at(time):
+                ack_count = sum(name in acks for name in self.environment.voters_at(time))
+                if ack_count >= self.environment.quorum_at(time):
                     self._record_first_commit(member, time)
 
         self.queue.add(now + self.environment.fsync(member.name), lambda time: on_ack(member.name, time))
@@ -480,9 +483,9 @@ class HashicorpGroup:
                 self._make_append_action(member, other, term, on_ack)(now)
 
     def _record_first_commit(self, member: HashicorpMember, now: float) -> None:
-        term, elected, serving = self._current_leaders[member.name]
-        if math.isinf(serving):
-            self._current_leaders[member.name] = (term, elected, now)
+        term, elected_at, serving_at = self._current_leaders[member.name]
+        if math.isinf(serving_at):
+            self._current_leaders[member.name] = (term, elected_at, now)
             self._record(now, member, "commit", f"{member.name} committed its first entry of term {term}")
 
     def _make_append_action(
@@ -509,8 +512,8 @@ class HashicorpGroup:
             self._become_follower(member, term, now, lead=leader.name)
             member.contact = now
             if on_ack is not None and self.environment.can_reach(member.name, leader.name, now):
-                done = now + self.environment.fsync(member.name)
-                arrival = done + self.environment.delay(member.name, leader.name, done)
+                persisted_at = now + self.environment.fsync(member.name)
+                arrival = persisted_at + self.environment.delay(member.name, leader.name, persisted_at)
                 self.queue.add(arrival, lambda time: on_ack(member.name, time))
 
         def on_rejection(now: float) -> None:
@@ -522,9 +525,8 @@ class HashicorpGroup:
 
     def _watch_lease(self, leader: HashicorpMember, now: float) -> None:
         """Schedule a step-down at lease expiry if the leader has lost contact with its quorum."""
-        lacks_quorum = len(
-            self.environment.list_connected_voters(leader.name, now)
-        ) < self.environment.quorum_at(now)
+        connected_voters = self.environment.list_connected_voters(leader.name, now)
+        lacks_quorum = len(connected_voters) < self.environment.quorum_at(now)
         if not lacks_quorum:
             leader.lease_expiring = False
         elif not leader.lease_expiring and self.environment.is_active(leader.name, now):
@@ -543,8 +545,8 @@ class HashicorpGroup:
 
     def _end_leadership(self, member: HashicorpMember, now: float) -> None:
         if member.name in self._current_leaders:
-            term, elected, serving = self._current_leaders.pop(member.name)
-            self.leaderships.append(Leadership(member.name, term, elected, min(serving, now), now))
+            term, elected_at, serving_at = self._current_leaders.pop(member.name)
+            self.leaderships.append(Leadership(member.name, term, elected_at, min(serving_at, now), now))
 
     def _record(self, now: float, member: HashicorpMember, kind: str, text: str) -> None:
         self.log.append(ElectionEvent(now, member.name, member.term, kind, text))

@@ -104,11 +104,11 @@ def build_part_intervals(layers: LayerResults) -> list[Interval]:
         *_iter_machine_parts(layers),
         *_iter_tunnel_parts(layers),
     ):
-        lane = IntervalBuilder(part.name)
+        builder = IntervalBuilder(part.name)
         for time in times:
             if time < layers.horizon:
-                lane.set_state(time, state_at(time))
-        intervals = lane.build(layers.horizon)
+                builder.set_state(time, state_at(time))
+        intervals = builder.build(layers.horizon)
         histories += intervals if any(interval.state is not State.UP for interval in intervals) else ()
     return histories
 
@@ -147,15 +147,15 @@ def _iter_server_parts(layers: LayerResults) -> _PartHistories:
     if layers.vault is not None:
         group, pods = layers.vault
         for name, unsealed in pods.unsealed.items():
-            hangs = (faults.get_paused(group, name), True, State.UNREACHABLE)
-            sealed = (pods.sealed[name], True, State.SEALED)
+            hung_case = (faults.get_paused(group, name), True, State.UNREACHABLE)
+            sealed_case = (pods.sealed[name], True, State.SEALED)
             yield (
                 ClusterPart.create("vault", name),
-                *_build_history(hangs, sealed, (unsealed, False, State.DOWN)),
+                *_build_history(hung_case, sealed_case, (unsealed, False, State.DOWN)),
             )
     for name, serving in layers.control.servers.items():
-        stopped = (layers.control.running[name], False, State.DOWN)
-        yield ClusterPart.create("api", name), *_build_history(stopped, (serving, False, State.DEGRADED))
+        stopped_case = (layers.control.running[name], False, State.DOWN)
+        yield ClusterPart.create("api", name), *_build_history(stopped_case, (serving, False, State.DEGRADED))
 
 
 def _get_etcd_state(etcd: RaftHistory, faults: FaultTracks, name: str, time: float) -> State:
@@ -172,14 +172,17 @@ def _get_etcd_state(etcd: RaftHistory, faults: FaultTracks, name: str, time: flo
 
 def _iter_machine_parts(layers: LayerResults) -> _PartHistories:
     faults = layers.faults
-    control = layers.control
+    control_plane = layers.control
     for name in (machine.name for machine in layers.topology.machines):
         yield (
             ClusterPart.create("kubelet", name),
             *_build_history((faults.get_kubelet_down(name), True, State.DOWN)),
         )
-        if name in control.no_node:
-            yield ClusterPart.create("node", name), *_build_history((control.no_node[name], True, State.DOWN))
+        if name in control_plane.no_node:
+            yield (
+                ClusterPart.create("node", name),
+                *_build_history((control_plane.no_node[name], True, State.DOWN)),
+            )
         if name in faults.no_disk and any(not disk.system for disk in layers.topology.machine(name).disks):
             yield (
                 ClusterPart.create("disk", name),
@@ -187,18 +190,18 @@ def _iter_machine_parts(layers: LayerResults) -> _PartHistories:
             )
         if name in faults.narrow:
             yield ClusterPart.create("width", name), *_build_history((faults.narrow[name], True, State.DOWN))
-        booted: Track[bool] = Track(False)
+        has_rebooted: Track[bool] = Track(False)
         for time, state, _ in faults.get_power(name).changes():
             if state is State.BOOTING:
-                booted.set(time, True)
-        yield ClusterPart.create("boot", name), *_build_history((booted, True, State.BOOTING))
+                has_rebooted.set(time, True)
+        yield ClusterPart.create("boot", name), *_build_history((has_rebooted, True, State.BOOTING))
         flows = {
             server: (layers.overlay.get_flow(server, name), layers.overlay.get_flow(name, server))
-            for server in control.servers
+            for server in control_plane.servers
             if server != name
         }
         times = {
-            *collect_change_times(control.servers.values(), *flows.values()),
+            *collect_change_times(control_plane.servers.values(), *flows.values()),
             *layers.overlay.underlay.times,
         }
         yield ClusterPart.create("way", name), sorted(times), partial(_get_path_state, layers, name, flows)
@@ -213,7 +216,9 @@ def _get_path_state(
         return State.UP
     reachable = [server for server in servers if all(flow.at(time) for flow in flows[server])]
     qualities = (layers.overlay.underlay.quality_at(server, name, time) for server in reachable)
-    if any(added < DEGRADED_LATENCY_S and loss < DEGRADED_LOSS for _, added, loss in qualities):
+    if any(
+        added_latency < DEGRADED_LATENCY_S and loss < DEGRADED_LOSS for _, added_latency, loss in qualities
+    ):
         return State.UP
     return State.DEGRADED if reachable else State.DOWN
 
@@ -222,8 +227,8 @@ def _iter_tunnel_parts(layers: LayerResults) -> _PartHistories:
     names = sorted(machine.name for machine in layers.topology.machines)
     for a, b in combinations(names, 2) if layers.topology.overlay else ():
         if not layers.overlay.is_always_up(a, b):
-            ends = (build_peer_state_track(layers.overlay, *pair) for pair in ((a, b), (b, a)))
+            peer_states = (build_peer_state_track(layers.overlay, *pair) for pair in ((a, b), (b, a)))
             yield (
                 ClusterPart.create("tunnel", a, b),
-                *_build_history(*((reported, "down", State.DOWN) for reported in ends)),
+                *_build_history(*((peer_state, "down", State.DOWN) for peer_state in peer_states)),
             )

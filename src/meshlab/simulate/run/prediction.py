@@ -1,4 +1,4 @@
-"""The result of a simulation: one timeline per replicate and downtime statistics per service."""
+"""The result of a simulation: one timeline per replicate (random run), and downtime statistics per service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Run the simulation layers in order to produce the timeline of one replicate."""
+"""Run the simulation layers in order to produce the timeline of one replicate: a single random run of a scenario.
+
+The layers exchange tracks, which are values over time.
+"""
 
 from __future__ import annotations
 
@@ -75,27 +78,27 @@ def simulate_replicate(
             voting = {m: exclude_removals(Track(True), spec.name, m, faults) for m in spec.voters}
             etcd_groups[spec.name] = simulate_group(spec, members, voting=voting)
             running |= {(spec.name, machine): track for machine, track in members.items()}
-    control: ControlPlaneHistory = run_control_plane(
+    control_plane: ControlPlaneHistory = run_control_plane(
         topology, parameters, faults, overlay, next(iter(etcd_groups.values()), None), streams, horizon
     )
-    intervals += control.intervals
+    intervals += control_plane.intervals
     vault = None
     for spec in topology.raft_groups:
         if spec.engine == "hashicorp":
-            pods = simulate_vault_pods(spec, topology, parameters, faults, control, streams, horizon)
+            pods = simulate_vault_pods(spec, topology, parameters, faults, control_plane, streams, horizon)
             events += pods.events
             vault = vault or (spec.name, pods)
             simulate_group(spec, pods.unsealed, sealed=pods.sealed, voting=pods.voting)
             running |= {(spec.name, machine): track for machine, track in pods.unsealed.items()}
             sealed |= {(spec.name, machine): track for machine, track in pods.sealed.items()}
     api = next((service.name for service in topology.services if service.role == "api"), "")
-    running |= {(api, machine): track for machine, track in control.servers.items()}
+    running |= {(api, machine): track for machine, track in control_plane.servers.items()}
     running |= {
         (KUBELET, machine): subtract_track(Track(True), kubelet_down)
         for machine, kubelet_down in faults.kubelets.items()
     }
     intervals += objectives.build_process_intervals(faults, running, sealed, horizon)
-    intervals += run_chains(topology, parameters, faults, control, streams, horizon)
+    intervals += run_chains(topology, parameters, faults, control_plane, streams, horizon)
     intervals += objectives.build_machine_intervals(topology, faults, overlay, horizon)
     always_shown = [part.name for part in (topology.discovery, topology.orchestrator) if part]
     intervals += objectives.build_failure_intervals(topology, faults, horizon, always_shown)
@@ -117,10 +120,10 @@ def simulate_replicate(
         if endpoint.targets:
             rng = streams.get(f"{endpoint.name}/endpoint")
             intervals += simulate_endpoint(
-                endpoint, topology, parameters, faults, control, etcd, rng, horizon
+                endpoint, topology, parameters, faults, control_plane, etcd, rng, horizon
             )
     app_pods = (
-        PodSimulation(topology, parameters, faults, control, streams, horizon)
+        PodSimulation(topology, parameters, faults, control_plane, streams, horizon)
         if topology.applications
         else None
     )
@@ -133,10 +136,10 @@ def simulate_replicate(
     intervals = apply_dependencies(
         intervals, topology, overlay, app_pods.build_node_track if app_pods else None, horizon
     )
-    events += control.events + overlay.events
-    outages = simulate_clients(topology, parameters, faults, control, raft_histories, streams, horizon)
+    events += control_plane.events + overlay.events
+    outages = simulate_clients(topology, parameters, faults, control_plane, raft_histories, streams, horizon)
     visible_events = tuple(e for e in events if e.time < horizon)
-    layers = LayerResults(topology, faults, overlay, control, etcd, vault, horizon)
+    layers = LayerResults(topology, faults, overlay, control_plane, etcd, vault, horizon)
     part_intervals = tuple(build_part_intervals(layers)) if parts else ()
     return Timeline(
         "predicted",
@@ -159,13 +162,17 @@ def _build_etcd_tracks(
             for start, end, state, cause in faults.get_power(member).spans(FOREVER)
             if state is not State.UP
         ]
-        windows += [(s, e, c) for s, e, broken, c in faults.get_broken(spec.name).spans(FOREVER) if broken]
-        for machine, at, lasts in faults.disks:
+        windows += [
+            (start, end, cause)
+            for start, end, broken, cause in faults.get_broken(spec.name).spans(FOREVER)
+            if broken
+        ]
+        for machine, at, duration_s in faults.disks:
             if machine == member:
                 replacement = parameters.distribution("etcd.member-replace")
                 outage_s = (
-                    lasts
-                    if lasts < FOREVER
+                    duration_s
+                    if duration_s < FOREVER
                     else float(replacement.sample(streams.get(f"{member}/etcd-member")))
                 )
                 windows.append((at, at + outage_s, f"{member} lost its disk"))

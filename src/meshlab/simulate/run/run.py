@@ -1,4 +1,4 @@
-"""The `simulate` entry point, and the distribution of replicates over worker processes."""
+"""The `simulate` entry point, which distributes the replicates (random runs) of a scenario over worker processes."""
 
 from __future__ import annotations
 

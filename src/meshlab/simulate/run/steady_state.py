@@ -33,8 +33,9 @@ if TYPE_CHECKING:
     from meshlab.model.topology import Topology
 
 Cut = str | tuple[str, str]
+"""A network failure: the name of a link, or two locations that are partitioned from each other."""
 Stopped = Mapping[str, Collection[str]]
-"""By service, the running machines on which its process or pod does not serve."""
+"""Maps each service to the running machines on which its process or pod does not serve."""
 
 
 @dataclass(frozen=True)
@@ -123,8 +124,10 @@ def _evaluate_services(failures: _Failures) -> dict[str, State]:
             states[service.name] = _to_state(available[service.name], degraded)
     for endpoint in topology.get_components(LoadBalancer):
         if endpoint.name in available:
-            stale = endpoint.technology == "dns" and not all(map(failures.running, endpoint.targets))
-            states[endpoint.name] = _to_state(available[endpoint.name], stale)
+            has_stale_records = endpoint.technology == "dns" and not all(
+                map(failures.running, endpoint.targets)
+            )
+            states[endpoint.name] = _to_state(available[endpoint.name], has_stale_records)
     for workload in _list_service_workloads(topology):
         states[workload.name] = _to_state(
             available[workload.name], not all(failures.get_ready_nodes(workload))
@@ -155,27 +158,32 @@ def compute_workload_states(
     workloads = _list_service_workloads(topology)
     interrupted = set()
     for workload in workloads:
-        homes = failures.get_initial_nodes(workload)
-        unready = failures.unready_pods.get(workload.name, ())
-        surviving = sum(failures.runs_on(home) and home not in unready for home in homes)
-        if surviving < required_pods(workload, len(homes)):
+        initial_nodes = failures.get_initial_nodes(workload)
+        unready_nodes = failures.unready_pods.get(workload.name, ())
+        surviving_count = sum(
+            failures.runs_on(initial_node) and initial_node not in unready_nodes
+            for initial_node in initial_nodes
+        )
+        if surviving_count < required_pods(workload, len(initial_nodes)):
             interrupted.add(workload.name)
     states = []
     for workload in workloads:
         name = workload.name
-        ready = failures.get_ready_nodes(workload)
-        needs = [need for _, need in list_dependency_edges(topology, workload)]
+        ready_nodes = failures.get_ready_nodes(workload)
+        dependencies = [dependency for _, dependency in list_dependency_edges(topology, workload)]
         states.append(
             WorkloadState(
                 name,
-                _to_state(available[name], not all(ready)),
-                len(ready),
-                tuple(filter(None, ready)) if failures.works(workload) else (),
+                _to_state(available[name], not all(ready_nodes)),
+                len(ready_nodes),
+                tuple(filter(None, ready_nodes)) if failures.works(workload) else (),
                 sum(
-                    node not in ("", home)
-                    for node, home in zip(ready, failures.get_initial_nodes(workload), strict=True)
+                    node not in ("", initial_node)
+                    for node, initial_node in zip(
+                        ready_nodes, failures.get_initial_nodes(workload), strict=True
+                    )
                 ),
-                available[name] and not interrupted.isdisjoint([name, *needs]),
+                available[name] and not interrupted.isdisjoint([name, *dependencies]),
                 *_explain_workload(failures, workload, available),
             )
         )
@@ -211,25 +219,27 @@ def _explain_workload(failures: _Failures, workload: Workload, available: dict[s
     if not failures.works(workload):
         return "failed", "the workload itself has failed"
     if not available[workload.name] and failures.pods_ready(workload):
-        for client, need in reversed(list_dependency_edges(topology, workload)):
-            if not available.get(need):
-                return "dependency", f"needs {need}, which is unavailable"
-            if not reaches(failures, failures.nodes_of(topology[client]), failures.nodes_of(topology[need])):
-                return "dependency", f"{client} has no network path to {need}"
+        for client, dependency in reversed(list_dependency_edges(topology, workload)):
+            if not available.get(dependency):
+                return "dependency", f"needs {dependency}, which is unavailable"
+            if not reaches(
+                failures, failures.nodes_of(topology[client]), failures.nodes_of(topology[dependency])
+            ):
+                return "dependency", f"{client} has no network path to {dependency}"
     if all(failures.get_ready_nodes(workload)):
         return "", ""
-    bound = (
+    bound_nodes = (
         failures.get_initial_nodes(workload)
         if workload.is_managed
         else failures.placement.nodes[workload.name]
     )
-    if lost := next((node for node in bound if node and not failures.running(node)), ""):
+    if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
         cause = find_failover_blocker(workload) or (
             "evictions-suspended" if failures.scheduling else "control-plane"
         )
-        return cause, f"{lost} is down and {REASONS[cause]}"
-    if unready := failures.unready_pods.get(workload.name):
-        return "not-ready", f"its pod on {min(unready)} is not Ready"
+        return cause, f"{lost_node} is down and {REASONS[cause]}"
+    if unready_nodes := failures.unready_pods.get(workload.name):
+        return "not-ready", f"its pod on {min(unready_nodes)} is not Ready"
     return "pending", f"Pending: {failures.pending.get(workload.name, 'its node cannot join the cluster')}"
 
 
@@ -259,8 +269,8 @@ class _Failures(BooleanConditions):
 
     def path(self, a: str, b: str) -> bool:
         if (a, b) not in self._paths:
-            split = any((a in x and b in y) or (b in x and a in y) for x, y in self._partitions)
-            self._paths[a, b] = self._paths[b, a] = not split and super().path(a, b)
+            is_partitioned = any((a in x and b in y) or (b in x and a in y) for x, y in self._partitions)
+            self._paths[a, b] = self._paths[b, a] = not is_partitioned and super().path(a, b)
         return self._paths[a, b]
 
     @cached_property
@@ -290,8 +300,8 @@ class _Failures(BooleanConditions):
         """Return the machine of each pod before the failures."""
         if not workload.is_managed:
             return self._failover.initial.nodes[workload.name]
-        joined = replica_hosts(self.topology, workload)
-        return [name if name in joined else "" for name in workload.machines[: workload.replicas]]
+        joined_nodes = replica_hosts(self.topology, workload)
+        return [name if name in joined_nodes else "" for name in workload.machines[: workload.replicas]]
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         if not isinstance(component, Workload):
@@ -300,13 +310,13 @@ class _Failures(BooleanConditions):
             return self.get_initial_nodes(component)
         # A node that is only cut off does not learn of the eviction, so its pod keeps running.
         pods = zip(self.placement.nodes[component.name], self.get_initial_nodes(component), strict=True)
-        unready = self.unready_pods.get(component.name, ())
+        unready_nodes = self.unready_pods.get(component.name, ())
         nodes = []
-        for node, home in pods:
-            if home in unready:  # Kubernetes does not replace a pod because it is not Ready
+        for node, initial_node in pods:
+            if initial_node in unready_nodes:  # Kubernetes does not replace a pod because it is not Ready
                 nodes.append("")
             else:
-                nodes.append(node or (home if home in self._unreachable else ""))
+                nodes.append(node or (initial_node if initial_node in self._unreachable else ""))
         return nodes
 
     def get_ready_nodes(self, workload: Workload) -> list[str]:
@@ -314,8 +324,8 @@ class _Failures(BooleanConditions):
         return [node if self.runs_on(node) else "" for node in self.nodes_of(workload)]
 
     def pods_ready(self, workload: Workload) -> bool:
-        ready = self.get_ready_nodes(workload)
-        return sum(map(bool, ready)) >= required_pods(workload, len(ready))
+        ready_nodes = self.get_ready_nodes(workload)
+        return sum(map(bool, ready_nodes)) >= required_pods(workload, len(ready_nodes))
 
     def get_partition_sides(self, machine: str) -> tuple[bool, ...]:
         return tuple(machine in side for partition in self._partitions for side in partition)
@@ -329,9 +339,14 @@ def _to_state(available: bool, degraded: bool) -> State:
 
 def _evaluate_raft_group(failures: _Failures, group: RaftGroup) -> State:
     """Return the state of a group that has a quorum, under the possible leader that reaches the fewest voters."""
-    alive = [voter for voter in group.voters if failures.running(voter)]
-    reached = (sum(voter == leader or failures.path(leader, voter) for voter in alive) for leader in alive)
-    return State.DEGRADED if any(group.quorum <= n < len(group.voters) for n in reached) else State.UP
+    running_voters = [voter for voter in group.voters if failures.running(voter)]
+    reachable_counts = (
+        sum(voter == leader or failures.path(leader, voter) for voter in running_voters)
+        for leader in running_voters
+    )
+    return (
+        State.DEGRADED if any(group.quorum <= n < len(group.voters) for n in reachable_counts) else State.UP
+    )
 
 
 def _is_fully_connected(failures: _Failures) -> bool:

@@ -1,4 +1,7 @@
-"""Validate a scenario against a topology: names, fault kinds, times and conflicts."""
+"""Validate a fault scenario against a cluster: component names, fault kinds, times and conflicts.
+
+The horizon is the length of the simulated period.
+"""
 
 from __future__ import annotations
 
@@ -33,10 +36,10 @@ class ScenarioIssue:
 
 def check_scenario(scenario: Scenario, topology: Topology) -> None:
     """Raise an InputError that lists every problem with the scenario, if there are any."""
-    findings = [*check_faults(scenario, topology), *check_initial_leaders(scenario, topology)]
-    if findings:
-        where = f"scenario {scenario.name}"
-        raise InputError(Problem(where, 0, 0, f.message, f.hint) for f in findings)
+    issues = [*check_faults(scenario, topology), *check_initial_leaders(scenario, topology)]
+    if issues:
+        location = f"scenario {scenario.name}"
+        raise InputError(Problem(location, 0, 0, issue.message, issue.hint) for issue in issues)
 
 
 def check_faults(scenario: Scenario, topology: Topology) -> Iterator[ScenarioIssue]:
@@ -74,23 +77,27 @@ def check_initial_leaders(scenario: Scenario, topology: Topology) -> Iterator[Sc
 
 
 def _check_targets(index: int, fault: Fault, topology: Topology) -> Iterator[ScenarioIssue]:
-    known = [component.name for component in topology]
+    known_names = [component.name for component in topology]
     if fault.kind not in KINDS:
         yield ScenarioIssue(
             index, fault.kind, f"unknown fault {fault.kind!r}", _suggest_name(fault.kind, KINDS)
         )
         return
     kind = KINDS[fault.kind]
-    unknown = [name for name in fault.names if name not in topology]
+    unknown_names = [name for name in fault.names if name not in topology]
     for name in fault.names:
-        if name in unknown:
-            hint = "select a kubelet with machine: MACHINE" if name == KUBELET else _suggest_name(name, known)
+        if name in unknown_names:
+            hint = (
+                "select a kubelet with machine: MACHINE"
+                if name == KUBELET
+                else _suggest_name(name, known_names)
+            )
             yield ScenarioIssue(index, fault.kind, f"unknown component {name!r}", hint)
         elif not fault.machine and (problem := kind.check_target(topology[name], topology)):
             yield ScenarioIssue(index, fault.kind, *problem)
-    if fault.machine and not unknown:
+    if fault.machine and not unknown_names:
         yield from _check_process_target(index, fault, topology)
-    if not unknown:
+    if not unknown_names:
         for conflict in kind.check_arguments(fault, topology):
             yield ScenarioIssue(index, fault.kind, *conflict)
 
@@ -133,11 +140,11 @@ def _check_ranges(index: int, fault: Fault, scenario: Scenario) -> Iterator[Scen
 
 def _check_overlaps(scenario: Scenario) -> Iterator[ScenarioIssue]:
     """Find overlapping faults on one target by comparing each with the earlier fault that ends last."""
-    last: dict[tuple[object, ...], tuple[int, Fault]] = {}
+    last_ending_faults: dict[tuple[object, ...], tuple[int, Fault]] = {}
     for index, fault in sorted(enumerate(scenario.faults), key=lambda pair: (pair[1].at, pair[0])):
         key = _get_conflict_key(fault)
-        if key in last:
-            earlier_index, earlier = last[key]
+        if key in last_ending_faults:
+            earlier_index, earlier = last_ending_faults[key]
             if fault.at < max(earlier.until, earlier.at + 1e-9):
                 yield ScenarioIssue(
                     max(index, earlier_index),
@@ -147,7 +154,7 @@ def _check_overlaps(scenario: Scenario) -> Iterator[ScenarioIssue]:
                 )
             if earlier.until > fault.until:
                 continue
-        last[key] = (index, fault)
+        last_ending_faults[key] = (index, fault)
 
 
 def _get_conflict_key(fault: Fault) -> tuple[object, ...]:

@@ -104,7 +104,7 @@ class _ScenarioParser:
                 ("horizon",), "the horizon (simulated time) must be positive", "for example horizon: 30m"
             )
         faults: list[Fault] = []
-        places: list[tuple[str | int, ...]] = []
+        fault_paths: list[tuple[str | int, ...]] = []
         entries = root.get("faults") or []
         if not isinstance(entries, list):
             self.add_problem(
@@ -114,14 +114,14 @@ class _ScenarioParser:
         for index, item in enumerate(entries):
             for fault in self._parse_faults(item, ("faults", index)):
                 faults.append(fault)
-                places.append(("faults", index))
+                fault_paths.append(("faults", index))
         leaders = self._parse_leaders(root.get("leaders") or {})
         scenario = Scenario(str(root.get("name") or Path(self.file).stem), horizon, tuple(faults), leaders)
         if horizon > 0:
-            for finding in check_faults(scenario, self.topology):
-                self._add_issue(finding, places[finding.index] if finding.index >= 0 else ())
-        for finding in check_initial_leaders(scenario, self.topology):
-            self._add_issue(finding, ("leaders",))
+            for issue in check_faults(scenario, self.topology):
+                self._add_issue(issue, fault_paths[issue.index] if issue.index >= 0 else ())
+        for issue in check_initial_leaders(scenario, self.topology):
+            self._add_issue(issue, ("leaders",))
         if self.problems:
             raise InputError({*self.problems, *self.unmatched.values()})
         if self.unmatched:
@@ -149,8 +149,8 @@ class _ScenarioParser:
     def _select(self, value: Any, path: tuple[str | int, ...], required: bool = True) -> list[Any]:
         """Return the values that `value` expands to; empty if a selector in it is invalid or matches nothing."""
         if isinstance(value, list):
-            parts = [self._select(part, path) for part in value]
-            return [[name for part in parts for name in part]] if all(parts) else []
+            expansions = [self._select(part, path) for part in value]
+            return [[name for part in expansions for name in part]] if all(expansions) else []
         if not is_selector(value):
             return [value]
         try:
@@ -175,9 +175,11 @@ class _ScenarioParser:
         kinds = [kind for kind in _FAULT_KEYS if kind in item]
         if len(kinds) != 1:
             self._check_keys(item, _ALL_FAULT_KEYS, path)
-            known = ", ".join(_FAULT_KEYS)
-            present = " and ".join(kinds) if kinds else "none"
-            self.add_problem(path, f"a fault needs exactly one kind, got {present}", f"one of: {known}")
+            valid_keys = ", ".join(_FAULT_KEYS)
+            present_kinds = " and ".join(kinds) if kinds else "none"
+            self.add_problem(
+                path, f"a fault needs exactly one kind, got {present_kinds}", f"one of: {valid_keys}"
+            )
             return []
         kind = kinds[0]
         self._check_keys(item, _FAULT_KEYS[kind], path)

@@ -13,13 +13,17 @@ def with_not_ready_nodes(scenario: Scenario, topology: Topology) -> Scenario:
     """Return the scenario with these nodes down throughout. Faults that would stop them again are dropped."""
     if not topology.not_ready:
         return scenario
-    failed = {(name,) for name in topology.not_ready}
-    present = [Fault.fail(name, 0.0) for name in topology.not_ready]
-    later = [fault for fault in scenario.faults if not (KINDS[fault.kind].stops and fault.targets in failed)]
+    not_ready_targets = {(name,) for name in topology.not_ready}
+    initial_faults = [Fault.fail(name, 0.0) for name in topology.not_ready]
+    remaining_faults = [
+        fault
+        for fault in scenario.faults
+        if not (KINDS[fault.kind].stops and fault.targets in not_ready_targets)
+    ]
     leaders = {group: name for group, name in scenario.initial.items() if name not in topology.not_ready}
     for group in topology.raft_groups:
-        ready = [voter for voter in group.voters if voter not in topology.not_ready]
-        if 0 < len(ready) < len(group.voters):
+        ready_voters = [voter for voter in group.voters if voter not in topology.not_ready]
+        if 0 < len(ready_voters) < len(group.voters):
             # A randomly drawn leader could be a failed node, which would add an election at the start.
-            leaders.setdefault(group.name, ready[0])
-    return replace(scenario, faults=(*present, *later), initial=leaders)
+            leaders.setdefault(group.name, ready_voters[0])
+    return replace(scenario, faults=(*initial_faults, *remaining_faults), initial=leaders)

@@ -131,8 +131,8 @@ class Fault:
         return (*self.targets, *(name for group in self.groups for name in group))
 
     def __str__(self) -> str:
-        lasting = "" if self.lasts in (FOREVER, 0.0) else f" for {humanize_duration(self.lasts)}"
-        return f"{KINDS[self.kind].describe(self)} at {humanize_duration(self.at)}{lasting}"
+        duration_text = "" if self.lasts in (FOREVER, 0.0) else f" for {humanize_duration(self.lasts)}"
+        return f"{KINDS[self.kind].describe(self)} at {humanize_duration(self.at)}{duration_text}"
 
 
 @dataclass(frozen=True)

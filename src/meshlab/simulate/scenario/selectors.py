@@ -42,9 +42,9 @@ class _SelectorRole(NamedTuple):
 
 def _list_remote_sites(topology: Topology) -> list[Component]:
     """Sites other than that of the first control-plane node, those with workers first."""
-    home = {machine.site for machine in topology.control_plane[:1]}
+    home_sites = {machine.site for machine in topology.control_plane[:1]}
     sites = dict.fromkeys(machine.site for machine in (*topology.workers, *topology.control_plane))
-    return [topology[site] for site in sites if site not in home]
+    return [topology[site] for site in sites if site not in home_sites]
 
 
 def _list_wan_links(topology: Topology) -> list[Link]:
@@ -56,7 +56,9 @@ def _list_wan_links(topology: Topology) -> list[Link]:
 
 
 def _make_raft_role(noun: str, engine: str) -> _SelectorRole:
-    return _SelectorRole(noun, lambda t: [group for group in t.raft_groups if group.engine == engine])
+    return _SelectorRole(
+        noun, lambda topology: [group for group in topology.raft_groups if group.engine == engine]
+    )
 
 
 def _make_workload_role(role: str) -> _SelectorRole:
@@ -67,21 +69,30 @@ def _make_workload_role(role: str) -> _SelectorRole:
 
 
 ROLES = {
-    "control-plane": _SelectorRole("control-plane node", lambda t: t.control_plane),
-    "worker": _SelectorRole("worker", lambda t: t.workers),
+    "control-plane": _SelectorRole("control-plane node", lambda topology: topology.control_plane),
+    "worker": _SelectorRole("worker", lambda topology: topology.workers),
     "etcd": _make_raft_role("etcd group", "etcd"),
     "vault": _make_raft_role("Vault group", "hashicorp"),
     "api": _SelectorRole(
-        "Kubernetes API service", lambda t: [service for service in t.services if service.role == "api"]
+        "Kubernetes API service",
+        lambda topology: [service for service in topology.services if service.role == "api"],
     ),
     **{role: _make_workload_role(role) for role in CHAINS},
     "remote-site": _SelectorRole("second site with machines", _list_remote_sites),
-    "endpoint": _SelectorRole("load balancer or virtual IP", lambda t: t.get_components(LoadBalancer), False),
+    "endpoint": _SelectorRole(
+        "load balancer or virtual IP", lambda topology: topology.get_components(LoadBalancer), False
+    ),
     "wan": _SelectorRole("link between sites", _list_wan_links, False),
-    "overlay": _SelectorRole("KubeSpan overlay", lambda t: [t.overlay] if t.overlay else [], False),
-    "discovery": _SelectorRole("discovery service", lambda t: [t.discovery] if t.discovery else [], False),
+    "overlay": _SelectorRole(
+        "KubeSpan overlay", lambda topology: [topology.overlay] if topology.overlay else [], False
+    ),
+    "discovery": _SelectorRole(
+        "discovery service", lambda topology: [topology.discovery] if topology.discovery else [], False
+    ),
     "orchestrator": _SelectorRole(
-        "orchestrator (Omni)", lambda t: [t.orchestrator] if t.orchestrator else [], False
+        "orchestrator (Omni)",
+        lambda topology: [topology.orchestrator] if topology.orchestrator else [],
+        False,
     ),
 }
 _SELECTOR_PATTERN = re.compile(
@@ -138,8 +149,8 @@ def _parse(selector: str) -> tuple[_SelectorRole, str, str]:
         )
     name, position, location = match.groups("")
     if name not in ROLES:
-        near = suggest_names(name, ROLES)
-        hint = f"did you mean ${near[0]}?" if near else f"the roles are {', '.join(ROLES)}"
+        suggestions = suggest_names(name, ROLES)
+        hint = f"did you mean ${suggestions[0]}?" if suggestions else f"the roles are {', '.join(ROLES)}"
         raise InvalidSelector(f"unknown role ${name[:60]}; {hint}")
     if (position or location) and not ROLES[name].has_machines:
         raise InvalidSelector(f"${name} has no machines to pick from; write ${name} alone")
@@ -154,8 +165,8 @@ def _match(role: _SelectorRole, position: str, location: str, topology: Topology
         return (components[0].name,)
     machines = _list_machines(components, topology)
     count = len(machines)
-    named = {"": 1, "all": 1, "first": 1, "middle": count // 2 + 1, "last": count}
-    number = named[position] if position in named else int(position)
+    number_by_position = {"": 1, "all": 1, "first": 1, "middle": count // 2 + 1, "last": count}
+    number = number_by_position[position] if position in number_by_position else int(position)
     if not 1 <= number <= count:
         owner, noun = (
             ("the cluster", role.noun)
@@ -163,13 +174,13 @@ def _match(role: _SelectorRole, position: str, location: str, topology: Topology
             else (components[0].name, "machine")
         )
         raise NoMatch(f"{owner} has {count} {noun}{'' if count == 1 else 's'}, fewer than {max(number, 1)}")
-    picked = machines if position == "all" else [machines[number - 1]]
-    for machine in picked:
+    selected_machines = machines if position == "all" else [machines[number - 1]]
+    for machine in selected_machines:
         if location == "host" and not machine.host:
             raise NoMatch(f"{machine.name} has no hypervisor host")
         if location == "zone" and not machine.zone:
             raise NoMatch(f"{machine.name} is not in an availability zone")
-    return tuple(dict.fromkeys(getattr(machine, location or "name") for machine in picked))
+    return tuple(dict.fromkeys(getattr(machine, location or "name") for machine in selected_machines))
 
 
 def _list_machines(components: Sequence[Component], topology: Topology) -> list[Machine]:

@@ -28,13 +28,13 @@ def sweep(
     """
     states, columns = solution.shape
     change = 0.0
-    for s in range(1, states):
-        for c in range(columns):
-            total = rewards[s, c]
-            for e in range(starts[s], starts[s + 1]):
-                total += rates[e] * solution[targets[e], c]
-            total /= exits[s]
-            if abs(total - solution[s, c]) > change * total:
-                change = abs(total - solution[s, c]) / total
-            solution[s, c] = total
+    for state in range(1, states):
+        for column in range(columns):
+            total = rewards[state, column]
+            for entry in range(starts[state], starts[state + 1]):
+                total += rates[entry] * solution[targets[entry], column]
+            total /= exits[state]
+            if abs(total - solution[state, column]) > change * total:
+                change = abs(total - solution[state, column]) / total
+            solution[state, column] = total
     return change

@@ -1,4 +1,8 @@
-"""Bit-parallel primitives on words of 64 samples: population count, and placing failures by geometric skips."""
+"""Primitives for Monte Carlo kernels that store one sample in each bit of a 64-bit word.
+
+Failures are rare, so the kernels do not draw a number per sample. They draw a geometric skip: the number of
+samples until a component next fails.
+"""
 
 from __future__ import annotations
 
@@ -59,12 +63,12 @@ def next_exponential(state: np.uint64) -> tuple[float, np.uint64]:
     state = state + GOLDEN
     word = mix64(state)
     exponent = 1
-    low = word & _EXPONENT_MASK
-    while low == NONE:
+    low_bits = word & _EXPONENT_MASK
+    while low_bits == NONE:
         exponent += 12
         state += GOLDEN
-        low = mix64(state) & _EXPONENT_MASK
-    exponent += popcount((low & (~low + ONE)) - ONE)
+        low_bits = mix64(state) & _EXPONENT_MASK
+    exponent += popcount((low_bits & (~low_bits + ONE)) - ONE)
     cell = np.int64(word >> _S56)
     offset = (
         (np.float64(np.int64((word >> _S12) & _OFFSET_MASK)) - _OFFSET_MIDPOINT)
@@ -109,19 +113,19 @@ def place_failures(
     calls, so the cost is proportional to the number of failures rather than samples.
     """
     span = (end - begin) << _WORD_SHIFT
-    for c in range(next_failure.shape[1]):
-        position = next_failure[proposal, c]
+    for component in range(next_failure.shape[1]):
+        position = next_failure[proposal, component]
         if position < span:
-            scale = scales[proposal, c]
-            state = streams[proposal, c]
+            scale = scales[proposal, component]
+            state = streams[proposal, component]
             while position < span:
-                failed[row + c, begin + (position >> _WORD_SHIFT)] |= ONE << np.uint64(
+                failed[row + component, begin + (position >> _WORD_SHIFT)] |= ONE << np.uint64(
                     position & _BIT_INDEX_MASK
                 )
                 value, state = next_exponential(state)
                 position += 1 + to_geometric_skip(value, scale)
-            streams[proposal, c] = state
-        next_failure[proposal, c] = min(position, NEVER) - span
+            streams[proposal, component] = state
+        next_failure[proposal, component] = min(position, NEVER) - span
 
 
 @subroutine
@@ -129,10 +133,10 @@ def draw_first_failures(
     streams: NDArray[np.uint64], next_failure: NDArray[np.int64], scales: NDArray[np.float64], proposal: int
 ) -> None:
     """Draw the position of each component's first failure. A component with scale 0 never fails."""
-    for c in range(next_failure.shape[1]):
-        scale = scales[proposal, c]
+    for component in range(next_failure.shape[1]):
+        scale = scales[proposal, component]
         if scale > 0.0:
-            value, streams[proposal, c] = next_exponential(streams[proposal, c])
-            next_failure[proposal, c] = to_geometric_skip(value, scale)
+            value, streams[proposal, component] = next_exponential(streams[proposal, component])
+            next_failure[proposal, component] = to_geometric_skip(value, scale)
         else:
-            next_failure[proposal, c] = NEVER
+            next_failure[proposal, component] = NEVER

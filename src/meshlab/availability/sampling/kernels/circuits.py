@@ -1,4 +1,10 @@
-"""Bit-parallel circuit kernels for plain and importance sampling, with 64 samples per word."""
+"""Compiled Monte Carlo kernels that evaluate a fault tree on 64 samples at once, one per bit of a word.
+
+`rows` holds a tile (a batch of samples), with a row of words for each event and gate. `CircuitProgram`
+describes the gate arrays, in which `top` is the top event (the outage). For importance sampling, a proposal is
+a biased distribution: either a tilt (inflated failure probabilities) or a forced cut set (failures that cause
+the outage).
+"""
 
 from __future__ import annotations
 
@@ -35,8 +41,8 @@ SCRATCH = 4
 def clear_failures(rows: NDArray[np.uint64], events: int, width: int) -> None:
     """Mark every component as up in every sample of the tile."""
     for row in range(FIRST_EVENT, FIRST_EVENT + events):
-        for w in range(width):
-            rows[row, w] = NONE
+        for column in range(width):
+            rows[row, column] = NONE
 
 
 @subroutine
@@ -51,52 +57,52 @@ def evaluate_gates(
 ) -> None:
     """Compute every gate's row from the event rows. At-least gates count in binary, with one bit plane per digit."""
     gate_row = rows.shape[0] - ops.shape[0]
-    for g in range(ops.shape[0]):
-        out = gate_row + g
-        op = ops[g]
+    for gate in range(ops.shape[0]):
+        output_row = gate_row + gate
+        op = ops[gate]
         if op == AT_LEAST:
             digits = 1
-            while (starts[g + 1] - starts[g]) >> digits:
+            while (starts[gate + 1] - starts[gate]) >> digits:
                 digits += 1
-            for d in range(digits):
-                for w in range(width):
-                    planes[d, w] = NONE
-            for i in range(starts[g], starts[g + 1]):
+            for digit in range(digits):
+                for column in range(width):
+                    planes[digit, column] = NONE
+            for i in range(starts[gate], starts[gate + 1]):
                 node = abs(args[i])
                 negation_mask = ALL if args[i] < 0 else NONE
-                for w in range(width):
-                    carry = rows[node, w] ^ negation_mask
-                    d = 0
+                for column in range(width):
+                    carry = rows[node, column] ^ negation_mask
+                    digit = 0
                     while carry:
-                        next_carry = planes[d, w] & carry
-                        planes[d, w] ^= carry
+                        next_carry = planes[digit, column] & carry
+                        planes[digit, column] ^= carry
                         carry = next_carry
-                        d += 1
-            k = thresholds[g]
-            for w in range(width):
+                        digit += 1
+            threshold = thresholds[gate]
+            for column in range(width):
                 greater = NONE
                 equal = ALL
-                for d in range(digits - 1, -1, -1):
-                    plane = planes[d, w]
-                    if (k >> d) & 1:
+                for digit in range(digits - 1, -1, -1):
+                    plane = planes[digit, column]
+                    if (threshold >> digit) & 1:
                         equal &= plane
                     else:
                         greater |= equal & plane
                         equal &= ~plane
-                rows[out, w] = greater | equal
+                rows[output_row, column] = greater | equal
             continue
         identity = ALL if op == AND else NONE
-        for w in range(width):
-            rows[out, w] = identity
-        for i in range(starts[g], starts[g + 1]):
+        for column in range(width):
+            rows[output_row, column] = identity
+        for i in range(starts[gate], starts[gate + 1]):
             node = abs(args[i])
             negation_mask = ALL if args[i] < 0 else NONE
             if op == AND:
-                for w in range(width):
-                    rows[out, w] &= rows[node, w] ^ negation_mask
+                for column in range(width):
+                    rows[output_row, column] &= rows[node, column] ^ negation_mask
             else:
-                for w in range(width):
-                    rows[out, w] ^= rows[node, w] ^ negation_mask
+                for column in range(width):
+                    rows[output_row, column] ^= rows[node, column] ^ negation_mask
 
 
 @compiled
@@ -114,20 +120,20 @@ def count_failures(
     samples: int,
 ) -> int:
     """Count the samples in which the top event occurs."""
-    tile = rows.shape[1]
+    tile_width = rows.shape[1]
     draw_first_failures(streams, next_failure, scales, 0)
     node = abs(top)
     negation_mask = ALL if top < 0 else NONE
     failures = 0
     remaining = samples
     while remaining > 0:
-        width = min(tile, (remaining + 63) // 64)
+        width = min(tile_width, (remaining + 63) // 64)
         clear_failures(rows, next_failure.shape[1], width)
         place_failures(streams, next_failure, scales, 0, rows, FIRST_EVENT, 0, width)
         evaluate_gates(ops, thresholds, starts, args, rows, planes, width)
-        for w in range(width):
-            word = rows[node, w] ^ negation_mask
-            valid_bits = remaining - 64 * w
+        for column in range(width):
+            word = rows[node, column] ^ negation_mask
+            valid_bits = remaining - 64 * column
             if valid_bits < 64:
                 word &= (ONE << np.uint64(valid_bits)) - ONE
             failures += popcount(word)
@@ -145,20 +151,20 @@ def force_cut_sets(
     end: int,
 ) -> None:
     """Fail one cut set, drawn from `cut_cdf`, in each sample of the first `end` words."""
-    for w in range(end):
+    for column in range(end):
         bit = ONE
         while bit:
-            u = uniform(cut_stream, 0)
+            draw = uniform(cut_stream, 0)
             low = 0
             high = cut_cdf.shape[0] - 1
             while low < high:
                 middle = (low + high) // 2
-                if cut_cdf[middle] > u:
+                if cut_cdf[middle] > draw:
                     high = middle
                 else:
                     low = middle + 1
             for i in range(cut_starts[low], cut_starts[low + 1]):
-                rows[FIRST_EVENT + cut_events[i], w] |= bit
+                rows[FIRST_EVENT + cut_events[i], column] |= bit
             bit <<= ONE
 
 
@@ -172,15 +178,15 @@ def count_failed_cut_sets(
     """Count the failed cut sets in each sample of the tile."""
     for i in range(counts.shape[0]):
         counts[i] = 0
-    for k in range(cut_starts.shape[0] - 1):
-        for w in range(rows.shape[1]):
+    for cut_set in range(cut_starts.shape[0] - 1):
+        for column in range(rows.shape[1]):
             word = ALL
-            for i in range(cut_starts[k], cut_starts[k + 1]):
-                word &= rows[FIRST_EVENT + cut_events[i], w]
+            for i in range(cut_starts[cut_set], cut_starts[cut_set + 1]):
+                word &= rows[FIRST_EVENT + cut_events[i], column]
                 if word == NONE:
                     break
             while word:
-                counts[64 * w + popcount((word & (~word + ONE)) - ONE)] += 1
+                counts[64 * column + popcount((word & (~word + ONE)) - ONE)] += 1
                 word &= word - ONE
 
 
@@ -222,48 +228,50 @@ def accumulate_weights(
     `totals` receives the weight sum per proposal. Unless `shares` is empty, ``shares[c]`` receives the weight
     sum of samples with c down. `sums` holds four totals, followed by scratch space for one logarithm per tilt.
     """
-    tile = rows.shape[1]
-    tilts = bases.shape[0]
-    for j in range(tilts + 1):
-        draw_first_failures(streams, next_failure, scales, j)
+    tile_width = rows.shape[1]
+    tilt_count = bases.shape[0]
+    for tilt in range(tilt_count + 1):
+        draw_first_failures(streams, next_failure, scales, tilt)
     node = abs(top)
     negation_mask = ALL if top < 0 else NONE
-    events = slopes.shape[0]
+    event_count = slopes.shape[0]
     for _ in range(tiles):
-        clear_failures(rows, events, tile)
-        place_failures(streams, next_failure, scales, tilts, rows, FIRST_EVENT, 0, bounds[0])
+        clear_failures(rows, event_count, tile_width)
+        place_failures(streams, next_failure, scales, tilt_count, rows, FIRST_EVENT, 0, bounds[0])
         force_cut_sets(cut_stream, cut_cdf, cut_starts, cut_events, rows, bounds[0])
-        for j in range(tilts):
-            place_failures(streams, next_failure, scales, j, rows, FIRST_EVENT, bounds[j], bounds[j + 1])
-        evaluate_gates(ops, thresholds, starts, args, rows, planes, tile)
+        for tilt in range(tilt_count):
+            place_failures(
+                streams, next_failure, scales, tilt, rows, FIRST_EVENT, bounds[tilt], bounds[tilt + 1]
+            )
+        evaluate_gates(ops, thresholds, starts, args, rows, planes, tile_width)
         count_failed_cut_sets(cut_starts, cut_events, rows, counts)
         proposal = 0
-        for w in range(tile):
-            while w >= bounds[proposal]:
+        for column in range(tile_width):
+            while column >= bounds[proposal]:
                 proposal += 1
-            word = rows[node, w] ^ negation_mask
+            word = rows[node, column] ^ negation_mask
             while word:
                 bit = word & (~word + ONE)
                 word ^= bit
-                for j in range(tilts):
-                    sums[SCRATCH + j] = bases[j]
-                for c in range(events):
-                    if rows[FIRST_EVENT + c, w] & bit:
-                        for j in range(tilts):
-                            sums[SCRATCH + j] += slopes[c, j]
-                mixture_ratio = bounds[0] * counts[64 * w + popcount(bit - ONE)] / cut_total
-                for j in range(tilts):
-                    mixture_ratio += (bounds[j + 1] - bounds[j]) * np.exp(sums[SCRATCH + j])
-                weight = tile / mixture_ratio
+                for tilt in range(tilt_count):
+                    sums[SCRATCH + tilt] = bases[tilt]
+                for component in range(event_count):
+                    if rows[FIRST_EVENT + component, column] & bit:
+                        for tilt in range(tilt_count):
+                            sums[SCRATCH + tilt] += slopes[component, tilt]
+                mixture_ratio = bounds[0] * counts[64 * column + popcount(bit - ONE)] / cut_total
+                for tilt in range(tilt_count):
+                    mixture_ratio += (bounds[tilt + 1] - bounds[tilt]) * np.exp(sums[SCRATCH + tilt])
+                weight = tile_width / mixture_ratio
                 sums[HITS] += 1.0
                 sums[TOTAL] += weight
                 totals[proposal] += weight
                 sums[SQUARES] += weight * weight
                 sums[LARGEST] = max(sums[LARGEST], weight)
                 if shares.shape[0]:
-                    for c in range(events):
-                        if rows[FIRST_EVENT + c, w] & bit:
-                            shares[c] += weight
+                    for component in range(event_count):
+                        if rows[FIRST_EVENT + component, column] & bit:
+                            shares[component] += weight
 
 
 @compiled
@@ -286,26 +294,28 @@ def reduce_to_cut_sets(
     Components are repaired in `order` wherever the top event persists without them. Store the mask of failed
     samples in `failed` and return their count.
     """
-    tile = rows.shape[1]
+    tile_width = rows.shape[1]
     backup_row = rows.shape[0] - 1  # a spare row that no gate writes
     node = abs(top)
     negation_mask = ALL if top < 0 else NONE
     draw_first_failures(streams, next_failure, scales, 0)
-    clear_failures(rows, next_failure.shape[1], tile)
-    place_failures(streams, next_failure, scales, 0, rows, FIRST_EVENT, 0, tile)
-    evaluate_gates(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
+    clear_failures(rows, next_failure.shape[1], tile_width)
+    place_failures(streams, next_failure, scales, 0, rows, FIRST_EVENT, 0, tile_width)
+    evaluate_gates(ops, thresholds, starts, args, rows[:backup_row], planes, tile_width)
     failures = 0
-    for w in range(tile):
-        failed[w] = rows[node, w] ^ negation_mask
-        failures += popcount(failed[w])
+    for column in range(tile_width):
+        failed[column] = rows[node, column] ^ negation_mask
+        failures += popcount(failed[column])
     if failures == 0:
         return 0
     for i in range(order.shape[0]):
         row = FIRST_EVENT + order[i]
-        for w in range(tile):
-            rows[backup_row, w] = rows[row, w]
-            rows[row, w] &= ~failed[w]
-        evaluate_gates(ops, thresholds, starts, args, rows[:backup_row], planes, tile)
-        for w in range(tile):
-            rows[row, w] |= rows[backup_row, w] & failed[w] & ~(rows[node, w] ^ negation_mask)
+        for column in range(tile_width):
+            rows[backup_row, column] = rows[row, column]
+            rows[row, column] &= ~failed[column]
+        evaluate_gates(ops, thresholds, starts, args, rows[:backup_row], planes, tile_width)
+        for column in range(tile_width):
+            rows[row, column] |= (
+                rows[backup_row, column] & failed[column] & ~(rows[node, column] ^ negation_mask)
+            )
     return failures

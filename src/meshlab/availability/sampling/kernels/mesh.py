@@ -1,4 +1,6 @@
-"""Bit-parallel connectivity kernel: test whether one partition of a mesh meets every quorum, 64 samples per word.
+"""Compiled Monte Carlo kernel that tests whether one connected partition of a mesh network holds every quorum.
+Each bit of a 64-bit word is one sample, and a tile is a batch of such words. A cause is an independent event
+that takes machines or links down.
 
 Failure causes are drawn lazily per tile, from a stream segment reserved for that tile. Results therefore do not
 depend on evaluation order, and links that no path needs cost nothing.
@@ -35,11 +37,11 @@ DRAWS_PER_TILE = np.uint64(1 << 32)
 
 @subroutine
 def draw_cause(causes: Causes, c: int, tile: int) -> None:
-    """Draw the failure bits of cause `c` for a tile, by geometric skips."""
-    streams, scales, failed, drawn_tile = causes
-    row = failed[c]
-    for w in range(row.shape[0]):
-        row[w] = NONE
+    """Draw the samples of a tile in which a failure cause occurs."""
+    streams, scales, failure_bits, drawn_tile = causes
+    row = failure_bits[c]
+    for column in range(row.shape[0]):
+        row[column] = NONE
     state = streams[c] + np.uint64(tile) * DRAWS_PER_TILE * GOLDEN
     scale = scales[c]
     position = -1
@@ -59,9 +61,9 @@ def mask_failures(causes: Causes, cause_lists: RaggedArray, index: int, tile: in
     for i in range(starts[index], starts[index + 1]):
         if causes[3][cause_ids[i]] != tile:
             draw_cause(causes, cause_ids[i], tile)
-        failed = causes[2][cause_ids[i]]
-        for w in range(mask.shape[0]):
-            mask[w] &= ~failed[w]
+        failure_bits = causes[2][cause_ids[i]]
+        for column in range(mask.shape[0]):
+            mask[column] &= ~failure_bits[column]
 
 
 @subroutine
@@ -74,14 +76,14 @@ def propagate_along_tree(
     """
     for j in range(tree.shape[0]):
         machine_reached = reached[tree[j, 0]]
-        alive = up[tree[j, 0]]
+        machine_up = up[tree[j, 0]]
         if tree[j, 1] < 0:
-            for w in range(machine_reached.shape[0]):
-                machine_reached[w] = NONE
+            for column in range(machine_reached.shape[0]):
+                machine_reached[column] = NONE
             continue
         peer_reached = reached[tree[j, 1]]
-        for w in range(machine_reached.shape[0]):
-            machine_reached[w] = peer_reached[w] & alive[w]
+        for column in range(machine_reached.shape[0]):
+            machine_reached[column] = peer_reached[column] & machine_up[column]
         mask_failures(causes, link_causes, tree[j, 2], tile, machine_reached)
 
 
@@ -103,38 +105,43 @@ def propagate_all_paths(
     A machine tries its neighbours only while it is still unreached in some sample.
     """
     neighbours, starts = adjacency
-    start = reached[root]
+    root_reached = reached[root]
     changed = True
     incomplete = True
     while changed and incomplete:
         changed = False
         incomplete = False
         for j in range(tree.shape[0]):
-            m = tree[j, 0]
-            machine_reached = reached[m]
-            alive = up[m]
-            missing = NONE
-            for w in range(candidates.shape[0]):
-                missing |= start[w] & alive[w] & ~machine_reached[w]
-            for i in range(starts[m], starts[m + 1]):
-                if missing == NONE:
+            machine = tree[j, 0]
+            machine_reached = reached[machine]
+            machine_up = up[machine]
+            unreached_bits = NONE
+            for column in range(candidates.shape[0]):
+                unreached_bits |= root_reached[column] & machine_up[column] & ~machine_reached[column]
+            for i in range(starts[machine], starts[machine + 1]):
+                if unreached_bits == NONE:
                     break
                 peer_reached = reached[neighbours[i]]
-                offered = NONE
-                for w in range(candidates.shape[0]):
-                    candidates[w] = start[w] & peer_reached[w] & alive[w] & ~machine_reached[w]
-                    offered |= candidates[w]
-                if offered == NONE:
+                candidate_bits = NONE
+                for column in range(candidates.shape[0]):
+                    candidates[column] = (
+                        root_reached[column]
+                        & peer_reached[column]
+                        & machine_up[column]
+                        & ~machine_reached[column]
+                    )
+                    candidate_bits |= candidates[column]
+                if candidate_bits == NONE:
                     continue
                 mask_failures(causes, link_causes, adjacent_links[i], tile, candidates)
-                missing = NONE
-                gained = NONE
-                for w in range(candidates.shape[0]):
-                    machine_reached[w] |= candidates[w]
-                    gained |= candidates[w]
-                    missing |= start[w] & alive[w] & ~machine_reached[w]
-                changed |= gained != NONE
-            incomplete |= missing != NONE
+                unreached_bits = NONE
+                newly_reached = NONE
+                for column in range(candidates.shape[0]):
+                    machine_reached[column] |= candidates[column]
+                    newly_reached |= candidates[column]
+                    unreached_bits |= root_reached[column] & machine_up[column] & ~machine_reached[column]
+                changed |= newly_reached != NONE
+            incomplete |= unreached_bits != NONE
 
 
 @subroutine
@@ -147,34 +154,36 @@ def mask_lost_quorums(
     overflows at one too many. A full adder adds two members at a time.
     """
     members, starts = groups
-    for g in range(needs.shape[0]):
-        spare = starts[g + 1] - starts[g] - needs[g]
+    for group in range(needs.shape[0]):
+        spare_members = starts[group + 1] - starts[group] - needs[group]
         digits = 0
-        while digits == 0 or spare >> digits:
+        while digits == 0 or spare_members >> digits:
             plane = planes[digits]
-            initial = NONE if (spare >> digits) & 1 else ALL
-            for w in range(serving.shape[0]):
-                plane[w] = initial
+            initial = NONE if (spare_members >> digits) & 1 else ALL
+            for column in range(serving.shape[0]):
+                plane[column] = initial
             digits += 1
-        last = starts[g + 1] - 1
+        last = starts[group + 1] - 1
         units = planes[0]
-        for i in range(starts[g], last + 1, 2):
+        for i in range(starts[group], last + 1, 2):
             first_reached = reached[members[i]]
             second_reached = reached[members[min(i + 1, last)]]
             second_mask = ALL if i < last else NONE
-            for w in range(serving.shape[0]):
-                first_missing = ~first_reached[w]
-                second_missing = ~second_reached[w] & second_mask
-                carry[w] = (first_missing & second_missing) | (units[w] & (first_missing ^ second_missing))
-                units[w] ^= first_missing ^ second_missing
-            for d in range(1, digits):
-                plane = planes[d]
-                for w in range(serving.shape[0]):
-                    next_carry = plane[w] & carry[w]
-                    plane[w] ^= carry[w]
-                    carry[w] = next_carry
-            for w in range(serving.shape[0]):
-                serving[w] &= ~carry[w]
+            for column in range(serving.shape[0]):
+                first_missing = ~first_reached[column]
+                second_missing = ~second_reached[column] & second_mask
+                carry[column] = (first_missing & second_missing) | (
+                    units[column] & (first_missing ^ second_missing)
+                )
+                units[column] ^= first_missing ^ second_missing
+            for digit in range(1, digits):
+                plane = planes[digit]
+                for column in range(serving.shape[0]):
+                    next_carry = plane[column] & carry[column]
+                    plane[column] ^= carry[column]
+                    carry[column] = next_carry
+            for column in range(serving.shape[0]):
+                serving[column] &= ~carry[column]
 
 
 @compiled
@@ -205,27 +214,27 @@ def count_mesh_failures(
     width = unresolved.shape[0]
     failures = 0
     for tile in range((samples + 64 * width - 1) // (64 * width)):
-        for w in range(width):
-            remaining = max(0, samples - 64 * (tile * width + w))
-            unresolved[w] = ALL if remaining >= 64 else (ONE << np.uint64(remaining)) - ONE
-        for m in range(up.shape[0]):
-            alive = up[m]
-            for w in range(width):
-                alive[w] = ALL
-            mask_failures(causes, machine_causes, m, tile, alive)
-        for r in range(roots.shape[0]):
-            start = reached[roots[r]]
-            alive = up[roots[r]]
-            for w in range(width):
-                start[w] = serving[w] = alive[w] & unresolved[w]
-            propagate_along_tree(trees[r], link_causes, causes, tile, up, reached)
+        for column in range(width):
+            remaining = max(0, samples - 64 * (tile * width + column))
+            unresolved[column] = ALL if remaining >= 64 else (ONE << np.uint64(remaining)) - ONE
+        for machine in range(up.shape[0]):
+            machine_up = up[machine]
+            for column in range(width):
+                machine_up[column] = ALL
+            mask_failures(causes, machine_causes, machine, tile, machine_up)
+        for root_index in range(roots.shape[0]):
+            root_reached = reached[roots[root_index]]
+            machine_up = up[roots[root_index]]
+            for column in range(width):
+                root_reached[column] = serving[column] = machine_up[column] & unresolved[column]
+            propagate_along_tree(trees[root_index], link_causes, causes, tile, up, reached)
             mask_lost_quorums(needs, groups, reached, planes, work_row, serving)
-            for w in range(width):
-                unresolved[w] &= ~serving[w]
-                start[w] = serving[w] = start[w] & unresolved[w]
+            for column in range(width):
+                unresolved[column] &= ~serving[column]
+                root_reached[column] = serving[column] = root_reached[column] & unresolved[column]
             propagate_all_paths(
-                roots[r],
-                trees[r],
+                roots[root_index],
+                trees[root_index],
                 adjacency,
                 adjacent_links,
                 link_causes,
@@ -236,8 +245,8 @@ def count_mesh_failures(
                 work_row,
             )
             mask_lost_quorums(needs, groups, reached, planes, work_row, serving)
-            for w in range(width):
-                unresolved[w] &= ~serving[w]
-        for w in range(width):
-            failures += popcount(unresolved[w])
+            for column in range(width):
+                unresolved[column] &= ~serving[column]
+        for column in range(width):
+            failures += popcount(unresolved[column])
     return failures

@@ -1,4 +1,8 @@
-"""Event-driven kernel for failures and repairs with limited crews. The circuit is updated after every event."""
+"""Compiled kernel that simulates timelines ("histories") of component failures and repairs with limited crews.
+
+After every event it updates the fault tree, to see whether the top event (the outage) holds. `CircuitProgram`
+describes the gate arrays.
+"""
 
 from __future__ import annotations
 
@@ -65,15 +69,15 @@ def update_gates(
 ) -> bool:
     """Update every gate from its count of true arguments, and return whether the top event occurs."""
     first_gate = value.shape[0] - ops.shape[0]
-    for g in range(ops.shape[0]):
-        if ops[g] == AND:
-            is_true = true_counts[g] == starts[g + 1] - starts[g]
-        elif ops[g] == AT_LEAST:
-            is_true = true_counts[g] >= thresholds[g]
+    for gate in range(ops.shape[0]):
+        if ops[gate] == AND:
+            is_true = true_counts[gate] == starts[gate + 1] - starts[gate]
+        elif ops[gate] == AT_LEAST:
+            is_true = true_counts[gate] >= thresholds[gate]
         else:
-            is_true = true_counts[g] & 1 == 1
-        if is_true != (value[first_gate + g] == 1):
-            toggle_node(first_gate + g, fanout, value, true_counts)
+            is_true = true_counts[gate] & 1 == 1
+        if is_true != (value[first_gate + gate] == 1):
+            toggle_node(first_gate + gate, fanout, value, true_counts)
     return bool(value[top] == 1) if top > 0 else bool(value[-top] == 0)
 
 
@@ -88,14 +92,16 @@ def redraw_inspections(
     due: NDArray[np.float64],
 ) -> None:
     """Redraw when each waiting component's inspection finishes. This is valid because the times are memoryless."""
-    for c in range(state.shape[0]):
-        if state[c] == WAITING:
-            due[c] = np.inf
+    for component in range(state.shape[0]):
+        if state[component] == WAITING:
+            due[component] = np.inf
             if free_crews > 0:
                 colocated = 0
                 for other in range(state.shape[0]):
-                    colocated += state[other] == WAITING and places[other] == places[c]
-                due[c] = now + draw_exponential(streams, c) * inspection * colocated / free_crews
+                    colocated += state[other] == WAITING and places[other] == places[component]
+                due[component] = (
+                    now + draw_exponential(streams, component) * inspection * colocated / free_crews
+                )
 
 
 @compiled
@@ -134,32 +140,36 @@ def simulate_histories(
     inspect all locations at once and repair where they finish first. `due` holds the time of each component's
     next event: failure, end of inspection or end of repair.
     """
-    count = failure_rates.shape[0]
-    search = places.shape[0] > 0
-    for g in range(ops.shape[0]):
-        for i in range(starts[g], starts[g + 1]):
-            true_counts[g] += value[args[i]] if args[i] > 0 else 1 - value[-args[i]]
+    component_count = failure_rates.shape[0]
+    is_search_order = places.shape[0] > 0
+    for gate in range(ops.shape[0]):
+        for i in range(starts[gate], starts[gate + 1]):
+            true_counts[gate] += value[args[i]] if args[i] > 0 else 1 - value[-args[i]]
     for _ in range(histories):
-        for c in range(count):
-            state[c] = UP
-            if value[FIRST_EVENT + c]:
-                toggle_node(FIRST_EVENT + c, fanout, value, true_counts)
-            due[c] = draw_exponential(streams, c) / failure_rates[c] if failure_rates[c] > 0.0 else np.inf
-        busy = 0
-        waiting = 0
+        for index in range(component_count):
+            state[index] = UP
+            if value[FIRST_EVENT + index]:
+                toggle_node(FIRST_EVENT + index, fanout, value, true_counts)
+            due[index] = (
+                draw_exponential(streams, index) / failure_rates[index]
+                if failure_rates[index] > 0.0
+                else np.inf
+            )
+        busy_crews = 0
+        waiting_count = 0
         now = 0.0
         down_time = 0.0
         outages = 0
-        down = update_gates(ops, thresholds, starts, fanout, top, value, true_counts)
-        had_outage = down and begin <= 0.0
+        is_down = update_gates(ops, thresholds, starts, fanout, top, value, true_counts)
+        had_outage = is_down and begin <= 0.0
         while True:
             component = -1
             event_time = end
-            for c in range(count):
-                if due[c] < event_time:
-                    component = c
-                    event_time = due[c]
-            if down and event_time > begin:
+            for index in range(component_count):
+                if due[index] < event_time:
+                    component = index
+                    event_time = due[index]
+            if is_down and event_time > begin:
                 down_time += event_time - max(now, begin)
                 had_outage = True
             now = event_time
@@ -167,7 +177,7 @@ def simulate_histories(
                 break
             if state[component] == UP:
                 toggle_node(FIRST_EVENT + component, fanout, value, true_counts)
-                waiting += 1
+                waiting_count += 1
                 state[component] = WAITING
                 waiting_since[component] = now
                 due[component] = np.inf
@@ -176,35 +186,39 @@ def simulate_histories(
                 due[component] = now + draw_repair_time(
                     streams, component, kinds[component], repairs[component, 0], repairs[component, 1]
                 )
-                busy = busy + 1
-                waiting = waiting - 1
+                busy_crews = busy_crews + 1
+                waiting_count = waiting_count - 1
             else:
                 toggle_node(FIRST_EVENT + component, fanout, value, true_counts)
                 state[component] = UP
                 due[component] = now + draw_exponential(streams, component) / failure_rates[component]
-                busy -= 1
-            if search and waiting:
-                redraw_inspections(streams, state, places, crews - busy, inspection, now, due)
-            while not search and waiting and (crews == 0 or busy < crews):
-                chosen = -1
+                busy_crews -= 1
+            if is_search_order and waiting_count:
+                redraw_inspections(streams, state, places, crews - busy_crews, inspection, now, due)
+            while not is_search_order and waiting_count and (crews == 0 or busy_crews < crews):
+                next_component = -1
                 best_key = np.inf
-                for c in range(count):
-                    if state[c] == WAITING:
-                        key = waiting_since[c] if fifo else ranks[c] + uniform(streams, c)
+                for index in range(component_count):
+                    if state[index] == WAITING:
+                        key = waiting_since[index] if fifo else ranks[index] + uniform(streams, index)
                         if key < best_key:
-                            chosen = c
+                            next_component = index
                             best_key = key
-                state[chosen] = IN_REPAIR
-                due[chosen] = now + draw_repair_time(
-                    streams, chosen, kinds[chosen], repairs[chosen, 0], repairs[chosen, 1]
+                state[next_component] = IN_REPAIR
+                due[next_component] = now + draw_repair_time(
+                    streams,
+                    next_component,
+                    kinds[next_component],
+                    repairs[next_component, 0],
+                    repairs[next_component, 1],
                 )
                 if inspection > 0.0:
-                    due[chosen] += inspection * draw_exponential(streams, chosen)
-                busy = busy + 1
-                waiting = waiting - 1
-            was_down = down
-            down = update_gates(ops, thresholds, starts, fanout, top, value, true_counts)
-            if down and not was_down and now >= begin:
+                    due[next_component] += inspection * draw_exponential(streams, next_component)
+                busy_crews = busy_crews + 1
+                waiting_count = waiting_count - 1
+            was_down = is_down
+            is_down = update_gates(ops, thresholds, starts, fanout, top, value, true_counts)
+            if is_down and not was_down and now >= begin:
                 outages += 1
         down_fraction = down_time / (end - begin)
         sums[SHARE] += down_fraction

@@ -1,4 +1,8 @@
-"""Expand common-cause failure groups into one basic event for each subset of members that can fail together."""
+"""Expand the common-cause failure groups of an Open-PSA fault tree.
+
+Such a group lists components that one cause can fail together. Each subset of its members that can fail
+together becomes a separate basic event.
+"""
 
 from __future__ import annotations
 
@@ -38,22 +42,22 @@ def expand_common_cause_group(
         raise error_at(
             element, f"common-cause group {group.name!r} has {len(member_names)} members", "add at least two"
         )
-    total = None
+    member_probability = None
     factors = {}
     level = _get_first_level(model, len(member_names)) - 1
-    for part in get_children(element):
-        if part.tag == "distribution":
-            total = expressions.evaluate_probability(get_only_child(part), group.scope)
-        if part.tag not in ("factors", "factor"):
+    for child in get_children(element):
+        if child.tag == "distribution":
+            member_probability = expressions.evaluate_probability(get_only_child(child), group.scope)
+        if child.tag not in ("factors", "factor"):
             continue
-        for factor in get_children(part) if part.tag == "factors" else [part]:
+        for factor in get_children(child) if child.tag == "factors" else [child]:
             level = parse_integer(factor, "level") if get_attribute(factor, "level") else level + 1
             if level in factors:
                 raise error_at(
                     factor, f"duplicate common-cause factor for level {level}", "keep one per level"
                 )
             factors[level] = expressions.evaluate_probability(get_only_child(factor), group.scope)
-    if total is None:
+    if member_probability is None:
         raise error_at(
             element,
             f"common-cause group {group.name!r} has no distribution",
@@ -61,7 +65,7 @@ def expand_common_cause_group(
         )
     try:
         return build_cause_events(
-            member_names, compute_level_shares(model, len(member_names), factors), total
+            member_names, compute_level_shares(model, len(member_names), factors), member_probability
         )
     except ValueError as error:
         raise error_at(element, f"group {group.name!r}: {error}") from None
@@ -89,20 +93,23 @@ def compute_level_shares(model: str, member_count: int, factors: Mapping[int, fl
     ----------
     Open-PSA Model Exchange Format 2.0d, Meta-Logical Layer, Common Cause Groups.
     """
-    first = _get_first_level(model, member_count)
-    last = max(factors, default=0)
-    if sorted(factors) != list(range(first, last + 1)) or not first <= last <= member_count:
+    first_level = _get_first_level(model, member_count)
+    last_level = max(factors, default=0)
+    if (
+        sorted(factors) != list(range(first_level, last_level + 1))
+        or not first_level <= last_level <= member_count
+    ):
         levels = (
-            f"level {first}"
-            if first == member_count
-            else f"each level from {first}, to {member_count} at most"
+            f"level {first_level}"
+            if first_level == member_count
+            else f"each level from {first_level}, to {member_count} at most"
         )
         raise ValueError(f"{model} of {member_count} members needs a factor of {levels}")
     match model:
         case "beta-factor":
             return {1: 1 - factors[member_count], member_count: factors[member_count]}
         case "MGL":
-            reaches_level = {k: prod(factors[j] for j in range(2, k + 1)) for k in range(1, last + 1)}
+            reaches_level = {k: prod(factors[j] for j in range(2, k + 1)) for k in range(1, last_level + 1)}
             stops_at_level = {k: 1 - factors.get(k + 1, 0.0) for k in reaches_level}
             return {
                 k: reaches_level[k] * stops_at_level[k] / comb(member_count - 1, k - 1) for k in reaches_level
@@ -111,7 +118,9 @@ def compute_level_shares(model: str, member_count: int, factors: Mapping[int, fl
             total = fsum(k * factor for k, factor in factors.items())
             if not total:
                 raise ValueError("all factors are 0; at least one <factor> must be positive")
-            return {k: k * a / total / comb(member_count - 1, k - 1) for k, a in sorted(factors.items())}
+            return {
+                k: k * alpha / total / comb(member_count - 1, k - 1) for k, alpha in sorted(factors.items())
+            }
         case _:
             if not isclose(fsum(factors.values()), 1, abs_tol=1e-4):
                 raise ValueError("the common-cause factors must add up to 1")

@@ -1,4 +1,4 @@
-"""Load an Open-PSA document and expand its includes, confined to one folder and subject to the input limits."""
+"""Load an Open-PSA (fault tree XML) document and expand its includes, within one folder and the input size limits."""
 
 from __future__ import annotations
 

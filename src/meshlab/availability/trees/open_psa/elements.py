@@ -1,4 +1,4 @@
-"""Read the children and XML Schema typed attributes of Open-PSA elements, with errors at their source location."""
+"""Read the children and typed attributes of Open-PSA (fault tree XML) elements. Errors name the file and line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Evaluate Open-PSA expressions, which define event probabilities and parameters."""
+"""Evaluate the expressions that define probabilities and parameters in Open-PSA (fault tree XML) documents.
+
+A random deviate is the format's term for a value given as a probability distribution.
+"""
 
 from __future__ import annotations
 
@@ -36,23 +39,27 @@ class ExpressionEvaluator:
 
     def evaluate_parameters(self) -> None:
         """Evaluate all parameters in dependency order. Raise InputError on a cycle."""
-        defined = {definition.name: definition for definition in self._names.iter_definitions("parameter")}
+        definitions = {
+            definition.name: definition for definition in self._names.iter_definitions("parameter")
+        }
         dependencies: dict[str, list[str]] = {}
-        for definition in defined.values():
+        for definition in definitions.values():
             references = [
-                e for e in _walk_preorder(get_only_child(definition.element)) if e.tag == "parameter"
+                element
+                for element in _walk_preorder(get_only_child(definition.element))
+                if element.tag == "parameter"
             ]
             dependencies[definition.name] = [
-                self._resolve_parameter(e, definition.scope).name for e in references
+                self._resolve_parameter(element, definition.scope).name for element in references
             ]
         try:
-            order = sort_topologically(defined, dependencies.__getitem__)
+            order = sort_topologically(definitions, dependencies.__getitem__)
         except DependencyCycleError as cycle:
             message = f"parameter {cycle.names[0]!r} depends on itself: {cycle}"
-            raise error_at(defined[cycle.names[0]].element, message, "remove the cycle") from None
+            raise error_at(definitions[cycle.names[0]].element, message, "remove the cycle") from None
         for name in order:
             self._parameter_values[name] = self.evaluate(
-                get_only_child(defined[name].element), defined[name].scope
+                get_only_child(definitions[name].element), definitions[name].scope
             )
 
     def evaluate_probability(self, expression: Element, scope: str) -> float:
@@ -88,9 +95,9 @@ class ExpressionEvaluator:
                     return self._mission_hours
         if tag not in FUNCTIONS:
             raise error_at(element, f"<{tag}> is not supported in an expression")
-        (low, high), function = FUNCTIONS[tag]
-        if not low <= len(args) <= high:
-            expected = low if low == high else f"{low} or more"
+        (min_args, max_args), function = FUNCTIONS[tag]
+        if not min_args <= len(args) <= max_args:
+            expected = min_args if min_args == max_args else f"{min_args} or more"
             raise error_at(element, f"<{tag}> has {len(args)} arguments, expected {expected}")
         try:
             value = float(function(*args))
@@ -140,10 +147,10 @@ def _get_arguments(element: Element) -> list[Element]:
 
 
 def _check_unit(reference: Element, unit: str) -> None:
-    requested = get_attribute(reference, "unit")
-    if requested and requested != unit:
+    requested_unit = get_attribute(reference, "unit")
+    if requested_unit and requested_unit != unit:
         raise error_at(
             reference,
-            f"the parameter is used in {requested} but defined in {unit or 'no unit'}",
+            f"the parameter is used in {requested_unit} but defined in {unit or 'no unit'}",
             "use one unit",
         )

@@ -1,4 +1,6 @@
-"""Parse the formulas of Open-PSA gates. Each nested formula becomes a separate gate."""
+"""Parse the Boolean formulas of gates in Open-PSA (fault tree XML) documents. Each nested formula becomes a
+separate gate.
+"""
 
 from __future__ import annotations
 
@@ -51,9 +53,9 @@ def _parse_formula(element: Element, arguments: tuple[str, ...]) -> GateFormula:
         raise error_at(
             element, f"<{tag}> is not a logical operator", f"known: {', '.join(sorted(_CONNECTIVES))}"
         )
-    low, high = _ARITY.get(tag, (1, math.inf))
-    if not low <= count <= high:
-        expected = str(low) if low == high else f"{low} or more"
+    min_args, max_args = _ARITY.get(tag, (1, math.inf))
+    if not min_args <= count <= max_args:
+        expected = str(min_args) if min_args == max_args else f"{min_args} or more"
         hint = _LONG_XOR_HINT if tag == "xor" and count > 2 else ""
         raise error_at(element, f"<{tag}> has {count} arguments, expected {expected}", hint)
     minimum = maximum = 0

@@ -1,4 +1,4 @@
-"""The built-in functions of Open-PSA expressions, with their arities."""
+"""The built-in functions of expressions in Open-PSA (fault tree XML) documents, with their argument counts."""
 
 from __future__ import annotations
 
@@ -33,11 +33,13 @@ def _exponential(rate: float, time: float) -> float:
 
 
 def _glm(on_demand: float, rate: float, repair: float, time: float) -> float:
-    """Return the unavailability of a two-state Markov chain that may also fail on demand."""
+    """Evaluate ``<GLM>`` (gamma, lambda, mu): the unavailability of a repairable component that may also fail
+    on demand.
+    """
     _require(rate > 0 and repair >= 0 and time >= 0, "rates and time must be >= 0, and the failure rate > 0")
     _require(0 <= on_demand <= 1, "the first argument must be a probability")
-    limit = rate / (rate + repair)
-    return limit - (limit - on_demand) * math.exp(-(rate + repair) * time)
+    steady_state = rate / (rate + repair)
+    return steady_state - (steady_state - on_demand) * math.exp(-(rate + repair) * time)
 
 
 def _weibull(scale: float, shape: float, shift: float, time: float) -> float:

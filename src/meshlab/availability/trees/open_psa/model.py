@@ -1,4 +1,8 @@
-"""Assemble Open-PSA documents into one model and extract its fault trees."""
+"""Assemble Open-PSA (fault tree XML) documents into one model and extract its fault trees.
+
+A top gate is the root of a tree. A basic event is a failure with a probability, and a house event is a fixed
+true or false switch. CCF stands for common-cause failure.
+"""
 
 from __future__ import annotations
 
@@ -43,14 +47,14 @@ class OpenPsaModel:
     def build_trees(self, top: str | None, mission_hours: float) -> list[FaultTree]:
         """Return a fault tree for each top gate, or only for `top`. See `read_fault_trees`."""
         self._raise_problems()
-        tops = self._find_top_gates()
+        top_gates = self._find_top_gates()
         if top is not None:
             definition = self.names.events.find(top, "", "gate")
             if definition is None:
                 raise InputError.single(
-                    self.file, f"unknown gate {top!r}", f"top gates: {_format_names(tops)}"
+                    self.file, f"unknown gate {top!r}", f"top gates: {_format_names(top_gates)}"
                 )
-            tops = [definition.name]
+            top_gates = [definition.name]
         evaluator = ExpressionEvaluator(self.names, mission_hours)
         evaluator.evaluate_parameters()
         events: dict[str, float] = {}
@@ -60,11 +64,11 @@ class OpenPsaModel:
                     events[event.name] = evaluator.evaluate_probability(
                         get_only_child(event.element), event.scope
                     )
-        houses: dict[str, bool] = {}
-        for house in self.names.iter_definitions("house-event"):
+        house_events: dict[str, bool] = {}
+        for house_event in self.names.iter_definitions("house-event"):
             with self._collect_problems():
-                houses[house.name] = bool(get_children(house.element)) and parse_boolean(
-                    get_only_child(house.element)
+                house_events[house_event.name] = bool(get_children(house_event.element)) and parse_boolean(
+                    get_only_child(house_event.element)
                 )
         gates = dict(self._formulas)
         for group in self.names.iter_definitions("CCF-group"):
@@ -75,7 +79,8 @@ class OpenPsaModel:
         self._raise_problems()
         hours = mission_hours if evaluator.uses_mission_time else None
         return [
-            FaultTree(name, gates, events, houses, self._gates[name].element.file, hours) for name in tops
+            FaultTree(name, gates, events, house_events, self._gates[name].element.file, hours)
+            for name in top_gates
         ]
 
     def _find_top_gates(self) -> list[str]:

@@ -1,4 +1,7 @@
-"""Name resolution for Open-PSA documents, with nested scopes and public and private definitions."""
+"""Name resolution for Open-PSA (fault tree XML) documents, with nested scopes and public and private definitions.
+
+CCF stands for common-cause failure. SCRAM is an open-source fault tree solver that reads the same format.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Point unavailability of a periodically tested component, whose failures stay hidden until a test."""
+"""The ``<periodic-test>`` function of Open-PSA fault trees.
+
+It is the probability that a component is down at a given time, if its failures stay hidden until the next test.
+"""
 
 from __future__ import annotations
 
@@ -57,42 +60,48 @@ def unavailability_with_repair(
 
     def p_fails_again(span: float) -> float:
         """Return the probability of moving from "in repair" to "failed undetected" within `span`."""
-        repaired = -math.expm1(-repair_rate * span)
-        unrepaired = math.exp(-repair_rate * span)
+        p_repaired = -math.expm1(-repair_rate * span)
+        p_unrepaired = math.exp(-repair_rate * span)
         convolution = (
-            span * unrepaired
+            span * p_unrepaired
             if rate == repair_rate
-            else (unrepaired - math.exp(-rate * span)) / (rate - repair_rate)
+            else (p_unrepaired - math.exp(-rate * span)) / (rate - repair_rate)
         )
-        return fails_at_restart * repaired + (1 - fails_at_restart) * (repaired - repair_rate * convolution)
+        return fails_at_restart * p_repaired + (1 - fails_at_restart) * (
+            p_repaired - repair_rate * convolution
+        )
 
     def build_service_matrix(span: float) -> np.ndarray:
-        fails = -math.expm1(-rate * span)
-        unrepaired = math.exp(-repair_rate * span)
+        p_fails = -math.expm1(-rate * span)
+        p_unrepaired = math.exp(-repair_rate * span)
         return np.array(
             [
-                [1 - fails, 0, 1 - unrepaired - p_fails_again(span)],
-                [fails, 1, p_fails_again(span)],
-                [0, 0, unrepaired],
+                [1 - p_fails, 0, 1 - p_unrepaired - p_fails_again(span)],
+                [p_fails, 1, p_fails_again(span)],
+                [0, 0, p_unrepaired],
             ]
         )
 
     def build_test_matrix(span: float) -> np.ndarray:
-        breaks = fails_at_test + (1 - fails_at_test) * -math.expm1(-rate_in_test * span)
-        unrepaired = math.exp(-repair_rate * span)
-        missed = 1 - detected
+        p_fails_in_test = fails_at_test + (1 - fails_at_test) * -math.expm1(-rate_in_test * span)
+        p_unrepaired = math.exp(-repair_rate * span)
+        p_missed = 1 - detected
         return np.array(
             [
-                [1 - breaks, 0, 1 - unrepaired - p_fails_again(span)],
-                [missed * breaks, missed, p_fails_again(span)],
-                [detected * breaks, detected, unrepaired],
+                [1 - p_fails_in_test, 0, 1 - p_unrepaired - p_fails_again(span)],
+                [p_missed * p_fails_in_test, p_missed, p_fails_again(span)],
+                [detected * p_fails_in_test, detected, p_unrepaired],
             ]
         )
 
     periods, remainder = divmod(time - first_test, interval)
-    failed = -math.expm1(-rate * first_test)
-    period = build_service_matrix(interval - test_duration) @ build_test_matrix(test_duration)
-    state = np.linalg.matrix_power(period, int(periods)) @ [1 - failed, failed, 0]
+    p_failed_before_test = -math.expm1(-rate * first_test)
+    period_matrix = build_service_matrix(interval - test_duration) @ build_test_matrix(test_duration)
+    state = np.linalg.matrix_power(period_matrix, int(periods)) @ [
+        1 - p_failed_before_test,
+        p_failed_before_test,
+        0,
+    ]
     if remainder > test_duration:
         return float(
             1

@@ -72,11 +72,11 @@ def _group_into_models(documents: list[Element]) -> list[list[Element]]:
     """Group each document with those that define its unresolved names."""
     if len(documents) == 1:
         return [documents]
-    defined, unresolved = zip(*map(_scan_names, documents), strict=True)
+    defined_names, unresolved_names = zip(*map(_scan_names, documents), strict=True)
     labels = list(range(len(documents)))
-    for i, names in enumerate(unresolved):
-        for j, others in enumerate(defined):
-            if names & others:
+    for i, names in enumerate(unresolved_names):
+        for j, other_definitions in enumerate(defined_names):
+            if names & other_definitions:
                 labels = [labels[i] if label == labels[j] else label for label in labels]
     models: dict[int, list[Element]] = {}
     for label, root in zip(labels, documents, strict=True):

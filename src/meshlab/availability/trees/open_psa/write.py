@@ -1,4 +1,6 @@
-"""Export a service's structure function as an Open-PSA fault tree, so that other tools can check the results."""
+"""Export a service's availability formula as a fault tree in Open-PSA XML, so that other tools can check the
+results.
+"""
 
 from __future__ import annotations
 

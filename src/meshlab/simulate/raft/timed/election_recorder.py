@@ -1,4 +1,4 @@
-"""Record a Raft group's leaders and election events."""
+"""Record a simulated Raft group's election events and leaderships (each leader's time in office)."""
 
 from __future__ import annotations
 
@@ -71,10 +71,10 @@ class ElectionRecorder:
 
     def end_leadership(self, host: RaftHost, now: float) -> None:
         """Close the member's leadership, if it has one."""
-        current = self._current_leaders.pop(host.member_id, None)
-        if current is not None:
-            term, elected, serving = current
-            self.leaderships.append(Leadership(host.name, term, elected, min(serving, now), now))
+        tenure = self._current_leaders.pop(host.member_id, None)
+        if tenure is not None:
+            term, elected_at, serving_at = tenure
+            self.leaderships.append(Leadership(host.name, term, elected_at, min(serving_at, now), now))
             if not host.lacks_quorum and now < math.inf:
                 self.leader_lost_at = now
             host.lacks_quorum = False
@@ -95,8 +95,8 @@ class ElectionRecorder:
 
     def _record_first_commit(self, host: RaftHost, now: float) -> None:
         """A leader serves from its first commit in its term."""
-        term, elected, serving = self._current_leaders[host.member_id]
+        term, elected_at, serving_at = self._current_leaders[host.member_id]
         log = host.member.log
-        if math.isinf(serving) and log.term_or_zero(log.committed) == term:
-            self._current_leaders[host.member_id] = (term, elected, now)
+        if math.isinf(serving_at) and log.term_or_zero(log.committed) == term:
+            self._current_leaders[host.member_id] = (term, elected_at, now)
             self.record(now, host, "commit", f"{host.name} committed its first entry of term {term}")

@@ -1,4 +1,7 @@
-"""Inputs, results and the event queue shared by the timed Raft simulations."""
+"""Inputs, results and the event queue shared by the discrete-event simulations of etcd and Vault.
+
+Most inputs are tracks: values over time, computed by the lower simulation layers.
+"""
 
 from __future__ import annotations
 

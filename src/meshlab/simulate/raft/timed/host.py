@@ -21,20 +21,19 @@ _ROLE_NAMES = {
 
 @dataclass(eq=False)
 class RaftHost:
-    """A member's process and disk.
+    """A Raft member's process and disk.
 
     - ``phase``: the time of tick 0 of its clock.
     - ``last_tick``, ``due_tick``: the last tick that the member has counted, and the tick of its alarm or -1.
-    - ``incarnation``, ``alarm``: counters that invalidate pending events after a stop or an alarm change.
-    - ``asleep``, ``asleep_since``: it has suspended campaigning because it cannot win.
-    - ``steady_leader``, ``steady_since``, ``steady_term``: the leader whose heartbeats it receives implicitly (see
-      `quiescence`). ``contact`` is the time of the last explicit one.
-    - ``responding``, ``last_response``: as leader, who responds implicitly, and when the others last responded.
+    - ``incarnation``, ``alarm_generation``: counters that invalidate pending events after a stop or an alarm change.
+    - ``campaign_suspended``, ``suspended_since``: its campaigns are not simulated, because it cannot win.
+    - ``steady_leader``, ``steady_since``, ``steady_term``: the leader whose heartbeats are assumed to arrive without
+      being simulated (see `quiescence`). ``last_contact`` is the time of the last simulated one.
+    - ``responders``, ``last_response``: the followers assumed to respond, and when the others last responded.
     - ``checkpoints``: (time, applied index) pairs used for compaction.
 
-    For hashicorp/raft only: ``fresh`` is true from startup until a leader is found, ``timer_end`` is the
-    follower timer's expiry, ``seeking`` lists the followers being reconnected, and ``lease`` numbers the lease
-    countdowns.
+    For hashicorp/raft only: ``in_startup`` is true until a leader is found, ``timer_end`` is the follower
+    timer's expiry, and ``lease_generation`` invalidates earlier lease countdowns.
     """
 
     member_id: int

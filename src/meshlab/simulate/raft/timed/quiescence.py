@@ -121,18 +121,18 @@ def lose_contact(group: QuiescentGroup, host: RaftHost, now: float) -> None:
     host.steady_leader = None
     if not host.up:
         return
-    contact = host.contact
+    last_contact = host.contact
     message = build_heartbeat(leader, host)
     message.term = host.steady_term
     tick = group.tick_at(leader, now)
-    while (sent := leader.phase + tick * group.tick) > host.steady_since:
-        arrival = sent + group.environment.delay(leader.name, host.name, sent)
+    while (sent_at := leader.phase + tick * group.tick) > host.steady_since:
+        arrival = sent_at + group.environment.delay(leader.name, host.name, sent_at)
         if arrival <= now:
-            contact = max(contact, arrival)
+            last_contact = max(last_contact, arrival)
             break
         group.schedule_delivery(leader, host, message, arrival)
         tick -= 1
-    host.contact = contact
+    host.contact = last_contact
     member = host.member
     if (
         member.role is RaftRole.FOLLOWER
@@ -140,7 +140,7 @@ def lose_contact(group: QuiescentGroup, host: RaftHost, now: float) -> None:
         and member.term == host.steady_term
     ):
         host.last_tick = group.tick_at(host, now)
-        member.election_elapsed = host.last_tick - group.tick_at(host, contact)
+        member.election_elapsed = host.last_tick - group.tick_at(host, last_contact)
     group.arm(host, now)
 
 
@@ -157,10 +157,10 @@ def update_responders(group: QuiescentGroup, leader: RaftHost, now: float) -> No
                 leader.last_response[host.member_id] = _draw_last_response(group, leader, host, now)
     voters = leader.member.configuration.voters
     verdict = voters.tally({m: m in leader.responding or m == leader.member_id for m in voters.ids})
-    missing = verdict is not VoteResult.WON
-    if missing and not leader.lacks_quorum:
+    lacks_quorum = verdict is not VoteResult.WON
+    if lacks_quorum and not leader.lacks_quorum:
         group.recorder.leader_lost_at = now
-    leader.lacks_quorum = missing
+    leader.lacks_quorum = lacks_quorum
 
 
 def update_leader(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
@@ -193,8 +193,8 @@ def update_leader(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
 def _draw_last_response(group: QuiescentGroup, leader: RaftHost, host: RaftHost, now: float) -> float:
     """Draw when the leader received the response to the last heartbeat that reached `host` before `now`."""
     tick = group.tick_at(leader, now)
-    while (sent := leader.phase + tick * group.tick) > host.steady_since:
-        arrival = sent + group.environment.delay(leader.name, host.name, sent)
+    while (sent_at := leader.phase + tick * group.tick) > host.steady_since:
+        arrival = sent_at + group.environment.delay(leader.name, host.name, sent_at)
         if arrival <= now:
             return arrival + group.environment.delay(host.name, leader.name, arrival)
         tick -= 1
@@ -219,8 +219,8 @@ def apply_background_write(group: QuiescentGroup, now: float) -> None:
             continue
         in_sync = [host for host in group.hosts.values() if is_in_sync(leader, host)]
         voters = leader.member.configuration.voters
-        replicated = {host.member_id for host in in_sync} | {leader.member_id}
-        if voters.tally({m: m in replicated for m in voters.ids}) is not VoteResult.WON:
+        replica_ids = {host.member_id for host in in_sync} | {leader.member_id}
+        if voters.tally({m: m in replica_ids for m in voters.ids}) is not VoteResult.WON:
             continue
         writers = [leader, *in_sync]
         if any(host.node.has_ready for host in writers):
@@ -235,8 +235,8 @@ def _compact_expired(group: QuiescentGroup, host: RaftHost, now: float) -> None:
     if group.retention_s == float("inf"):
         return
     host.checkpoints.append((now, host.applied))
-    dropped = 0
+    expired_index = 0
     while host.checkpoints and host.checkpoints[0][0] < now - group.retention_s:
-        dropped = host.checkpoints.pop(0)[1]
-    if dropped:
-        host.compact(dropped)
+        expired_index = host.checkpoints.pop(0)[1]
+    if expired_index:
+        host.compact(expired_index)

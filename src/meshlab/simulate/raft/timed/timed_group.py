@@ -1,4 +1,5 @@
-"""Discrete-event simulation of a Raft group with independent clocks, disks and link delays.
+"""Discrete-event simulation of a Raft group with independent clocks, disks and link delays. A host is the
+simulated process and disk of one member.
 
 Each message and each synchronous write is an event, but only while something is changing. `quiescence` skips
 routine heartbeats, and members sleep while they cannot reach a quorum. An uneventful year therefore costs
@@ -131,25 +132,27 @@ class TimedGroup:
     def _start(self, leader: str) -> None:
         environment = self.environment
         self._refresh_links(0.0)
-        active = [v for v in environment.voters_at(0.0) if environment.is_active(v, 0.0)]
-        electable = [
-            v for v in active if len(environment.list_connected_voters(v, 0.0)) >= environment.quorum_at(0.0)
+        active_voters = [voter for voter in environment.voters_at(0.0) if environment.is_active(voter, 0.0)]
+        electable_voters = [
+            voter
+            for voter in active_voters
+            if len(environment.list_connected_voters(voter, 0.0)) >= environment.quorum_at(0.0)
         ]
-        chosen = leader if leader in electable else ""
-        if electable and not chosen:
-            chosen = electable[int(self.rng.integers(len(electable)))]
+        leader_name = leader if leader in electable_voters else ""
+        if electable_voters and not leader_name:
+            leader_name = electable_voters[int(self.rng.integers(len(electable_voters)))]
         for host in self.hosts.values():
             host.last_tick = self.tick_at(host, 0.0)
             host.frozen = environment.frozen[host.name].at(0.0)
-        if chosen:
-            first = self.hosts[self._ids[chosen]]
-            quiescence.install_leader(first, list(self.hosts.values()))
+        if leader_name:
+            initial_leader = self.hosts[self._ids[leader_name]]
+            quiescence.install_leader(initial_leader, list(self.hosts.values()))
             for host in self.hosts.values():
-                if host is not first and host.is_active and self.reaches(first, host):
-                    host.member.lead = first.member_id
+                if host is not initial_leader and host.is_active and self.reaches(initial_leader, host):
+                    host.member.lead = initial_leader.member_id
                     host.node.sync_state()
-                    host.steady_leader = first
-            self.recorder.record_initial_leader(first)
+                    host.steady_leader = initial_leader
+            self.recorder.record_initial_leader(initial_leader)
         for host in self.hosts.values():
             if host.is_active and host.steady_leader is None:
                 self.arm(host, 0.0)
@@ -190,8 +193,11 @@ class TimedGroup:
     def could_win(self, host: RaftHost, supporters: Collection[RaftHost]) -> bool:
         """Return whether `supporters` form a quorum in the configuration that `host` knows."""
         voters = host.member.configuration.voters
-        granting = {other.member_id for other in supporters}
-        return voters.tally({member_id: member_id in granting for member_id in voters.ids}) is VoteResult.WON
+        supporter_ids = {other.member_id for other in supporters}
+        return (
+            voters.tally({member_id: member_id in supporter_ids for member_id in voters.ids})
+            is VoteResult.WON
+        )
 
     def _apply_environment(self, now: float) -> None:
         if now > 0:
@@ -244,7 +250,7 @@ class TimedGroup:
         """Return an up-to-date voter to take over from a leader that is shutting down."""
         if not host.is_leader:
             return None
-        last = host.member.log.last_index
+        last_index = host.member.log.last_index
         voters = host.member.configuration.voters.ids
         for other in self.hosts.values():
             progress = host.member.followers.get(other.member_id)
@@ -252,7 +258,7 @@ class TimedGroup:
                 other.steady_leader is host
                 and other.member_id in voters
                 and progress
-                and progress.match == last
+                and progress.match == last_index
             ):
                 return other
         return None
@@ -349,15 +355,17 @@ class TimedGroup:
                 for other in self.hosts.values()
                 if other.is_active
             )
-        around = self.list_connected(host)
-        return self.could_win(host, [other for other in around if other is host or self.may_grant(other)])
+        connected_hosts = self.list_connected(host)
+        return self.could_win(
+            host, [other for other in connected_hosts if other is host or self.may_grant(other)]
+        )
 
     def may_grant(self, host: RaftHost) -> bool:
         """Return whether a voter would vote for a candidate whose log is up to date."""
         return not self.settings.check_quorum or (host.steady_leader is None and not host.is_leader)
 
     def _wake(self, host: RaftHost, now: float) -> None:
-        """Resume a sleeping member's timer as if it had campaigned every `timeout` ticks."""
+        """Resume a member's timer as if it had campaigned every `timeout` ticks while its campaigns were suspended."""
         host.asleep = False
         elapsed_ticks = self.tick_at(host, now) - self.tick_at(host, host.asleep_since)
         host.member.election_elapsed = elapsed_ticks % host.member.timeout
@@ -428,10 +436,10 @@ class TimedGroup:
             return
         host.alarm += 1
         host.due_tick = tick
-        serial = host.alarm
+        generation = host.alarm
 
         def fire(now: float) -> None:
-            if host.alarm != serial:
+            if host.alarm != generation:
                 return
             host.due_tick = -1
             if host.is_active:
@@ -593,7 +601,7 @@ class TimedGroup:
     def _finish_batch(self, host: RaftHost, batch: Ready, sent: bool, now: float) -> None:
         before = self.recorder.capture(host)
         host.store(batch.hard, batch.snapshot, batch.entries)
-        changed = host.apply(batch.committed)
+        membership_changed = host.apply(batch.committed)
         if not sent:
             for message in batch.messages:
                 self.send(host, message, now)
@@ -602,5 +610,5 @@ class TimedGroup:
         if host.member.role is not RaftRole.LEADER:
             if host.steady_leader is None and not host.asleep:
                 self.arm(host, now)
-        elif changed or before[0] is not RaftRole.LEADER or batch.committed:
+        elif membership_changed or before[0] is not RaftRole.LEADER or batch.committed:
             self._reconcile_voters(host, now)

@@ -24,10 +24,10 @@ class Halt(FaultKind):
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Workload) and component.is_blockchain:
             return None
-        chains = [w.name for w in topology.workloads if w.is_blockchain]
+        blockchains = [workload.name for workload in topology.workloads if workload.is_blockchain]
         return (
             f"only a blockchain can halt; {component.name!r} is a {component.kind}",
-            f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
+            f"blockchains: {', '.join(blockchains)}" if blockchains else "this cluster runs no blockchain",
         )
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
@@ -39,7 +39,7 @@ class Halt(FaultKind):
 
 
 class Rewind(FaultKind):
-    """A chain node is killed before saving its state, and replays from an older block after it restarts.
+    """A blockchain node is killed before saving its state, and replays from an older block after it restarts.
 
     The loss ranges from minutes to days, depending on the client and its storage scheme (ethereum/go-ethereum
     issue 26493). The scenario must therefore specify it; the node's log reports the value.
@@ -63,17 +63,17 @@ class Rewind(FaultKind):
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Workload) and component.is_blockchain:
             return None
-        chains = [w.name for w in topology.workloads if w.is_blockchain]
+        blockchains = [workload.name for workload in topology.workloads if workload.is_blockchain]
         return (
             f"'rewind' applies only to a blockchain node, not to {component.name!r}",
-            f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
+            f"blockchains: {', '.join(blockchains)}" if blockchains else "this cluster runs no blockchain",
         )
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
-        chain = topology.workload(fault.targets[0])
-        effects.rewound.setdefault(chain.name, []).append((fault.at, fault.back))
-        for machine in chain.machines[: chain.replicas]:
-            effects.ended.setdefault((chain.name, machine), []).append(self.window(fault, "was killed"))
+        workload = topology.workload(fault.targets[0])
+        effects.rewound.setdefault(workload.name, []).append((fault.at, fault.back))
+        for machine in workload.machines[: workload.replicas]:
+            effects.ended.setdefault((workload.name, machine), []).append(self.window(fault, "was killed"))
 
     def describe(self, fault: FaultArguments) -> str:
         return f"{fault.targets[0]} is killed and loses the last {humanize_duration(fault.back)} of blocks"

@@ -42,8 +42,8 @@ class Partition(NetworkFaultKind):
         groups = self._parse_groups(item)
         direction = str(item.values.get("direction", "both"))
         if direction not in ("both", "forward"):
-            near = "; did you mean 'forward'?" if direction in ("one-way", "forwards") else ""
-            item.problem("direction", f"direction must be both or forward, got {direction!r}{near}")
+            suggestion = "; did you mean 'forward'?" if direction in ("one-way", "forwards") else ""
+            item.problem("direction", f"direction must be both or forward, got {direction!r}{suggestion}")
         if direction == "forward" and len(groups) != 2:
             item.problem(self.name, "a one-way partition needs two sides", "name two groups of machines")
         return {"groups": groups, "direction": "forward" if direction == "forward" else "both"}
@@ -68,11 +68,11 @@ class Partition(NetworkFaultKind):
         sides = [
             {m for location in group for m in _list_machines(topology, location)} for group in fault.groups
         ]
-        for i, first in enumerate(sides):
-            for second in sides[i + 1 :]:
-                if first & second:
-                    shared = ", ".join(sorted(first & second))
-                    yield f"both sides of the partition contain {shared}", "put each machine on one side"
+        for i, side in enumerate(sides):
+            for other_side in sides[i + 1 :]:
+                if side & other_side:
+                    overlap = ", ".join(sorted(side & other_side))
+                    yield f"both sides of the partition contain {overlap}", "put each machine on one side"
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         forward = fault.direction == "forward"
@@ -178,7 +178,9 @@ def find_remote_workers(a: str, b: str, topology: Topology) -> tuple[str, ...]:
     if not all(isinstance(topology[end], LOCATION_TYPES) for end in (a, b)):
         return ()
     endpoints = [[machine.name for machine in topology.machines_in(end)] for end in (a, b)]
-    for near, far in (endpoints, endpoints[::-1]):
-        if control_plane.issubset(near) and (voters | control_plane | {*near}).isdisjoint(far):
-            return tuple(far)
+    for local_machines, remote_machines in (endpoints, endpoints[::-1]):
+        if control_plane.issubset(local_machines) and (voters | control_plane | {*local_machines}).isdisjoint(
+            remote_machines
+        ):
+            return tuple(remote_machines)
     return ()
