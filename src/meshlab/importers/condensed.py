@@ -1,4 +1,7 @@
-"""Write an imported design as a short, commented spec in which every assumption stays marked."""
+"""Write an imported design as a short, commented spec in which every assumption stays marked.
+
+A gap is a "field: reason" note on a component that records an assumed value. The ``[E]`` tag marks an estimate.
+"""
 
 from __future__ import annotations
 
@@ -39,9 +42,11 @@ def dump_condensed_spec(topology: Topology, origin: str) -> str:
     Only annotations are shortened. A gap that just reports a missing value becomes the name of its field, and
     citations copied from the reference cluster become ``[E] assumed``. Other gaps, such as conflicts, keep their text.
     """
-    copied = set(_sources(reference().components)) - {""}
+    reference_citations = set(_sources(reference().components)) - {""}
     components = tuple(
-        replace(_mark_assumed(component, copied), gaps=tuple(dict.fromkeys(_short_gaps(component))))
+        replace(
+            _mark_assumed(component, reference_citations), gaps=tuple(dict.fromkeys(_short_gaps(component)))
+        )
         for component in topology
     )
     comments = {"meshlab": _HEADER.format(origin=origin), **_COMMENTS}
@@ -62,8 +67,8 @@ def _short_gaps(component: Component) -> Iterator[str]:
             continue
         yield match[1]
         # One gap can cover several fields ("gives no cores or memory"), and the review looks each one up.
-        if listed := re.search(r"gives no ([^;]*)", gap):
-            yield from (word for word in re.findall(r"[a-z-]+", listed[1].lower()) if word in field_names)
+        if field_list := re.search(r"gives no ([^;]*)", gap):
+            yield from (word for word in re.findall(r"[a-z-]+", field_list[1].lower()) if word in field_names)
 
 
 def _sources(value: Any) -> Iterator[str]:
@@ -80,7 +85,7 @@ def _mark_assumed(value: Any, copied: set[str]) -> Any:
         return tuple(_mark_assumed(item, copied) for item in value)
     if not is_dataclass(value) or isinstance(value, type):
         return value
-    parts = {field.name: _mark_assumed(getattr(value, field.name), copied) for field in fields(value)}
-    if parts.get("source") in copied:
-        parts["source"] = _ASSUMED
-    return replace(value, **parts)
+    field_values = {field.name: _mark_assumed(getattr(value, field.name), copied) for field in fields(value)}
+    if field_values.get("source") in copied:
+        field_values["source"] = _ASSUMED
+    return replace(value, **field_values)

@@ -1,4 +1,7 @@
-"""Add imported workloads and node facts to an existing topology."""
+"""Update an existing topology with workloads and node properties imported from Kubernetes objects.
+
+Assumed or unread values are recorded as gaps: "field: reason" notes on the affected component.
+"""
 
 from __future__ import annotations
 
@@ -39,33 +42,37 @@ def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
     base_machines = tuple(
         PartialComponent(
             Machine,
-            m.name,
+            machine.name,
             {
-                "address": m.address if is_specified(m, "address") else "",
-                "other_addresses": m.other_addresses,
+                "address": machine.address if is_specified(machine, "address") else "",
+                "other_addresses": machine.other_addresses,
             },
         )
-        for m in base.machines
+        for machine in base.machines
     )
     pairs = match_machines(base_machines, stated.find_all(Machine))
-    names = {m.name: m.name for m in base.machines} | {node.name: part.name for part, node in pairs}
+    names = {machine.name: machine.name for machine in base.machines} | {
+        node.name: partial_component.name for partial_component, node in pairs
+    }
     components: dict[str, Component] = {component.name: component for component in base}
-    for part, node in pairs:
-        components[part.name] = _update_machine(base.machine(part.name), node)
+    for partial_component, node in pairs:
+        components[partial_component.name] = _update_machine(base.machine(partial_component.name), node)
     notes = [
         f"{node.where}: {node.name} is not a machine of the spec"
         for node in stated.find_all(Machine)
         if node.name not in names
     ]
-    updated: set[str] = set()
-    for part in (*stated.find_all(Workload), *stated.find_all(Application)):
-        part = on_known_machines(part, names)
-        if designed := next(_find_existing_workloads(base, part), None):
-            notes.append(f"{part.where}: already in the spec as {designed.name}, which was kept")
+    updated_names: set[str] = set()
+    for partial_component in (*stated.find_all(Workload), *stated.find_all(Application)):
+        partial_component = on_known_machines(partial_component, names)
+        if existing_workload := next(_find_existing_workloads(base, partial_component), None):
+            notes.append(
+                f"{partial_component.where}: already in the spec as {existing_workload.name}, which was kept"
+            )
             continue
-        application = _build_application(part, components, updated)
+        application = _build_application(partial_component, components, updated_names)
         components[application.name] = application
-        updated.add(application.name)
+        updated_names.add(application.name)
     left_out = tuple(dict.fromkeys((*base.left_out, *stated.left_out, *notes)))
     topology = replace(base, components=tuple(components.values()), left_out=left_out)
     if errors := find_spec_violations(topology):
@@ -73,10 +80,12 @@ def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
         raise InputError.single(base.origin or base.name, message, "correct the source file")
     if stated.running:
         # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
-        unread = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in stated.doubts)
-        all_matched = not unread and len(pairs) == len(stated.find_all(Machine))
+        has_unread_nodes = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in stated.doubts)
+        all_matched = not has_unread_nodes and len(pairs) == len(stated.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
-    return with_workload_gaps(topology, _coverage_gaps(base, stated, {part.name for part, _ in pairs}))
+    return with_workload_gaps(
+        topology, _coverage_gaps(base, stated, {partial_component.name for partial_component, _ in pairs})
+    )
 
 
 def _coverage_gaps(base: Topology, stated: PartialSpec, matched: set[str]) -> Iterator[str]:
@@ -84,16 +93,18 @@ def _coverage_gaps(base: Topology, stated: PartialSpec, matched: set[str]) -> It
     for gap in stated.doubts:
         key, _, reason = gap.partition(":")
         yield f"{NODE_STATES}:{reason}" if key == NODES else gap
-    absent = [machine.name for machine in base.machines if machine.name not in matched]
-    if stated.running and stated.find_all(Machine) and absent:
-        yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({join_truncated(absent, 3)})"
+    extra_names = [machine.name for machine in base.machines if machine.name not in matched]
+    if stated.running and stated.find_all(Machine) and extra_names:
+        yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({join_truncated(extra_names, 3)})"
 
 
 def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
     """Record on the API service what was not read; see `meshlab.model.scope`. Other gaps are ignored."""
-    holder = next((service for service in topology.services if service.role == "api"), topology.components[0])
-    all_gaps = (*holder.gaps, *(gap for gap in gaps if gap.partition(":")[0] in GAP_KEYS))
-    return topology.with_component(replace(holder, gaps=tuple(dict.fromkeys(all_gaps))))
+    gap_owner = next(
+        (service for service in topology.services if service.role == "api"), topology.components[0]
+    )
+    all_gaps = (*gap_owner.gaps, *(gap for gap in gaps if gap.partition(":")[0] in GAP_KEYS))
+    return topology.with_component(replace(gap_owner, gaps=tuple(dict.fromkeys(all_gaps))))
 
 
 def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
@@ -123,19 +134,19 @@ def _build_application(
     if part.get("role") == "vault":
         fields["min_ready"] = fields.get("replicas", 1) // 2 + 1
     namespace = part.get("namespace", "default")
-    short = part.ids.get("controller", part.name)
-    names = (part.name, f"{namespace}-{short}"[:63], f"{part.name[:51]}-application")
-    for name in (*names, short):
-        old = components.get(name)
+    short_name = part.ids.get("controller", part.name)
+    names = (part.name, f"{namespace}-{short_name}"[:63], f"{part.name[:51]}-application")
+    for name in (*names, short_name):
+        existing = components.get(name)
         # A workload written by hand has neither a namespace nor labels.
         if (
-            isinstance(old, Workload)
-            and not old.role
+            isinstance(existing, Workload)
+            and not existing.role
             and name not in updated
-            and (old.namespace == namespace or (old.namespace == "default" and not old.labels))
+            and (existing.namespace == namespace or (existing.namespace == "default" and not existing.labels))
         ):
-            user_fields = {key: getattr(old, key) for key in _USER_FIELDS}
-            return type(old)(name=name, gaps=(*part.doubts, *gaps), **(user_fields | fields))
+            user_fields = {key: getattr(existing, key) for key in _USER_FIELDS}
+            return type(existing)(name=name, gaps=(*part.doubts, *gaps), **(user_fields | fields))
     name = next(
         candidate
         for candidate in chain(names, (f"{part.name[:56]}-{n}" for n in count(2)))
@@ -147,21 +158,25 @@ def _build_application(
 def _update_machine(machine: Machine, node: PartialComponent) -> Machine:
     fields: dict[str, Any] = {key: node.get(key) for key in _NODE_FIELDS if key in node.said}
     from_node = "observed" in node.said
-    unknown = [key for key in _HARDWARE if key in node.said and _may_override(machine, key, from_node)]
-    fields |= {key: node.get(key) for key in unknown}
+    overridden_keys = [
+        key for key in _HARDWARE if key in node.said and _may_override(machine, key, from_node)
+    ]
+    fields |= {key: node.get(key) for key in overridden_keys}
     fields |= _merge_metadata(machine, node)
     for marker in HARDWARE:
         key = marker.replace("-", "_")
         unspecified = not getattr(without_observed_values(machine), key)
-        if unspecified and (from_node if key in unknown else marker in machine.observed):
+        if unspecified and (from_node if key in overridden_keys else marker in machine.observed):
             fields["observed"] += (marker,)
     for key in ("cores", "memory"):
         if (reserved := node.get(f"reserved_{key}")) is not None:
             # The kernel keeps a few percent of the installed memory. A larger difference is a planned resize.
-            hidden = fields.get(key, getattr(machine, key)) - node.get(key, 0)
-            fields[f"reserved_{key}"] = reserved + (hidden if 0 < hidden < 0.1 * node.get(key, 0) else 0)
-    gaps = [gap for gap in machine.gaps if gap.partition(":")[0].replace("-", "_") not in unknown]
-    gaps += [gap for gap in node.doubts if gap.partition(":")[0] in unknown]
+            kernel_overhead = fields.get(key, getattr(machine, key)) - node.get(key, 0)
+            fields[f"reserved_{key}"] = reserved + (
+                kernel_overhead if 0 < kernel_overhead < 0.1 * node.get(key, 0) else 0
+            )
+    gaps = [gap for gap in machine.gaps if gap.partition(":")[0].replace("-", "_") not in overridden_keys]
+    gaps += [gap for gap in node.doubts if gap.partition(":")[0] in overridden_keys]
     return replace(machine, **fields, gaps=tuple(gaps))
 
 
@@ -169,17 +184,17 @@ def _may_override(machine: Machine, key: str, from_node: bool) -> bool:
     """Return whether an import may set a size. A Node does not replace the assumed values that plans build on."""
     if not getattr(without_observed_values(machine), key):
         return True
-    planned = key in ("disks", "instance_type")
-    return not is_specified(machine, key.replace("_", "-")) and not (from_node and planned)
+    affects_plans = key in ("disks", "instance_type")
+    return not is_specified(machine, key.replace("_", "-")) and not (from_node and affects_plans)
 
 
 def _merge_metadata(machine: Machine, node: PartialComponent) -> dict[str, Any]:
     """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
     imported: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
-    new = explicit_labels(replace(machine, **imported))
+    imported_machine = explicit_labels(replace(machine, **imported))
     if "observed" in node.said:
-        order = without_observed_values(machine), new
+        precedence = without_observed_values(machine), imported_machine
     else:
-        order = new, replace(machine, taints=()) if new.taints else machine
-    first, second = (PartialComponent(Machine, source.name, vars(source)) for source in order)
-    return node_metadata(first, second)
+        precedence = imported_machine, replace(machine, taints=()) if imported_machine.taints else machine
+    primary, secondary = (PartialComponent(Machine, source.name, vars(source)) for source in precedence)
+    return node_metadata(primary, secondary)

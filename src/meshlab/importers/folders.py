@@ -20,11 +20,11 @@ def manifest_files(folder: str) -> Iterator[str]:
     InputError
         The folder has more than `MAX_FILES` entries.
     """
-    seen = 0
+    entry_count = 0
     for parent, folders, names in os.walk(folder):
         folders[:] = sorted(name for name in folders if not name.startswith("."))
-        seen += len(names) + len(folders)
-        if seen > MAX_FILES:
+        entry_count += len(names) + len(folders)
+        if entry_count > MAX_FILES:
             raise InputError.single(folder, f"has more than {MAX_FILES:,} files", "name a subfolder")
         paths = (Path(parent, name) for name in sorted(names) if name.lower().endswith(_SUFFIXES))
         yield from (str(path) for path in paths if path.is_file() and not path.name.startswith("."))

@@ -60,8 +60,8 @@ def guess_format(text: str) -> tuple[str, str]:
 
 def is_helm_values(file: str, text: str) -> bool:
     """Return whether a file is named like Helm values. Their keys can resemble those of any other format."""
-    named = re.search(r"(?:^|[/\\._-])values(?:[._-][\w.-]*)?\.ya?ml$", file)
-    return bool(named) and not re.search(r"^(?:apiVersion|machine|meshlab):", text, re.MULTILINE)
+    name_match = re.search(r"(?:^|[/\\._-])values(?:[._-][\w.-]*)?\.ya?ml$", file)
+    return bool(name_match) and not re.search(r"^(?:apiVersion|machine|meshlab):", text, re.MULTILINE)
 
 
 def is_documentation(file: str, text: str) -> bool:

@@ -26,13 +26,13 @@ def topology_of(snapshot: Snapshot, name: str = "") -> Topology:
         The snapshot has no nodes, or an object is malformed.
     """
     origin = next((record.file for record in snapshot.get_records("Node")), "Kubernetes")
-    stated = merge([import_snapshot(snapshot)])
-    if not stated.find_all(Machine):
+    partial_spec = merge([import_snapshot(snapshot)])
+    if not partial_spec.find_all(Machine):
         reason = snapshot.why_unread("Node") or "the cluster has no Node objects"
         hint = "check the result of `kubectl get nodes`"
         raise InputError.single(origin, f"no machines found: {reason}", hint)
-    check_machine_limit([len(stated.find_all(Machine))], origin)
-    return build_valid_topology(stated, normalize_name(name or snapshot.name) or "imported", origin)
+    check_machine_limit([len(partial_spec.find_all(Machine))], origin)
+    return build_valid_topology(partial_spec, normalize_name(name or snapshot.name) or "imported", origin)
 
 
 def with_workloads(topology: Topology, snapshot: Snapshot) -> Topology:

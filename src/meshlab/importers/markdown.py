@@ -41,20 +41,21 @@ def extract_diagrams(text: str, file: str = "") -> SplitDocument:
     """
     text = text.replace("\r\n", "\n").replace("\r", "\n")
     lines = text.split("\n")
-    fenced = []
+    fenced_diagrams = []
     for begin, end, content in _find_diagram_fences(text):
-        fenced.append(Diagram(content, begin + 2, _detect_diagram_type(content)))
+        fenced_diagrams.append(Diagram(content, begin + 2, _detect_diagram_type(content)))
         lines[begin:end] = [""] * (end - begin)
-    if not fenced and (bare := list(_UNFENCED_PLANTUML.finditer(text))):
-        unfenced = (
-            Diagram(match[0], 1 + text.count("\n", 0, match.start()), plantuml.KIND) for match in bare
+    if not fenced_diagrams and (plantuml_matches := list(_UNFENCED_PLANTUML.finditer(text))):
+        unfenced_diagrams = (
+            Diagram(match[0], 1 + text.count("\n", 0, match.start()), plantuml.KIND)
+            for match in plantuml_matches
         )
         return SplitDocument(
-            tuple(unfenced), _UNFENCED_PLANTUML.sub(lambda match: "\n" * match[0].count("\n"), text)
+            tuple(unfenced_diagrams), _UNFENCED_PLANTUML.sub(lambda match: "\n" * match[0].count("\n"), text)
         )
-    if not fenced and (Path(file).suffix.lower() in _SUFFIXES or _has_diagram_header(text)):
+    if not fenced_diagrams and (Path(file).suffix.lower() in _SUFFIXES or _has_diagram_header(text)):
         return SplitDocument((Diagram(text, 1, MermaidSource(text).kind),), "")
-    return SplitDocument(tuple(fenced), "\n".join(lines))
+    return SplitDocument(tuple(fenced_diagrams), "\n".join(lines))
 
 
 def _detect_diagram_type(content: str) -> str:
@@ -76,7 +77,7 @@ def _find_diagram_fences(text: str) -> list[tuple[int, int, str]]:
 
 
 def _has_diagram_header(text: str) -> bool:
-    """A first line like `flowchart TD;` or `sequenceDiagram`: a keyword, and a word at most."""
+    """Return whether the first line is a Mermaid header, such as `flowchart TD;` or `sequenceDiagram`."""
     source = MermaidSource(text)
     head = source.text[source.begin :].split("\n", 1)[0].split(";")[0]
     return bool(source.kind) and len(head.split()) <= 2

@@ -23,21 +23,21 @@ def plain_graph(topology: Topology) -> Any:
     """Return the topology's graph with components replaced by JSON-compatible attributes."""
     import networkx as nx
 
-    plain: Any = nx.MultiDiGraph(name=topology.name)
+    graph: Any = nx.MultiDiGraph(name=topology.name)
     for name, data in topology.graph.nodes(data=True):
         component = data["component"]
         values = {key: plain_value(value) for key, value in get_component_fields(component).items()}
         values.pop("name")
-        plain.add_node(
+        graph.add_node(
             name, kind=component.kind, **{k: v for k, v in values.items() if v not in (None, "", [])}
         )
     for source, target, key, data in topology.graph.edges(keys=True, data=True):
-        plain.add_edge(source, target, key=key, relation=data["relation"])
+        graph.add_edge(source, target, key=key, relation=data["relation"])
     for edge in topology.drawn:
-        plain.add_edge(
+        graph.add_edge(
             edge.source, edge.target, key="drawn", relation="drawn", label=edge.label, both=edge.both
         )
-    return plain
+    return graph
 
 
 def plain_value(value: Any) -> Any:

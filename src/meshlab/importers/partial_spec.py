@@ -1,6 +1,7 @@
 """Partial specs, which hold only the fields that a source document specifies.
 
-Every importer returns a `PartialSpec`. `merge` combines several, and `defaults.complete` builds a topology.
+Every importer returns a `PartialSpec`. `merge` combines several, and `defaults.complete` builds a topology. A
+gap is a "field: reason" note that tells the user about an assumed or conflicting value.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ from meshlab.model.units import humanize_bytes
 _LIST_FIELDS = ("machines", "voters", "members", "targets", "other_addresses")
 """Fields whose items are combined across documents."""
 _VALUES_PER_MACHINE = 100
-"""A machine's share of the limit on a spec's values. With its gaps, it uses a similar share of the size limit."""
+"""The approximate number of YAML values per machine, used to derive a machine limit from the parser's limit.
+
+A machine with its gaps takes a similar fraction of the file size limit.
+"""
 
 
 @dataclass(frozen=True)
@@ -102,8 +106,10 @@ class PartialSpec:
 
     @cached_property
     def _by_kind(self) -> dict[type[Component], tuple[PartialComponent, ...]]:
-        kinds = dict.fromkeys(part.kind for part in self.parts)
-        return {kind: tuple(part for part in self.parts if part.kind is kind) for kind in kinds}
+        kinds = dict.fromkeys(component.kind for component in self.parts)
+        return {
+            kind: tuple(component for component in self.parts if component.kind is kind) for kind in kinds
+        }
 
     def find_first(self, kind: type[Component]) -> PartialComponent | None:
         """Return the first component of a type, or None."""
@@ -128,32 +134,34 @@ def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
         merged, document = _with_cni(merged, document), _with_cni(document, merged)
         pairs = match_machines(merged.find_all(Machine), document.find_all(Machine))
         old_renames, new_renames = _choose_names(pairs)
-        before = _rename_machines(_mark_inferred_sites(merged, pairs), old_renames)
+        previous = _rename_machines(_mark_inferred_sites(merged, pairs), old_renames)
         document = _rename_machines(
             _mark_inferred_sites(document, [(second, first) for first, second in pairs]), new_renames
         )
         merged = PartialSpec(
-            merge_duplicates((*before.parts, *document.parts)),
-            {**document.versions, **before.versions},
-            {**document.networks, **before.networks},
-            {**document.settings, **before.settings},
-            before.absent | document.absent,
-            tuple(dict.fromkeys((*before.drawn, *document.drawn))),
-            tuple(dict.fromkeys((*before.left_out, *document.left_out))),
-            (*before.questions, *document.questions),
-            {**document.places, **before.places},
+            merge_duplicates((*previous.parts, *document.parts)),
+            {**document.versions, **previous.versions},
+            {**document.networks, **previous.networks},
+            {**document.settings, **previous.settings},
+            previous.absent | document.absent,
+            tuple(dict.fromkeys((*previous.drawn, *document.drawn))),
+            tuple(dict.fromkeys((*previous.left_out, *document.left_out))),
+            (*previous.questions, *document.questions),
+            {**document.places, **previous.places},
             tuple(
-                dict.fromkeys((*before.doubts, *document.doubts, *_find_cluster_conflicts(before, document)))
+                dict.fromkeys(
+                    (*previous.doubts, *document.doubts, *_find_cluster_conflicts(previous, document))
+                )
             ),
-            before.name or document.name,
-            tuple(dict.fromkeys((*before.ranges, *document.ranges))),
-            (*before.classes, *document.classes),
-            before.sketch or document.sketch,
-            before.machine_configs or document.machine_configs,
-            before.running or document.running,
+            previous.name or document.name,
+            tuple(dict.fromkeys((*previous.ranges, *document.ranges))),
+            (*previous.classes, *document.classes),
+            previous.sketch or document.sketch,
+            previous.machine_configs or document.machine_configs,
+            previous.running or document.running,
         )
-    present = {part.kind for part in merged.parts}
-    return replace(merged, absent=merged.absent - present)
+    present_kinds = {component.kind for component in merged.parts}
+    return replace(merged, absent=merged.absent - present_kinds)
 
 
 def _with_cni(document: PartialSpec, other: PartialSpec) -> PartialSpec:
@@ -169,9 +177,9 @@ def _with_cni(document: PartialSpec, other: PartialSpec) -> PartialSpec:
 def merge_duplicates(parts: Iterable[PartialComponent]) -> tuple[PartialComponent, ...]:
     """Merge components that have the same type and name."""
     merged: dict[tuple[type[Component], str], PartialComponent] = {}
-    for part in parts:
-        key = part.kind, part.name
-        merged[key] = _merge_components(merged[key], part) if key in merged else part
+    for component in parts:
+        key = component.kind, component.name
+        merged[key] = _merge_components(merged[key], component) if key in merged else component
     return tuple(merged.values())
 
 
@@ -198,44 +206,50 @@ def _choose_names(
     pairs: list[tuple[PartialComponent, PartialComponent]],
 ) -> tuple[dict[str, str], dict[str, str]]:
     """Return the machine renames for each document, preferring the first name that was not generated."""
-    known: dict[str, str] = {}
-    new: dict[str, str] = {}
+    first_renames: dict[str, str] = {}
+    second_renames: dict[str, str] = {}
     for first, second in pairs:
         name = second.name if second.named and not first.named else first.name
         if first.name != name:
-            known[first.name] = name
+            first_renames[first.name] = name
         if second.name != name:
-            new[second.name] = name
-    return known, new
+            second_renames[second.name] = name
+    return first_renames, second_renames
 
 
 def match_machines(
     known: tuple[PartialComponent, ...], new: tuple[PartialComponent, ...]
 ) -> list[tuple[PartialComponent, PartialComponent]]:
     """Pair the machines of two documents by name, id or address, then pair unnamed ones by compatibility."""
-    owner: dict[tuple[str, str], PartialComponent] = {}
-    for part in known:
-        for key in _identity_keys(part):
-            owner.setdefault(key, part)
+    machine_by_key: dict[tuple[str, str], PartialComponent] = {}
+    for component in known:
+        for key in _identity_keys(component):
+            machine_by_key.setdefault(key, component)
     pairs: list[tuple[PartialComponent, PartialComponent]] = []
-    matched: set[str] = set()
+    matched_names: set[str] = set()
     unmatched = list(new)
     for kinds in ({"hostname", "uuid", "instance"}, {"address"}):
-        for part in tuple(unmatched):
-            keys = (key for key in _identity_keys(part) if key[0] in kinds and key in owner)
-            if match := next((owner[key] for key in keys if owner[key].name not in matched), None):
-                matched.add(match.name)
-                unmatched.remove(part)
-                pairs.append((match, part))
-    free = [part for part in known if part.name not in matched]
-    unnamed = [part for part in free if not part.named]
-    for part in unmatched:
-        fitting = (other for other in (unnamed if part.named else free) if are_compatible(other, part))
-        if match := next(fitting, None):
-            free.remove(match)
-            if match in unnamed:
-                unnamed.remove(match)
-            pairs.append((match, part))
+        for component in tuple(unmatched):
+            keys = (key for key in _identity_keys(component) if key[0] in kinds and key in machine_by_key)
+            if match := next(
+                (machine_by_key[key] for key in keys if machine_by_key[key].name not in matched_names), None
+            ):
+                matched_names.add(match.name)
+                unmatched.remove(component)
+                pairs.append((match, component))
+    unpaired_machines = [component for component in known if component.name not in matched_names]
+    unnamed_machines = [component for component in unpaired_machines if not component.named]
+    for component in unmatched:
+        candidates = (
+            other
+            for other in (unnamed_machines if component.named else unpaired_machines)
+            if are_compatible(other, component)
+        )
+        if match := next(candidates, None):
+            unpaired_machines.remove(match)
+            if match in unnamed_machines:
+                unnamed_machines.remove(match)
+            pairs.append((match, component))
     return pairs
 
 
@@ -254,8 +268,8 @@ def are_compatible(machine: PartialComponent, other: PartialComponent) -> bool:
     ids_conflict = any(
         other.ids.get(kind, name).lower() != name.lower() for kind, name in machine.ids.items()
     )
-    guessed = _guessed_fields(machine) | _guessed_fields(other)
-    compared_fields = {"role", "zone", "instance_type", "address"} - guessed
+    guessed_fields = _guessed_fields(machine) | _guessed_fields(other)
+    compared_fields = {"role", "zone", "instance_type", "address"} - guessed_fields
     return not ids_conflict and all(
         other.get(key, machine.get(key)) == machine.get(key, other.get(key)) for key in compared_fields
     )
@@ -266,7 +280,7 @@ def _rename_machines(document: PartialSpec, names: Mapping[str, str]) -> Partial
         return document
     return replace(
         document,
-        parts=tuple(_apply_renames(part, names) for part in document.parts),
+        parts=tuple(_apply_renames(component, names) for component in document.parts),
         drawn=tuple(
             replace(
                 edge, source=names.get(edge.source, edge.source), target=names.get(edge.target, edge.target)
@@ -288,8 +302,8 @@ def _apply_renames(part: PartialComponent, names: Mapping[str, str]) -> PartialC
 def _merge_components(first: PartialComponent, second: PartialComponent) -> PartialComponent:
     """Merge two descriptions of a component. The first wins unless its value is a guess."""
     values = {**second.said, **first.said}
-    guessed = _guessed_fields(first)
-    certain = second.said.keys() - _guessed_fields(second)
+    guessed_fields = _guessed_fields(first)
+    certain_fields = second.said.keys() - _guessed_fields(second)
     disagreements = []
     metadata = node_metadata(first, second) if "observed" in values else {}
     values |= metadata
@@ -300,15 +314,15 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
             values[key] = first_value if "replicas" in first.said else second_value
         elif key == "labels":
             values[key] = tuple(sorted(dict((*second_value, *first_value)).items()))
-        elif key == "memory" and (hidden := _kernel_memory(first, second)) is not None:
-            values["reserved_memory"] += hidden
+        elif key == "memory" and (kernel_overhead := _kernel_memory(first, second)) is not None:
+            values["reserved_memory"] += kernel_overhead
         elif key in _LIST_FIELDS:
             values[key] = tuple(dict.fromkeys((*first_value, *second_value)))
-        elif key in guessed and key in certain:
+        elif key in guessed_fields and key in certain_fields:
             values[key] = second_value
         elif (
             first_value != second_value
-            and key in certain
+            and key in certain_fields
             and not (
                 key == "address"
                 and (
@@ -323,20 +337,20 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
         values.pop("zone", None)  # the zone belongs to the other site
     if values.get("address") in values.get("other_addresses", ()):
         values["other_addresses"] = tuple(a for a in values["other_addresses"] if a != values["address"])
-    named = first.named or second.named
-    unresolved = [*_unresolved_gaps(first, certain), *_unresolved_gaps(second, first.said.keys())]
-    gaps = [gap for gap in unresolved if not (named and gap.startswith("name:"))] + disagreements
+    has_explicit_name = first.named or second.named
+    unresolved = [*_unresolved_gaps(first, certain_fields), *_unresolved_gaps(second, first.said.keys())]
+    gaps = [gap for gap in unresolved if not (has_explicit_name and gap.startswith("name:"))] + disagreements
     places = {
         key: second.locate(key)
         for key in values
-        if key not in first.said or (key in guessed and key in certain)
+        if key not in first.said or (key in guessed_fields and key in certain_fields)
     }
     return replace(
         first,
         said=values,
         doubts=tuple(dict.fromkeys(gaps)),
         ids={**second.ids, **first.ids},
-        named=named,
+        named=has_explicit_name,
         places={**first.places, **places},
     )
 
@@ -346,12 +360,12 @@ def node_metadata(first: PartialComponent, second: PartialComponent) -> dict[str
     labels = dict((*second.get("labels", ()), *first.get("labels", ())))
     taints = tuple(dict.fromkeys((*first.get("taints", ()), *second.get("taints", ()))))
     configured: set[str] = set()
-    for part in (second, first):
-        observed = part.get("observed", ())
-        configured_labels = desired_labels(part.get("labels", ()), observed)
+    for component in (second, first):
+        observed = component.get("observed", ())
+        configured_labels = desired_labels(component.get("labels", ()), observed)
         labels.update(configured_labels)
         configured.update(
-            build_observed_markers(configured_labels, desired_taints(part.get("taints", ()), observed))
+            build_observed_markers(configured_labels, desired_taints(component.get("taints", ()), observed))
         )
     merged = tuple(sorted(labels.items()))
     observed = tuple(marker for marker in build_observed_markers(merged, taints) if marker not in configured)
@@ -361,10 +375,10 @@ def node_metadata(first: PartialComponent, second: PartialComponent) -> dict[str
 def _kernel_memory(first: PartialComponent, second: PartialComponent) -> float | None:
     """Return how much of the first part's memory the kubelet does not see, or None if the two sizes conflict."""
     installed, node = (second, first) if "reserved_memory" in first.said else (first, second)
-    hidden: float = installed.get("memory") - node.get("memory")
-    if "reserved_memory" not in node.said or not 0 <= hidden < 0.1 * node.get("memory"):
+    kernel_overhead: float = installed.get("memory") - node.get("memory")
+    if "reserved_memory" not in node.said or not 0 <= kernel_overhead < 0.1 * node.get("memory"):
         return None
-    return hidden if installed is first else 0.0
+    return kernel_overhead if installed is first else 0.0
 
 
 def _guessed_fields(part: PartialComponent) -> set[str]:
@@ -394,12 +408,12 @@ def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str
                 conflicts.append(
                     _describe_conflict(key, first_values[key], places[0], second_values[key], places[1])
                 )
-    for without, having in ((first, second), (second, first)):
-        for kind in sorted(without.absent, key=lambda kind: kind.kind):
-            if part := having.find_first(kind):
-                location = without.places.get(kind.kind, "one document")
+    for disabling_spec, other_spec in ((first, second), (second, first)):
+        for kind in sorted(disabling_spec.absent, key=lambda kind: kind.kind):
+            if component := other_spec.find_first(kind):
+                location = disabling_spec.places.get(kind.kind, "one document")
                 conflicts.append(
-                    f"{kind.kind}: disabled in {location} but present in {part.where or 'another'}; keeping it"
+                    f"{kind.kind}: disabled in {location} but present in {component.where or 'another'}; keeping it"
                 )
     return conflicts
 

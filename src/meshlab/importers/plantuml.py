@@ -48,8 +48,8 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
 
     Raise `InputError` if the diagram type is unsupported or no statement can be parsed.
     """
-    if other := _UNSUPPORTED_DIAGRAM.search(text):
-        line = first_line + text.count("\n", 0, other.start())
+    if unsupported := _UNSUPPORTED_DIAGRAM.search(text):
+        line = first_line + text.count("\n", 0, unsupported.start())
         raise InputError.single(
             file, "the PlantUML diagram shows no machines", "draw a deployment diagram", line
         )
@@ -59,17 +59,17 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
 def _iter_statements(text: str, first: int) -> Iterator[tuple[int, str]]:
     """Yield each statement with its line number, skipping comments, notes and styles."""
     text = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), text)
-    inside = False
-    for number, line in enumerate(text.split("\n"), first):
+    in_skipped_block = False
+    for line_number, line in enumerate(text.split("\n"), first):
         line = line.strip()
-        if inside:
-            inside = not _BLOCK_END.match(line)
+        if in_skipped_block:
+            in_skipped_block = not _BLOCK_END.match(line)
         elif (block := _BLOCK_START.match(line)) and (
             line.endswith("{") or line == block[0] or _is_multiline_note(line)
         ):
-            inside = True
+            in_skipped_block = True
         elif line and not line.startswith("'"):
-            yield number, line[:4_000]
+            yield line_number, line[:4_000]
 
 
 def _is_multiline_note(line: str) -> bool:
@@ -115,8 +115,8 @@ class _PlantUmlParser:
 
     def add_box(self, match: re.Match[str], label: str, line: int) -> None:
         name = match["name"] or ""
-        other = match["as"] or ""
-        id_, title = (name, other) if other[:1] in '"[' and other else (other or name, name)
+        alias = match["as"] or ""
+        id_, title = (name, alias) if alias[:1] in '"[' and alias else (alias or name, name)
         kind = match["kind"] or ""
         stereotype = "\n".join(re.findall(r"<<\s*([^$>]{1,60}?)\s*>>", match["rest"] or ""))
         full_label = "\n".join(filter(None, (label or _strip_markup(title), stereotype)))
@@ -154,14 +154,16 @@ class _PlantUmlParser:
 
     def add_arrow(self, match: re.Match[str], line: int) -> None:
         ends = [_parse_id(match["a"]), _parse_id(match["b"])]
-        for end, written in zip(ends, (match["a"], match["b"]), strict=True):
+        for end, raw_name in zip(ends, (match["a"], match["b"]), strict=True):
             if end not in self.boxes:
-                self.add(end, _strip_markup(written), line)
-        left = match["arrow"][:1] == "<"
-        right = match["arrow"][-1:] == ">"
-        a, b = reversed(ends) if left and not right else ends
+                self.add(end, _strip_markup(raw_name), line)
+        points_left = match["arrow"][:1] == "<"
+        points_right = match["arrow"][-1:] == ">"
+        source, target = reversed(ends) if points_left and not points_right else ends
         label = _strip_markup("\n".join(filter(None, (match["label"], match["one"], match["other"]))))
-        self.edges.append(Edge(a, b, label, left and right, "." in match["arrow"], line))
+        self.edges.append(
+            Edge(source, target, label, points_left and points_right, "." in match["arrow"], line)
+        )
 
 
 def _parse_id(name: str) -> str:

@@ -114,19 +114,21 @@ def import_design(
     """
     if path is not None:
         files = (path, *files)
-    sources = _SourceReader(said_as or {}, base)
-    read = sources.read(files)
-    _require_single_cluster(read)
-    for file, partial in read.items():
+    reader = _SourceReader(said_as or {}, base)
+    specs_by_file = reader.read(files)
+    _require_single_cluster(specs_by_file)
+    for file, partial in specs_by_file.items():
         check_machine_limit([len(partial.find_all(Machine))], file)
-    stated = merge([*beside, *(partial for partial in read.values() if partial != PartialSpec())])
-    if sources.base is not None:
-        before = Imported.from_topology(sources.base).gaps
-        imported = Imported.from_topology(extend_topology(sources.base, stated))
-        return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(before), key=str)))
-    if not stated.find_all(Machine):
+    partial_spec = merge(
+        [*beside, *(partial for partial in specs_by_file.values() if partial != PartialSpec())]
+    )
+    if reader.base is not None:
+        existing_gaps = Imported.from_topology(reader.base).gaps
+        imported = Imported.from_topology(extend_topology(reader.base, partial_spec))
+        return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(existing_gaps), key=str)))
+    if not partial_spec.find_all(Machine):
         skipped = (
-            describe_unrendered(sources.releases) if sources.releases else "; ".join(stated.left_out[:3])
+            describe_unrendered(reader.releases) if reader.releases else "; ".join(partial_spec.left_out[:3])
         )
         raise InputError.single(
             str(next(iter(files), "--live")),
@@ -135,26 +137,29 @@ def import_design(
             f"or {CLUSTER_HINT}",
         )
     origin = ", ".join(str(file) for file in files)
-    check_machine_limit([len(stated.find_all(Machine))], origin or "--live")
+    check_machine_limit([len(partial_spec.find_all(Machine))], origin or "--live")
     topology = build_valid_topology(
-        stated, stated.name or _derive_cluster_name(Path(next(iter(files), "")).stem), origin
+        partial_spec, partial_spec.name or _derive_cluster_name(Path(next(iter(files), "")).stem), origin
     )
-    return Imported.from_topology(topology, stated.questions)
+    return Imported.from_topology(topology, partial_spec.questions)
 
 
 def _require_single_cluster(read: Mapping[str, PartialSpec]) -> None:
     """Reject files that define control planes under different cluster names."""
-    named = {
+    file_by_cluster = {
         partial.name: file
         for file, partial in read.items()
-        if partial.name and any(part.get("role") == "control-plane" for part in partial.find_all(Machine))
+        if partial.name
+        and any(machine.get("role") == "control-plane" for machine in partial.find_all(Machine))
     }
-    if len(named) > 1:
-        root = os.path.commonpath([Path(file).absolute().parent for file in named.values()])
-        clusters = ", ".join(f"{name} ({os.path.relpath(file, root)})" for name, file in named.items())
+    if len(file_by_cluster) > 1:
+        root = os.path.commonpath([Path(file).absolute().parent for file in file_by_cluster.values()])
+        clusters = ", ".join(
+            f"{name} ({os.path.relpath(file, root)})" for name, file in file_by_cluster.items()
+        )
         raise InputError.single(
             next(iter(read)),
-            f"the files describe {len(named)} clusters: {clusters}",
+            f"the files describe {len(file_by_cluster)} clusters: {clusters}",
             "import each separately",
         )
 
@@ -164,11 +169,11 @@ def notation_of(file: str | Path) -> str:
     if is_snapshot_source(file):
         return "an archive, such as a snapshot or a support bundle"
     text = read_text(file, JSON_LIMITS)
-    detected = _select_importer(str(file), text)
+    matching_importer = _select_importer(str(file), text)
     return (
         ""
-        if is_spec(text) or (isinstance(detected, DiagramImporter) and not is_drawing(text))
-        else detected.name
+        if is_spec(text) or (isinstance(matching_importer, DiagramImporter) and not is_drawing(text))
+        else matching_importer.name
     )
 
 
@@ -199,21 +204,23 @@ class _SourceReader:
         """For each folder, the text of the talconfig, topf and Omni template files in it."""
 
     def read(self, files: Sequence[str | Path]) -> dict[str, PartialSpec]:
-        source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VAR_FILE_SUFFIXES)))
-        captures = [file for file in map(str, files) if is_snapshot_source(file)]
+        terraform_source = TerraformSource(
+            tuple(str(file) for file in files if str(file).endswith(VAR_FILE_SUFFIXES))
+        )
+        snapshot_paths = [file for file in map(str, files) if is_snapshot_source(file)]
         name = ""
         for file in map(str, files):
-            if file in captures:
-                if file == captures[0]:
-                    name = self._read_captures(captures)
+            if file in snapshot_paths:
+                if file == snapshot_paths[0]:
+                    name = self._read_captures(snapshot_paths)
             elif folder := find_module_folder(file):
                 if str(folder) not in self.stated:
-                    self.stated[str(folder)] = source.read_folder(folder)
+                    self.stated[str(folder)] = terraform_source.read_folder(folder)
             elif os.path.isdir(file):  # noqa: PTH112 - never raises
                 self._read_folder(file)
             elif file.lower().endswith(SUFFIXES):
                 self.stated[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
-            elif file not in source.values:
+            elif file not in terraform_source.values:
                 self._read_file(file, _read_normalized_text(file), alone=len(files) == 1)
         if self._exports:
             self._read_kubernetes_objects(name)
@@ -244,21 +251,23 @@ class _SourceReader:
             ]
         snapshot = snapshot_from_exports(self._exports, name)
         self.releases = find_unrendered(snapshot)
-        stated = import_snapshot(snapshot)
+        partial_spec = import_snapshot(snapshot)
         # A repository is still worth importing for its machines. A release that was named on its own is not.
         if (
             self.releases
             and not self._folder_exports
-            and not (stated.find_all(Application) or stated.find_all(Workload))
+            and not (partial_spec.find_all(Application) or partial_spec.find_all(Workload))
         ):
             raise unrendered_error(self.releases)
-        self.stated[self._exports[0].file] = stated
+        self.stated[self._exports[0].file] = partial_spec
 
     def _read_cluster_definitions(self) -> None:
         """Read the cluster definitions that were found in folders, unless another input lists the machines."""
-        needed = self.base is None and not any(partial.find_all(Machine) for partial in self.stated.values())
+        needs_machines = self.base is None and not any(
+            partial.find_all(Machine) for partial in self.stated.values()
+        )
         for folder, texts in self._definitions.items():
-            if needed:
+            if needs_machines:
                 self.stated |= _read_single_cluster(folder, texts)
                 continue
             for file in texts:
@@ -277,9 +286,9 @@ class _SourceReader:
             self.stated[file] = import_text(text, file, self.said_as)
 
     def _read_folder(self, folder: str) -> None:
-        skipped: dict[str, list[str]] = {}
+        skipped_by_reason: dict[str, list[str]] = {}
         unreadable = []
-        before = len(self.stated)
+        initial_count = len(self.stated)
         for file in list(manifest_files(folder)):
             try:
                 reason = self._read_folder_file(file, folder)
@@ -287,12 +296,12 @@ class _SourceReader:
                 reason = "; ".join(filter(None, (error.problems[0].message, error.problems[0].hint)))
                 unreadable.append(os.path.relpath(file, folder))
             if reason:
-                skipped.setdefault(reason, []).append(os.path.relpath(file, folder))
+                skipped_by_reason.setdefault(reason, []).append(os.path.relpath(file, folder))
         notes = tuple(
             f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {reason_text}"
-            for reason_text, names in skipped.items()
+            for reason_text, names in skipped_by_reason.items()
         )
-        if len(self.stated) == before and folder not in self._definitions:
+        if len(self.stated) == initial_count and folder not in self._definitions:
             message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
             raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
         gap = f"{WORKLOADS}: files that may define pods could not be read ({join_truncated(unreadable, 3)})"
@@ -301,24 +310,24 @@ class _SourceReader:
     def _read_folder_file(self, file: str, folder: str) -> str:
         """Read one file of a folder, and return the reason if it is skipped."""
         text = _read_normalized_text(file)
-        detected = _select_importer(file, text)
+        matching_importer = _select_importer(file, text)
         if Path(file).name in KUSTOMIZATION_FILES and "kustomize.toolkit.fluxcd.io/" not in text:
             export = Export(file, [kustomization_record(text, file, folder)])
-        elif isinstance(detected, Kubectl):
+        elif isinstance(matching_importer, Kubectl):
             export = parse_intact_export(text, file)
         elif is_helm_values(file, text):
             return f"the file looks like Helm values; {HELM_HINT}"
-        elif isinstance(detected, OmniClasses):
+        elif isinstance(matching_importer, OmniClasses):
             self._read_file(file, text)
             return ""
-        elif isinstance(detected, Talconfig | Topf | OmniTemplate):
+        elif isinstance(matching_importer, Talconfig | Topf | OmniTemplate):
             self._definitions.setdefault(folder, {})[file] = text
             return ""
         else:
             return (
                 "not a manifest"
-                if isinstance(detected, DiagramImporter)
-                else f"{detected.name}; name the file to import it"
+                if isinstance(matching_importer, DiagramImporter)
+                else f"{matching_importer.name}; name the file to import it"
             )
         self._add(export)
         self._folder_exports.append(export)
@@ -327,18 +336,20 @@ class _SourceReader:
 
 def _read_single_cluster(folder: str, texts: Mapping[str, str]) -> dict[str, PartialSpec]:
     """Read the cluster definitions of a repository. Files of one name in one directory describe the same cluster."""
-    read: dict[str, PartialSpec] = {}
+    specs_by_file: dict[str, PartialSpec] = {}
     errors = []
     for file, text in texts.items():
         try:
-            read[file] = import_text(text, file)
+            specs_by_file[file] = import_text(text, file)
         except InputError as error:
             errors.append(error)
-            read[file] = PartialSpec(
+            specs_by_file[file] = PartialSpec(
                 left_out=(f"{os.path.relpath(file, folder)}: {error.problems[0].message}",)
             )
     clusters = {
-        (partial.name, Path(file).parent): file for file, partial in read.items() if partial.find_all(Machine)
+        (partial.name, Path(file).parent): file
+        for file, partial in specs_by_file.items()
+        if partial.find_all(Machine)
     }
     if errors and not clusters:
         raise errors[0]
@@ -349,7 +360,7 @@ def _read_single_cluster(folder: str, texts: Mapping[str, str]) -> dict[str, Par
         example = f"meshlab import {next(iter(clusters.values()))} FOLDER"
         hint = f"name one of these files and the folder with its manifests: `{example}`"
         raise InputError.single(folder, f"defines {len(clusters)} clusters: {join_truncated(names)}", hint)
-    return read
+    return specs_by_file
 
 
 def _read_normalized_text(file: str) -> str:
@@ -362,20 +373,20 @@ def import_text(text: str, file: str, said_as: Mapping[str, str] | None = None) 
         raise InputError.single(
             file, "the file looks like Helm values, which cannot be imported", HELM_HINT, 1
         )
-    detected = _select_importer(file, text)
-    if isinstance(detected, OmniTemplate) and OmniClasses().recognises(file, text):
-        return merge(reader.read(text, file, {}) for reader in (detected, OmniClasses()))
-    if isinstance(detected, DiagramImporter):
+    matching_importer = _select_importer(file, text)
+    if isinstance(matching_importer, OmniTemplate) and OmniClasses().recognises(file, text):
+        return merge(reader.read(text, file, {}) for reader in (matching_importer, OmniClasses()))
+    if isinstance(matching_importer, DiagramImporter):
         description, hint = ("", "") if is_documentation(file, text) else guess_format(text)
         if description:
-            known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
+            known_formats = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
             if hint != CLUSTER_HINT:
-                hint = "; ".join(filter(None, (hint, known)))
+                hint = "; ".join(filter(None, (hint, known_formats)))
             message = f"the file looks like {description}, which cannot be imported"
             raise InputError.single(file, message, hint, 1)
         if len(text) > DIAGRAM_LIMITS.with_env_overrides().size:
             raise make_limit_error(file, "is too large to import as a diagram", "size")
-    return detected.read(text, file, said_as or {})
+    return matching_importer.read(text, file, said_as or {})
 
 
 def _derive_cluster_name(stem: str) -> str:

@@ -30,10 +30,10 @@ def build_flowchart(topology: Topology) -> Flowchart:
         label = f"{hosted} Omni\n({topology.orchestrator.endpoint})".replace("\n()", "")
         nodes.append(Node(topology.orchestrator.name, label))
     if topology.overlay:
-        claim = (
+        overlay_label = (
             f"/{topology.overlay.claimed_prefix} overlay" if topology.overlay.claimed_prefix else "overlay"
         )
-        nodes.append(Node(topology.overlay.name, f"KubeSpan {claim} (WireGuard)"))
+        nodes.append(Node(topology.overlay.name, f"KubeSpan {overlay_label} (WireGuard)"))
     if topology.discovery:
         nodes.append(Node(topology.discovery.name, f"Discovery service\n({topology.discovery.endpoint})"))
     subgraphs = [Subgraph(site.name, _site_label(site)) for site in topology.sites]
@@ -52,14 +52,14 @@ def build_flowchart(topology: Topology) -> Flowchart:
 
 
 def _edges(topology: Topology, nodes: list[Node], subgraphs: list[Subgraph]) -> list[Edge]:
-    shown = {n.id for n in nodes} | {s.id for s in subgraphs}
+    visible_ids = {n.id for n in nodes} | {s.id for s in subgraphs}
     edges = [
         Edge(edge.source, edge.target, edge.label, edge.both)
         for edge in topology.drawn
-        if {edge.source, edge.target} <= shown
+        if {edge.source, edge.target} <= visible_ids
     ]
     for link in topology.links:
-        if link.a != link.b and {link.a, link.b} <= shown:
+        if link.a != link.b and {link.a, link.b} <= visible_ids:
             edges.append(
                 Edge(link.a, link.b, f"link {link.latency.quantile(0.5) * 1000:.4g} ms", dotted=True)
             )

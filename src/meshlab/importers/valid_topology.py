@@ -21,9 +21,9 @@ def build_valid_topology(stated: PartialSpec, name: str, origin: str) -> Topolog
     """Complete a partial spec. Invalid cluster-wide settings become gaps; other errors raise `InputError`."""
     topology = complete(stated, name, origin)
     errors = find_spec_violations(topology)
-    cleaned = _drop_invalid_settings(stated, errors)
-    if cleaned != stated:
-        topology = complete(cleaned, name, origin)
+    cleaned_spec = _drop_invalid_settings(stated, errors)
+    if cleaned_spec != stated:
+        topology = complete(cleaned_spec, name, origin)
         errors = find_spec_violations(topology)
     if errors:
         messages = "; ".join(error.message for error in errors[:5])
@@ -40,21 +40,25 @@ def _drop_invalid_settings(stated: PartialSpec, errors: Iterable[SpecViolation])
             str(error.path[1]).replace("-", "_") if error.path[:1] == ("networks",) and error.path[1:] else ""
         )
         if key in stated.networks:
-            rest = {other: value for other, value in stated.networks.items() if other != key}
+            remaining_values = {other: value for other, value in stated.networks.items() if other != key}
             gap = _describe_invalid_value(
                 key, stated.places.get(key, "the design"), stated.networks[key], error
             )
-            stated = replace(stated, networks=rest, doubts=(*stated.doubts, gap))
+            stated = replace(stated, networks=remaining_values, doubts=(*stated.doubts, gap))
         elif error.path[:1] == ("raft-groups",):
-            stated = replace(stated, parts=tuple(_drop_raft_settings(part, error) for part in stated.parts))
+            stated = replace(
+                stated, parts=tuple(_drop_raft_settings(component, error) for component in stated.parts)
+            )
     return stated
 
 
 def _drop_raft_settings(part: PartialComponent, error: SpecViolation) -> PartialComponent:
     if part.kind is not RaftGroup or not _RAFT_SETTINGS & part.said.keys():
         return part
-    rest = {key: value for key, value in part.said.items() if key not in _RAFT_SETTINGS}
-    return replace(part, said=rest, doubts=(*part.doubts, f"election: {part.where}: {error.message}"))
+    remaining_values = {key: value for key, value in part.said.items() if key not in _RAFT_SETTINGS}
+    return replace(
+        part, said=remaining_values, doubts=(*part.doubts, f"election: {part.where}: {error.message}")
+    )
 
 
 def _describe_invalid_value(key: str, place: str, value: Any, error: SpecViolation) -> str:

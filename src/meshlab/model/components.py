@@ -30,13 +30,17 @@ class Reliability:
     @property
     def unavailability(self) -> float:
         """Steady-state share of time down: rate x mean repair / (1 + rate x mean repair)."""
-        load = self.rate * self.repair.mean
-        return load / (1 + load)
+        downtime_ratio = self.rate * self.repair.mean
+        return downtime_ratio / (1 + downtime_ratio)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Component:
-    """Base class for the named parts of a cluster. `gaps` lists assumed values; `source` cites the numbers."""
+    """Base class for the named parts of a cluster.
+
+    Each entry of `gaps` records a value that an import had to assume, as "field: reason". `source` says where
+    the component's numbers come from.
+    """
 
     kind: ClassVar[str] = "component"
     name: str
@@ -153,8 +157,8 @@ class Machine(Component):
     @property
     def fsync(self) -> Distribution:
         """The fsync duration of the system disk, in seconds."""
-        system = [disk for disk in self.disks if disk.system] or list(self.disks)
-        return system[0].fsync if system else Distribution.lognormal(0.0007, 0.33)
+        system_disks = [disk for disk in self.disks if disk.system] or list(self.disks)
+        return system_disks[0].fsync if system_disks else Distribution.lognormal(0.0007, 0.33)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -344,8 +348,12 @@ class Workload(Component):
     @property
     def requests(self) -> dict[str, float]:
         """One pod's request for each allocatable resource, in cores and bytes."""
-        usual = {"cores": self.cores, "memory": self.memory, "ephemeral-storage": self.ephemeral_storage}
-        return usual | {"pods": 1.0} | dict(self.extended_resources)
+        standard_requests = {
+            "cores": self.cores,
+            "memory": self.memory,
+            "ephemeral-storage": self.ephemeral_storage,
+        }
+        return standard_requests | {"pods": 1.0} | dict(self.extended_resources)
 
     @property
     def claims(self) -> tuple[Volume, ...]:
@@ -457,7 +465,7 @@ class Firewall(Component):
 
 @dataclass(frozen=True)
 class DrawnEdge:
-    """An arrow from an imported diagram, kept for the design review."""
+    """An arrow from an imported diagram, kept for the design review. `both` means that it is bidirectional."""
 
     source: str
     target: str

@@ -165,16 +165,16 @@ def format_selector(selector: Mapping[str, Any]) -> str:
         "Gt": "{}>{}",
         "Lt": "{}<{}",
     }
-    parts = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
+    requirements = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
     for expression in (*(selector.get("matchExpressions") or ()), *(selector.get("matchFields") or ())):
         if expression.get("operator") not in templates:
             raise ValueError(f"unknown selector operator {expression.get('operator')!r}")
-        parts.append(
+        requirements.append(
             templates[expression["operator"]].format(
                 expression.get("key", ""), ", ".join(map(str, expression.get("values") or ()))
             )
         )
-    return ", ".join(parts) or "*"
+    return ", ".join(requirements) or "*"
 
 
 @lru_cache(maxsize=1024)
@@ -190,6 +190,8 @@ def tolerates(tolerations: Iterable[str], taint: str) -> bool:
     """Return whether a toleration matches the taint. An omitted value or effect, or the key ``*``, matches any."""
     key, value, effect = parse_taint(taint)
     return any(
-        k in ("*", key) and v in (None, value or "") and e in ("", effect)
-        for k, v, e in map(parse_taint, tolerations)
+        tolerated_key in ("*", key)
+        and tolerated_value in (None, value or "")
+        and tolerated_effect in ("", effect)
+        for tolerated_key, tolerated_value, tolerated_effect in map(parse_taint, tolerations)
     )

@@ -49,14 +49,14 @@ def install_command(extra: str) -> str:
     from importlib import metadata
 
     try:
-        installed = metadata.distribution("meshlab")
+        distribution = metadata.distribution("meshlab")
     except metadata.PackageNotFoundError:
         return f"pip install '/path/to/meshlab[{extra}]'"
-    pip = ["uv", "pip"] if (installed.read_text("INSTALLER") or "").strip() == "uv" else ["pip"]
-    origin = json.loads(installed.read_text("direct_url.json") or "{}")
+    pip = ["uv", "pip"] if (distribution.read_text("INSTALLER") or "").strip() == "uv" else ["pip"]
+    origin = json.loads(distribution.read_text("direct_url.json") or "{}")
     arguments = _build_pip_arguments(extra, origin)
     if not arguments:
-        for requirement in installed.requires or ():
+        for requirement in distribution.requires or ():
             match = _EXTRA_REQUIREMENT_PATTERN.match(requirement)
             if match and match["extra"] == extra:
                 arguments.append(requirement.partition(";")[0].strip())
@@ -66,10 +66,10 @@ def install_command(extra: str) -> str:
 def _build_pip_arguments(extra: str, origin: dict[str, Any]) -> list[str]:
     """Return pip's arguments for the recorded origin; none if it is gone or its URL may hold a credential."""
     url = origin.get("url", "")
-    parts = urlsplit(url)
-    path = Path(unquote(parts.path))
-    may_hold_secret = parts.query or parts.password or parts.username not in (None, "git")
-    if not url or may_hold_secret or (parts.scheme == "file" and not path.exists()):
+    parsed_url = urlsplit(url)
+    path = Path(unquote(parsed_url.path))
+    may_hold_secret = parsed_url.query or parsed_url.password or parsed_url.username not in (None, "git")
+    if not url or may_hold_secret or (parsed_url.scheme == "file" and not path.exists()):
         return []
     if origin.get("dir_info", {}).get("editable"):
         return ["-e", f"{path}[{extra}]"]

@@ -1,9 +1,8 @@
 """Model how Kubernetes evicts and replaces the pods of an unreachable node.
 
-Evicted pods stay Terminating until their kubelet confirms the deletion. A ReplicaSet replaces them anyway, but a
-StatefulSet does not, and an attached volume is not detached. Both wait for the node to return or to be deleted,
-or for
-the ``node.kubernetes.io/out-of-service`` taint (Kubernetes documentation, "Node Shutdowns").
+Evicted pods stay Terminating until their kubelet confirms the deletion. A ReplicaSet replaces them anyway, but
+a StatefulSet does not, and an attached volume is not detached. Both wait for the node to return or to be
+deleted, or for the ``node.kubernetes.io/out-of-service`` taint (Kubernetes documentation, "Node Shutdowns").
 """
 
 from __future__ import annotations
@@ -67,8 +66,10 @@ def initial_placement(topology: Topology) -> Placement:
     """Return the placement before any failure. Machines that can never join the cluster run no pods."""
     from meshlab.model.scheduling import place
 
-    unjoined = [machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)]
-    return place(topology).after_loss(unjoined, drain=True) if unjoined else place(topology)
+    isolated_machines = [
+        machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)
+    ]
+    return place(topology).after_loss(isolated_machines, drain=True) if isolated_machines else place(topology)
 
 
 def required_pods(workload: Workload, replicas: int) -> int:
@@ -88,13 +89,13 @@ class Failover:
     def find_eviction_suspended_nodes(self, unreachable: Collection[str]) -> set[str]:
         """Return the unreachable machines that keep their pods because their zone is in partial disruption."""
         zones = {name: self._topology.machine(name).place for name in unreachable}
-        disrupted = {
+        disrupted_zones = {
             zone
             for zone, count in Counter(zones.values()).items()
             if 2 < count < self._zone_sizes[zone] <= _LARGE_CLUSTER_SIZE
             and count / self._zone_sizes[zone] >= _UNHEALTHY_ZONE_THRESHOLD
         }
-        return {name for name, zone in zones.items() if zone in disrupted}
+        return {name for name, zone in zones.items() if zone in disrupted_zones}
 
     def reschedule(self, unreachable: Collection[str]) -> Placement:
         """Return the placement after all eviction delays, given a working control plane.
@@ -103,16 +104,18 @@ class Failover:
         """
         from meshlab.model.scheduling import Placement
 
-        state = self.initial.scheduler()
-        index = state.cluster.node_index
-        state.open[[index[name] for name in unreachable]] = False
-        tainted = sorted(
-            index[name] for name in set(unreachable) - self.find_eviction_suspended_nodes(unreachable)
+        scheduler = self.initial.scheduler()
+        node_index = scheduler.cluster.node_index
+        scheduler.open[[node_index[name] for name in unreachable]] = False
+        tainted_nodes = sorted(
+            node_index[name] for name in set(unreachable) - self.find_eviction_suspended_nodes(unreachable)
         )
-        evicted = [pod for node in tainted for pod in state.pods[node] if self._replaced[pod[0]]]
-        for pod in evicted:
-            state.remove(pod)
-        return Placement(state, state.run(evicted), {}, self.initial.pending)
+        evicted_pods = [
+            pod for node in tainted_nodes for pod in scheduler.pods[node] if self._replaced[pod[0]]
+        ]
+        for pod in evicted_pods:
+            scheduler.remove(pod)
+        return Placement(scheduler, scheduler.run(evicted_pods), {}, self.initial.pending)
 
 
 def _has_gap(component: Component, key: str) -> bool:
@@ -131,33 +134,50 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         notes.append(
             "The spec has no Kubernetes API service, so the control plane is assumed to be external and never to fail."
         )
-    movable = [workload for workload in topology.applications if not find_failover_blocker(workload)]
-    unsized = {m.name for m in topology.machines if math.isinf(max(map(allocatable(m).__getitem__, _SIZES)))}
-    used = {name for w in movable if unsized for name in unsized.intersection(placement.eligible(w.name))}
-    if used:
+    movable_workloads = [
+        workload for workload in topology.applications if not find_failover_blocker(workload)
+    ]
+    unsized_machines = {
+        machine.name
+        for machine in topology.machines
+        if math.isinf(max(map(allocatable(machine).__getitem__, _SIZES)))
+    }
+    target_nodes = {
+        name
+        for workload in movable_workloads
+        if unsized_machines
+        for name in unsized_machines.intersection(placement.eligible(workload.name))
+    }
+    if target_nodes:
         notes.append(
-            f"The size of {join_truncated(sorted(used))} is unknown: rescheduled pods are assumed to fit there."
+            f"The size of {join_truncated(sorted(target_nodes))} is unknown: rescheduled pods are assumed to fit there."
         )
-    if unstated := [w.name for w in movable if not (w.cores or w.memory)]:
+    if unsized_workloads := [
+        workload.name for workload in movable_workloads if not (workload.cores or workload.memory)
+    ]:
         notes.append(
-            f"No requests are stated for {join_truncated(unstated)}: the pods are assumed to fit on any node."
+            f"No requests are stated for {join_truncated(unsized_workloads)}: the pods are assumed to fit on any node."
         )
-    if mounted := [w.name for w in movable if w.claims]:
+    if names_with_volumes := [workload.name for workload in movable_workloads if workload.claims]:
         notes.append(
-            f"The network volumes of {join_truncated(mounted)} are assumed to need no detach, "
+            f"The network volumes of {join_truncated(names_with_volumes)} are assumed to need no detach, "
             "like NFS. A ReadWriteOnce block "
             "volume stays attached to a failed node; set `volume: zonal` to model that."
         )
-    if unplaced := [w.name for w in topology.applications if w.bound and not w.machines]:
-        notes.append(f"The placement of {join_truncated(unplaced)} is predicted; set `machines` to state it.")
-    assumed = [
+    if unplaced_names := [
+        workload.name for workload in topology.applications if workload.bound and not workload.machines
+    ]:
+        notes.append(
+            f"The placement of {join_truncated(unplaced_names)} is predicted; set `machines` to state it."
+        )
+    assumed_fields = [
         f"{key} of {component.name}"
         for component in topology
         for key in _GAPS.get(component.kind, ())
         if _has_gap(component, key)
     ]
-    if assumed:
-        notes.append(f"Assumed by the import (see `gaps` in the spec): {join_truncated(assumed, 5)}.")
+    if assumed_fields:
+        notes.append(f"Assumed by the import (see `gaps` in the spec): {join_truncated(assumed_fields, 5)}.")
     if placement.pending:
         notes.append(f"Pending even with no failures: {join_truncated(map(str, placement.pending), 3)}.")
     return tuple(notes)

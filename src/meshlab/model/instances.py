@@ -14,7 +14,7 @@ _SIZE_IN_NAME = (
     ("scaleway", r"pop2(?:-h[cm])?-(\d{1,3})c-(\d{1,4})g", GIB),
     ("gcp", r"(?:[a-z]\d[a-z]?-)?custom-(\d{1,3})-(\d{1,8})(?:-ext)?", _MIB),
 )
-"""Types whose names spell out their vCPUs and memory."""
+"""Instance types whose names state their vCPUs and memory, as (provider, name pattern, memory unit in bytes)."""
 
 
 @dataclass(frozen=True)

@@ -19,9 +19,9 @@ NETWORK_PODS = {"cores": 0.1, "memory": 50 * MIB, "pods": 2}
 
 def get_system_overhead(control_plane: bool) -> tuple[float, float]:
     """Return the cores and bytes of memory that a default node reserves or gives to system pods, except CoreDNS."""
-    parts = (
+    overheads = (
         [RESERVED["control-plane"], NETWORK_PODS, STATIC_PODS]
         if control_plane
         else [RESERVED["worker"], NETWORK_PODS]
     )
-    return sum(part["cores"] for part in parts), sum(part["memory"] for part in parts)
+    return sum(overhead["cores"] for overhead in overheads), sum(overhead["memory"] for overhead in overheads)

@@ -1,6 +1,7 @@
-"""How much of a running cluster a spec covers, and therefore what a verdict about the spec can claim.
+"""How much of a running cluster a spec covers, and therefore what an analysis of the spec can conclude.
 
-An import records what it did not read in the `gaps` of the API service, under the keys below.
+A gap is a "key: reason" note about information that an import lacked. Gaps that concern the whole cluster are
+stored in the `gaps` field of the Kubernetes API service, under the keys defined here.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""When each service is available: the definitions shared by the exact model, sampling and the simulators.
+"""The rules for when each service is available, shared by the exact availability model, sampling and the simulators.
 
-The rules are written against `Conditions`. With formulas as values they yield the structure function; with booleans
-they decide one state of the cluster. Every rule is monotone: a further failure never restores a service.
+The rules are written against the abstract `Conditions`. Evaluated with booleans, they decide one state of the
+cluster. Evaluated with symbolic formulas, they yield the structure function: availability as a Boolean function
+of the components' states. Every rule is monotone: a further failure never restores a service.
 """
 
 from __future__ import annotations
@@ -56,8 +57,12 @@ class Conditions(ABC, Generic[T]):
 
     def path(self, a: str, b: str) -> T:
         """The direct network path between two machines works, whether or not they are running."""
-        needed = path_components(self.topology, a, b)
-        return self.any_of(()) if needed is None else self.all_of(map(self.works, needed))
+        required_components = path_components(self.topology, a, b)
+        return (
+            self.any_of(())
+            if required_components is None
+            else self.all_of(map(self.works, required_components))
+        )
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         """The machines of a service; an empty string for a Pending pod. Engines add the scheduler's placement."""
@@ -108,10 +113,10 @@ def network_classes(
 
     `key` separates further machines by name, for example those on different sides of a partition.
     """
-    linked = {end for link in topology.links for end in (link.a, link.b)}
+    link_ends = {end for link in topology.links for end in (link.a, link.b)}
     classes: dict[Hashable, list[Machine]] = {}
     for machine in machines:
-        place = machine.name if machine.name in linked else machine.place
+        place = machine.name if machine.name in link_ends else machine.place
         exposure = machine.nat if topology.overlay else is_publicly_reachable(machine)
         classes.setdefault((place, exposure, key(machine.name) if key else None), []).append(machine)
     return list(classes.values())
@@ -119,14 +124,14 @@ def network_classes(
 
 def raft_available(conditions: Conditions[T], group: RaftGroup) -> T:
     """A running voter reaches enough other running voters for a quorum."""
-    leader = conditions.any_of(_can_lead(conditions, group, voter) for voter in group.voters)
-    return conditions.all_of([_raft_software_works(conditions, group), leader])
+    has_leader = conditions.any_of(_can_lead(conditions, group, voter) for voter in group.voters)
+    return conditions.all_of([_raft_software_works(conditions, group), has_leader])
 
 
 def _can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
     followers = (_follows(conditions, other, voter) for other in group.voters if other != voter)
-    missing = max(0, group.quorum - group.voters.count(voter))
-    return conditions.all_of([conditions.running(voter), conditions.at_least(missing, followers)])
+    votes_needed = max(0, group.quorum - group.voters.count(voter))
+    return conditions.all_of([conditions.running(voter), conditions.at_least(votes_needed, followers)])
 
 
 def _follows(conditions: Conditions[T], member: str, leader: str) -> T:
@@ -182,10 +187,10 @@ def find_backend_api(topology: Topology, endpoint: LoadBalancer) -> Service | No
     api = kubernetes_api(topology)
     if api is None or not set(endpoint.targets) & set(api.members):
         return None
-    named = bool(endpoint.address) and endpoint.address in re.split(
+    is_cluster_endpoint = bool(endpoint.address) and endpoint.address in re.split(
         r"[/\[\]]|:\d+/?$", topology.networks.endpoint
     )
-    return api if named or API_PORT in endpoint.ports else None
+    return api if is_cluster_endpoint or API_PORT in endpoint.ports else None
 
 
 def endpoint_available(conditions: Conditions[T], endpoint: LoadBalancer) -> T:
@@ -203,17 +208,17 @@ def control_plane_available(conditions: Conditions[T]) -> T:
     """Pods can be evicted and scheduled. A control plane that is not in the spec is assumed to work."""
     api = kubernetes_api(conditions.topology)
     controllers = [service for service in conditions.topology.services if service.role == "controller"]
-    parts = [conditions.works(controller) for controller in controllers]
+    requirements = [conditions.works(controller) for controller in controllers]
     if api is not None:
         # A controller uses the API server on its own node.
         local_servers = (
             tuple(m for m in api.members if m in controller.members) for controller in controllers
         )
-        parts += [
+        requirements += [
             api_available(conditions, api, servers)
             for servers in dict.fromkeys([api.members, *filter(None, local_servers)])
         ]
-    return conditions.all_of(parts)
+    return conditions.all_of(requirements)
 
 
 def node_ready(conditions: Conditions[T], machine: str) -> T:
@@ -232,9 +237,9 @@ def node_ready(conditions: Conditions[T], machine: str) -> T:
 def replica_hosts(topology: Topology, workload: Workload) -> list[str]:
     """Return the machines that run a replica; one that can never join the cluster runs none."""
     return [
-        m
-        for m in workload.machines[: workload.replicas]
-        if not cannot_join_cluster(topology, topology.machine(m))
+        machine_name
+        for machine_name in workload.machines[: workload.replicas]
+        if not cannot_join_cluster(topology, topology.machine(machine_name))
     ]
 
 
@@ -264,17 +269,17 @@ def list_dependency_edges(topology: Topology, workload: Workload) -> list[tuple[
     clients = [workload]
     seen = {workload.name}
     for client in clients:
-        for need in (topology[name] for name in client.needs if name in topology):
-            if isinstance(need, Service) and need.role == "controller":
+        for dependency in (topology[name] for name in client.needs if name in topology):
+            if isinstance(dependency, Service) and dependency.role == "controller":
                 if api := kubernetes_api(topology):
                     edges[client.name, api.name] = None
-            elif not isinstance(need, Workload):
-                edges[client.name, need.name] = None
-            elif need.controller != "job":
-                edges[client.name, need.group or need.name] = None
-                if not need.group and need.name not in seen:
-                    seen.add(need.name)
-                    clients.append(need)
+            elif not isinstance(dependency, Workload):
+                edges[client.name, dependency.name] = None
+            elif dependency.controller != "job":
+                edges[client.name, dependency.group or dependency.name] = None
+                if not dependency.group and dependency.name not in seen:
+                    seen.add(dependency.name)
+                    clients.append(dependency)
     return list(edges)
 
 
@@ -315,18 +320,20 @@ def mesh_available(conditions: Conditions[T], mesh: Service, sites: Iterable[lis
     nodes = [machine.name for machine in conditions.topology.control_plane]
     in_majority = {}
     for node in nodes:
-        peers = conditions.at_least(
+        reaches_majority = conditions.at_least(
             len(nodes) // 2, (conditions.path(node, peer) for peer in nodes if peer != node)
         )
-        in_majority[node] = conditions.all_of([conditions.running(node), peers])
-    connected = [
+        in_majority[node] = conditions.all_of([conditions.running(node), reaches_majority])
+    site_conditions = [
         conditions.any_of(
-            conditions.all_of([in_majority[n], conditions.path(n, w)]) for n in nodes for w in workers
+            conditions.all_of([in_majority[node], conditions.path(node, worker)])
+            for node in nodes
+            for worker in workers
         )
         for workers in sites
     ]
     return conditions.all_of(
-        [conditions.works(mesh), *(connected or [conditions.any_of(in_majority.values())])]
+        [conditions.works(mesh), *(site_conditions or [conditions.any_of(in_majority.values())])]
     )
 
 
@@ -362,22 +369,29 @@ def services_available(
 
     @cache
     def dependency_met(client: str, service: str) -> T:
-        need = topology[service]
+        dependency = topology[service]
         client_nodes = conditions.nodes_of(topology[client])
-        service_nodes = conditions.nodes_of(need)
+        service_nodes = conditions.nodes_of(dependency)
         # A DaemonSet on all of the client's nodes is ready wherever the client is; its other nodes do not matter.
-        daemon = isinstance(need, Workload) and need.controller == "daemonset" and need.min_ready == 1
-        if daemon and all(service_nodes) and set(service_nodes).issuperset(client_nodes):
-            return conditions.works(need)
+        is_daemonset = (
+            isinstance(dependency, Workload)
+            and dependency.controller == "daemonset"
+            and dependency.min_ready == 1
+        )
+        if is_daemonset and all(service_nodes) and set(service_nodes).issuperset(client_nodes):
+            return conditions.works(dependency)
         return conditions.all_of(
             [available_in_isolation(service), reaches(conditions, client_nodes, service_nodes)]
         )
 
     if only is None:
         services = {*topology.service_names, *(w.name for w in topology.workloads if not w.group)}
-        listed_first = (*topology.raft_groups, *topology.workloads, *topology.services)
+        leading_services = (*topology.raft_groups, *topology.workloads, *topology.services)
         only = dict.fromkeys(
-            [*(service.name for service in listed_first if service.name in services), *topology.service_names]
+            [
+                *(service.name for service in leading_services if service.name in services),
+                *topology.service_names,
+            ]
         )
     availability = {}
     for name in only:

@@ -118,10 +118,14 @@ class Timeline:
     parts: tuple[Interval, ...] = ()
 
     def __post_init__(self) -> None:
-        ordered = tuple(sorted(self.intervals, key=lambda i: (i.component, i.start, i.end)))
+        ordered = tuple(
+            sorted(self.intervals, key=lambda interval: (interval.component, interval.start, interval.end))
+        )
         object.__setattr__(self, "intervals", ordered)
         object.__setattr__(
-            self, "events", tuple(sorted(self.events, key=lambda e: (e.time, e.component, e.text)))
+            self,
+            "events",
+            tuple(sorted(self.events, key=lambda event: (event.time, event.component, event.text))),
         )
         for before, after in itertools.pairwise(ordered):
             if before.component == after.component and before.end > after.start + 1e-9:
@@ -141,7 +145,13 @@ class Timeline:
     @property
     def begins(self) -> float:
         """The earliest time covered, in seconds: zero or negative."""
-        return min((0.0, *(i.start for i in self.intervals), *(e.time for e in self.events[:1])))
+        return min(
+            (
+                0.0,
+                *(interval.start for interval in self.intervals),
+                *(event.time for event in self.events[:1]),
+            )
+        )
 
     def get_intervals(self, component: str) -> tuple[Interval, ...]:
         """Return a component's intervals in time order; empty for an unknown component."""
@@ -158,9 +168,9 @@ class Timeline:
         """Return the seconds within [start, end) in which a component was unavailable."""
         stop = self.horizon if end is None else end
         return sum(
-            max(0.0, min(i.end, stop) - max(i.start, start))
-            for i in self.get_intervals(component)
-            if not i.state.serving
+            max(0.0, min(interval.end, stop) - max(interval.start, start))
+            for interval in self.get_intervals(component)
+            if not interval.state.serving
         )
 
     def availability(self, component: str) -> float:
@@ -172,18 +182,19 @@ class Timeline:
         wanted = set(components)
         return replace(
             self,
-            intervals=tuple(i for i in self.intervals if i.component in wanted),
-            events=tuple(e for e in self.events if e.component in wanted),
-            series=tuple(s for s in self.series if s.component in wanted),
+            intervals=tuple(interval for interval in self.intervals if interval.component in wanted),
+            events=tuple(event for event in self.events if event.component in wanted),
+            series=tuple(series for series in self.series if series.component in wanted),
         )
 
     def shifted(self, seconds: float) -> Timeline:
         """Return a copy with `seconds` added to all times, dropping anything before 0."""
 
         def shift_intervals(intervals: Iterable[Interval]) -> tuple[Interval, ...]:
-            remaining = (i for i in intervals if i.end + seconds > 0)
+            remaining = (interval for interval in intervals if interval.end + seconds > 0)
             return tuple(
-                replace(i, start=max(0.0, i.start + seconds), end=i.end + seconds) for i in remaining
+                replace(interval, start=max(0.0, interval.start + seconds), end=interval.end + seconds)
+                for interval in remaining
             )
 
         return replace(
@@ -191,8 +202,14 @@ class Timeline:
             horizon=max(0.0, self.horizon + seconds),
             intervals=shift_intervals(self.intervals),
             parts=shift_intervals(self.parts),
-            events=tuple(replace(e, time=e.time + seconds) for e in self.events if e.time + seconds >= 0),
-            series=tuple(replace(s, times=tuple(t + seconds for t in s.times)) for s in self.series),
+            events=tuple(
+                replace(event, time=event.time + seconds)
+                for event in self.events
+                if event.time + seconds >= 0
+            ),
+            series=tuple(
+                replace(series, times=tuple(t + seconds for t in series.times)) for series in self.series
+            ),
             epoch=None if self.epoch is None else self.epoch - seconds,
         )
 
@@ -201,9 +218,17 @@ class Timeline:
         return replace(
             self,
             horizon=min(self.horizon, end),
-            intervals=tuple(replace(i, end=min(i.end, end)) for i in self.intervals if i.start < end),
-            parts=tuple(replace(i, end=min(i.end, end)) for i in self.parts if i.start < end),
-            events=tuple(e for e in self.events if e.time <= end),
+            intervals=tuple(
+                replace(interval, end=min(interval.end, end))
+                for interval in self.intervals
+                if interval.start < end
+            ),
+            parts=tuple(
+                replace(interval, end=min(interval.end, end))
+                for interval in self.parts
+                if interval.start < end
+            ),
+            events=tuple(event for event in self.events if event.time <= end),
         )
 
     def merged(self, other: Timeline) -> Timeline:
@@ -226,7 +251,17 @@ class Timeline:
         """Return the intervals as a DataFrame: component, state, start_s, end_s, length_s, cause."""
         import pandas as pd
 
-        rows = [(i.component, str(i.state), i.start, i.end, i.length, i.cause) for i in self.intervals]
+        rows = [
+            (
+                interval.component,
+                str(interval.state),
+                interval.start,
+                interval.end,
+                interval.length,
+                interval.cause,
+            )
+            for interval in self.intervals
+        ]
         return pd.DataFrame(rows, columns=["component", "state", "start_s", "end_s", "length_s", "cause"])
 
     def to_dict(self) -> dict[str, Any]:
@@ -234,31 +269,31 @@ class Timeline:
             "origin": self.origin,
             "horizon_s": self.horizon,
             "epoch": self.epoch,
-            "intervals": [_interval_to_dict(i) for i in self.intervals],
+            "intervals": [_interval_to_dict(interval) for interval in self.intervals],
             "events": [
                 {
-                    "time_s": e.time,
-                    "component": e.component,
-                    "text": e.text,
-                    "kind": e.kind,
-                    "evidence": list(e.evidence),
-                    **_omit_empty(earlier_s=e.earlier, later_s=e.later),
+                    "time_s": event.time,
+                    "component": event.component,
+                    "text": event.text,
+                    "kind": event.kind,
+                    "evidence": list(event.evidence),
+                    **_omit_empty(earlier_s=event.earlier, later_s=event.later),
                 }
-                for e in self.events
+                for event in self.events
             ],
             "series": [
                 {
-                    "component": s.component,
-                    "quantity": s.quantity,
-                    "unit": s.unit,
-                    "times_s": list(s.times),
-                    "values": list(s.values),
-                    **_omit_empty(evidence=list(s.evidence)),
+                    "component": series.component,
+                    "quantity": series.quantity,
+                    "unit": series.unit,
+                    "times_s": list(series.times),
+                    "values": list(series.values),
+                    **_omit_empty(evidence=list(series.evidence)),
                 }
-                for s in self.series
+                for series in self.series
             ],
             "notes": list(self.notes),
-            **_omit_empty(parts=[_interval_to_dict(i) for i in self.parts]),
+            **_omit_empty(parts=[_interval_to_dict(interval) for interval in self.parts]),
         }
 
     def to_json(self) -> str:
@@ -291,26 +326,26 @@ class Timeline:
             parts=tuple(map(_interval_from_dict, data.get("parts", ()))),
             events=tuple(
                 Event(
-                    _require_number(e["time_s"], "time_s"),
-                    _require_string(e["component"], "component"),
-                    _require_string(e["text"], "text"),
-                    _require_string(e.get("kind", "event"), "kind"),
-                    _require_strings(e.get("evidence", ()), "evidence"),
-                    _require_number(e.get("earlier_s", 0.0), "earlier_s"),
-                    _require_number(e.get("later_s", 0.0), "later_s"),
+                    _require_number(event["time_s"], "time_s"),
+                    _require_string(event["component"], "component"),
+                    _require_string(event["text"], "text"),
+                    _require_string(event.get("kind", "event"), "kind"),
+                    _require_strings(event.get("evidence", ()), "evidence"),
+                    _require_number(event.get("earlier_s", 0.0), "earlier_s"),
+                    _require_number(event.get("later_s", 0.0), "later_s"),
                 )
-                for e in data.get("events", ())
+                for event in data.get("events", ())
             ),
             series=tuple(
                 Series(
-                    _require_string(s["component"], "component"),
-                    _require_string(s["quantity"], "quantity"),
-                    _require_string(s["unit"], "unit"),
-                    tuple(_require_number(t, "times_s") for t in s["times_s"]),
-                    tuple(_require_number(v, "values") for v in s["values"]),
-                    _require_strings(s.get("evidence", ()), "evidence"),
+                    _require_string(series["component"], "component"),
+                    _require_string(series["quantity"], "quantity"),
+                    _require_string(series["unit"], "unit"),
+                    tuple(_require_number(t, "times_s") for t in series["times_s"]),
+                    tuple(_require_number(v, "values") for v in series["values"]),
+                    _require_strings(series.get("evidence", ()), "evidence"),
                 )
-                for s in data.get("series", ())
+                for series in data.get("series", ())
             ),
             notes=_require_strings(data.get("notes", ()), "notes"),
         )
@@ -363,26 +398,30 @@ def _iter_differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
         end = min(a.horizon, b.horizon)
         boundaries = sorted(
             {
-                t
-                for i in (*a.get_intervals(component), *b.get_intervals(component))
-                for t in (i.start, i.end)
-                if t <= end
+                time_s
+                for interval in (*a.get_intervals(component), *b.get_intervals(component))
+                for time_s in (interval.start, interval.end)
+                if time_s <= end
             }
         )
-        last: Difference | None = None
+        open_difference: Difference | None = None
         for start, stop in itertools.pairwise(boundaries):
             ours = a.state_at(component, start)
             theirs = b.state_at(component, start)
             if ours is None or theirs is None or ours == theirs:
                 continue
-            if last and last.end == start and (last.ours, last.theirs) == (ours, theirs):
-                last = replace(last, end=stop)
+            if (
+                open_difference
+                and open_difference.end == start
+                and (open_difference.ours, open_difference.theirs) == (ours, theirs)
+            ):
+                open_difference = replace(open_difference, end=stop)
                 continue
-            if last:
-                yield last
-            last = Difference(component, start, stop, ours, theirs)
-        if last:
-            yield last
+            if open_difference:
+                yield open_difference
+            open_difference = Difference(component, start, stop, ours, theirs)
+        if open_difference:
+            yield open_difference
 
 
 def _interval_to_dict(interval: Interval) -> dict[str, Any]:

@@ -70,6 +70,8 @@ class UnknownComponent(MeshlabError):
 class Topology:
     """An immutable cluster model. Methods that change it return a new topology.
 
+    `drawn` holds the arrows of the diagram that the topology was imported from, if any.
+
     `left_out` lists what an import skipped, with file and line.
 
     Examples
@@ -173,22 +175,22 @@ class Topology:
         for Jobs and those scaled to zero.
         """
         engines = {g.name: g.engine for g in self.raft_groups}
-        roles = {
+        names_by_role = {
             kind: tuple(s.name for s in self.services if s.role == kind)
             for kind in ("api", "mesh", "management")
         }
         return (
             *(name for name, engine in engines.items() if engine == "etcd"),
-            *roles["api"],
+            *names_by_role["api"],
             *(endpoint.name for endpoint in self.get_components(LoadBalancer) if endpoint.targets),
             *(name for name, engine in engines.items() if engine != "etcd"),
-            *(w.name for w in self.workloads if w.is_blockchain),
-            *roles["mesh"],
-            *roles["management"],
+            *(workload.name for workload in self.workloads if workload.is_blockchain),
+            *names_by_role["mesh"],
+            *names_by_role["management"],
             *(
-                w.name
-                for w in self.applications
-                if w.controller == "daemonset" or (w.replicas and w.controller != "job")
+                workload.name
+                for workload in self.applications
+                if workload.controller == "daemonset" or (workload.replicas and workload.controller != "job")
             ),
         )
 
@@ -296,13 +298,13 @@ class Topology:
         UnknownComponent
             A name is not in the topology.
         """
-        removed = {name for name in names if self[name]}
-        removed |= {z.name for z in self.zones if z.site in removed}
-        removed |= {m.name for m in self.machines if {m.host, m.zone, m.site} & removed}
-        removed |= {link.name for link in self.links if {link.a, link.b} & removed}
-        remaining: list[Component] = []
+        removed_names = {name for name in names if self[name]}
+        removed_names |= {z.name for z in self.zones if z.site in removed_names}
+        removed_names |= {m.name for m in self.machines if {m.host, m.zone, m.site} & removed_names}
+        removed_names |= {link.name for link in self.links if {link.a, link.b} & removed_names}
+        remaining_components: list[Component] = []
         for component in self.components:
-            if component.name in removed:
+            if component.name in removed_names:
                 continue
             member_field = _MEMBER_FIELDS.get(type(component))
             members = getattr(component, member_field) if member_field else ()
@@ -310,27 +312,27 @@ class Topology:
                 has_local_data = component.controller != "daemonset" and any(
                     c.type == "local" for c in component.claims
                 )
-                if has_local_data and component.machines and removed.issuperset(component.machines):
-                    removed.add(component.name)  # all of its data was on those machines
+                if has_local_data and component.machines and removed_names.issuperset(component.machines):
+                    removed_names.add(component.name)  # all of its data was on those machines
                     continue
-                component = _without_machines(component, removed)
+                component = _without_machines(component, removed_names)
             elif members:
-                remaining_members = tuple(m for m in members if m not in removed)
+                remaining_members = tuple(m for m in members if m not in removed_names)
                 if not remaining_members:
-                    removed.add(component.name)
+                    removed_names.add(component.name)
                     continue
                 if remaining_members != members:
                     component = replace(component, **{member_field: remaining_members})  # type: ignore[arg-type]
-            remaining.append(component)
-        drawn = tuple(edge for edge in self.drawn if not {edge.source, edge.target} & removed)
-        return replace(self, components=tuple(remaining), drawn=drawn)
+            remaining_components.append(component)
+        drawn_edges = tuple(edge for edge in self.drawn if not {edge.source, edge.target} & removed_names)
+        return replace(self, components=tuple(remaining_components), drawn=drawn_edges)
 
     def with_component(self, component: Component) -> Topology:
         """Return a copy with the component added, replacing any of the same name."""
-        others = [c if c.name != component.name else component for c in self.components]
+        components = [c if c.name != component.name else component for c in self.components]
         if component.name not in self:
-            others.append(component)
-        return replace(self, components=tuple(others))
+            components.append(component)
+        return replace(self, components=tuple(components))
 
     @cached_property
     def graph(self) -> nx.MultiDiGraph[str]:

@@ -122,10 +122,10 @@ _ON_PREMISES = {"site": DATACENTRE}, (PartialComponent(Site, DATACENTRE, {"place
 
 def import_non_aws_machines(resources: Resources, file: str) -> PartialSpec:
     """Return the non-AWS machines of a Terraform plan, state or configuration."""
-    parts: dict[tuple[Any, str], PartialComponent] = {}
+    components: dict[tuple[Any, str], PartialComponent] = {}
     left_out = []
     for resource in resources.find_by_type(*_SCHEMAS):
-        where = f"{file}: {resource.address}"
+        location = f"{file}: {resource.address}"
         name = (
             resource.text("name")
             or resource.text("display_name")
@@ -135,16 +135,16 @@ def import_non_aws_machines(resources: Resources, file: str) -> PartialSpec:
         if resource.data or resource.values.get("template") is True:
             continue
         if is_outside_cluster(name, resource.base) and not role_by_tags(resource.values):
-            left_out.append(f"{where}: the name suggests it is not a cluster node")
+            left_out.append(f"{location}: the name suggests it is not a cluster node")
             continue
         name = normalize_name(
             resource.address.replace(f"{resource.type}.", "")
-            if (Machine, normalize_name(name)) in parts
+            if (Machine, normalize_name(name)) in components
             else name
         )
-        for part in _import_machine(resources, resource, _SCHEMAS[resource.type], name, where):
-            parts[part.kind, part.name] = part
-    return PartialSpec(tuple(parts.values()), left_out=tuple(left_out))
+        for component in _import_machine(resources, resource, _SCHEMAS[resource.type], name, location):
+            components[component.kind, component.name] = component
+    return PartialSpec(tuple(components.values()), left_out=tuple(left_out))
 
 
 def image_version(resources: Resources) -> dict[str, str]:
@@ -164,46 +164,52 @@ def _import_machine(
         fields = {"role": role}
         gaps = ()
     location = re.sub(r"-dc\d+$", "", str(_first_value(resource.values, schema.location) or ""))
-    zoned = schema.location == "zone" and location.count("-") > 1
-    region = location.rpartition("-")[0] if zoned else location
+    is_zone = schema.location == "zone" and location.count("-") > 1
+    region = location.rpartition("-")[0] if is_zone else location
     site, places = (
-        resolve_placement(region, location if zoned else "", where, schema.provider)
+        resolve_placement(region, location if is_zone else "", where, schema.provider)
         if schema.provider
         else _ON_PREMISES
     )
     yield from places
     fields |= site
-    if kind := _first_value(resource.values, schema.type):
-        fields["instance_type"] = str(kind)
+    if type_name := _first_value(resource.values, schema.type):
+        fields["instance_type"] = str(type_name)
     if cores := as_number(_first_value(resource.values, schema.cores)):
         sockets = as_number(next(iter(_values(resource.values, schema.sockets)), 1)) or as_number(
             _first_value(resource.values, schema.sockets)
         )
-        threads = 2 if schema.provider == "oci" and ".A1." not in str(kind) else 1  # an OCPU is two vCPUs
+        threads = (
+            2 if schema.provider == "oci" and ".A1." not in str(type_name) else 1
+        )  # an OCPU is two vCPUs
         explicit_vcpus = as_number(_first_value(resource.values, "vcpus cpu.vcores cpu.hotplugged"))
         total = explicit_vcpus or cores * sockets * threads
         if total:
             fields["cores"] = int(total)
     if memory := as_number(_first_value(resource.values, schema.memory)):
         fields["memory"] = memory * schema.unit
-    written = str(_first_value(resource.values, schema.address) or "").partition(",")[0].removeprefix("ip=")
-    attached = (
+    raw_address = (
+        str(_first_value(resource.values, schema.address) or "").partition(",")[0].removeprefix("ip=")
+    )
+    attachment_addresses = (
         attachment.text("ip")
         for attachment in resources.find_referrers(resource, "server_id", "hcloud_server_network")
     )
     # With DHCP, the address is often only in the node list, for the Talos provider or a reservation.
     entry = as_mapping(resource.values.get(EACH))
-    listed = [as_string(value) for key, value in entry.items() if _ADDRESS_KEY.fullmatch(key)]
-    if address := next(filter(None, map(normalize_address, (written, *attached, *listed))), ""):
+    entry_addresses = [as_string(value) for key, value in entry.items() if _ADDRESS_KEY.fullmatch(key)]
+    if address := next(
+        filter(None, map(normalize_address, (raw_address, *attachment_addresses, *entry_addresses))), ""
+    ):
         fields["address"] = address
     if host := normalize_name(as_string(_first_value(resource.values, schema.host))):
         fields["host"] = host
     elif not schema.provider:
         gaps += ("host: the hypervisor cannot be determined from the files; machines may share one",)
     disks = list(_disks(resources, resource, schema))
-    if sized := tuple(disk for disk in disks if disk.size):
-        fields["disks"] = sized
-    if len(sized) < len(disks):
+    if sized_disks := tuple(disk for disk in disks if disk.size):
+        fields["disks"] = sized_disks
+    if len(sized_disks) < len(disks):
         gaps += ("disks: the size of a disk cannot be determined from the files",)
     yield PartialComponent(Machine, name, fields, where, gaps)
 
@@ -214,22 +220,24 @@ def _disks(resources: Resources, resource: Resource, schema: _MachineSchema) -> 
     sizes = [
         _parse_disk_size(size)
         for size in _values(
-            {**resource.values, "disk": [{"size": b.get("size")} for b in drives]}, schema.disks
+            {**resource.values, "disk": [{"size": drive.get("size")} for drive in drives]}, schema.disks
         )
     ]
     if resource.type == "libvirt_domain":
         sizes = [
-            v.number("size") if (v := resources.by_id(b.get("volume_id"))) else 0.0
-            for b in drives
-            if "volume_id" in b
+            libvirt_volume.number("size")
+            if (libvirt_volume := resources.by_id(drive.get("volume_id")))
+            else 0.0
+            for drive in drives
+            if "volume_id" in drive
         ]
     yield from (Disk(f"disk{i}", size, "unknown", system=i == 0) for i, size in enumerate(sizes))
     volumes = [*resources.find_referrers(resource, "server_id", "hcloud_volume")]
     for attachment in resources.find_referrers(resource, "server_id", "hcloud_volume_attachment"):
         volumes += resources.find_referenced(attachment, "volume_id", "hcloud_volume")
     if volumes:
-        listed = instance_type(resource.text("server_type"))
-        yield Disk("sda", listed.disk if listed else 0.0, system=True)
+        server_type = instance_type(resource.text("server_type"))
+        yield Disk("sda", server_type.disk if server_type else 0.0, system=True)
         for i, volume in enumerate({volume.address: volume for volume in volumes}.values(), 1):
             yield Disk(f"volume{i}", volume.number("size") * GIB, "ssd")
 

@@ -20,7 +20,7 @@ from meshlab.importers.configs.talos.documents import TalosSettings
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.configs.talos.patches import TalosPatchLoader
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
-from meshlab.model import components as c
+from meshlab.model import components
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, make_limit_error, read_text
 from meshlab.model.parsing.coercion import as_number
@@ -68,20 +68,20 @@ class ClusterApi:
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the template's machines. Raise `InputError` if it has neither a control plane nor workers."""
         text = _substitute_variables(text, file)
-        unknown = tuple(dict.fromkeys(variable[1] for variable in _VARIABLE.finditer(text)))
-        return _ClusterApiReader(parse_documents(text, file), file, unknown).build_spec()
+        undefined_variables = tuple(dict.fromkeys(variable[1] for variable in _VARIABLE.finditer(text)))
+        return _ClusterApiReader(parse_documents(text, file), file, undefined_variables).build_spec()
 
 
 def _substitute_variables(text: str, file: str) -> str:
     """Substitute template variables, leaving undefined ones unchanged."""
     path = Path(file).with_suffix(".env")
     limits = YAML_LIMITS.with_env_overrides()
-    known: dict[str, str] = {}
+    variables: dict[str, str] = {}
     remaining_size = limits.size  # nested variables can expand exponentially
 
-    def value(variable: re.Match[str]) -> str:
+    def substitute(variable: re.Match[str]) -> str:
         nonlocal remaining_size
-        replacement = known.get(variable[1], variable[0] if variable[2] is None else variable[2])
+        replacement = variables.get(variable[1], variable[0] if variable[2] is None else variable[2])
         remaining_size -= len(replacement)
         if remaining_size < 0:
             raise make_limit_error(
@@ -90,8 +90,8 @@ def _substitute_variables(text: str, file: str) -> str:
         return replacement
 
     for line in _ENV_ASSIGNMENT.finditer(read_text(path, YAML_LIMITS)) if path.is_file() else ():
-        known[line[1]] = _VARIABLE.sub(value, line[3])
-    return _VARIABLE.sub(value, text)
+        variables[line[1]] = _VARIABLE.sub(substitute, line[3])
+    return _VARIABLE.sub(substitute, text)
 
 
 class _ClusterApiReader:
@@ -104,33 +104,35 @@ class _ClusterApiReader:
         self.region, self.zones, self.provider = self._infrastructure()
 
     def build_spec(self) -> PartialSpec:
-        shared = TalosSettings(whole=True)
+        cluster_settings = TalosSettings(whole=True)
         for manifest in self._find_manifests("Cluster"):
-            shared.name = shared.name or manifest.text("metadata", "name")
+            cluster_settings.name = cluster_settings.name or manifest.text("metadata", "name")
             for key, field_name in (("pods", "pods"), ("services", "services")):
                 keys = ("spec", "clusterNetwork", key, "cidrBlocks")
                 if ranges := [text for text in map(normalize_cidr, manifest.texts(*keys)) if text]:
-                    shared.networks[field_name] = ranges[0]
-                    shared.record_location(manifest, *keys, **{field_name: ranges})
-        nodes = [node for manifest in self.manifests for node in self._read_machine_set(shared, manifest)]
+                    cluster_settings.networks[field_name] = ranges[0]
+                    cluster_settings.record_location(manifest, *keys, **{field_name: ranges})
+        nodes = [
+            node for manifest in self.manifests for node in self._read_machine_set(cluster_settings, manifest)
+        ]
         if not nodes:
             raise InputError.single(
                 self.file, "no control plane or workers found", "import the complete template", 1
             )
         for manifest in self.manifests:
-            left = (
+            unread_notes = (
                 manifest.describe_unread(_IGNORED_PATHS)
                 if not _IGNORED_KINDS.fullmatch(manifest.kind)
                 else ()
             )
-            shared.left_out += [line for line in left if not line.endswith(_UNFILLED)]
+            cluster_settings.left_out += [line for line in unread_notes if not line.endswith(_UNFILLED)]
         if self.undefined_variables:
             name = Path(self.file).name
             env_file = Path(self.file).with_suffix(".env").name
-            shared.left_out.append(
+            cluster_settings.left_out.append(
                 f"{name}: {', '.join(self.undefined_variables)}: variables not set here or in {env_file}"
             )
-        return build_partial_spec(shared, nodes, tuple(self.sites.values()))
+        return build_partial_spec(cluster_settings, nodes, tuple(self.sites.values()))
 
     def _find_manifests(self, kind: str, name: str = "") -> Iterator[Document]:
         for manifest in self.manifests:
@@ -151,8 +153,10 @@ class _ClusterApiReader:
                 zones = (
                     manifest.text(*subnets, i, "availabilityZone") for i in range(manifest.count(*subnets))
                 )
-                known = tuple(zone for zone in dict.fromkeys(zones) if region and zone.startswith(region))
-                return region, known, _CLOUDS.get(match[1], match[1].lower())
+                region_zones = tuple(
+                    zone for zone in dict.fromkeys(zones) if region and zone.startswith(region)
+                )
+                return region, region_zones, _CLOUDS.get(match[1], match[1].lower())
         return "", (), ""
 
     def _read_machine_set(self, shared: TalosSettings, manifest: Document) -> Iterator[ConfiguredNode]:
@@ -196,10 +200,10 @@ class _ClusterApiReader:
                 manifest.line("spec", "replicas"),
             )
         for i in range(count):
-            at = self._place(manifest.text(*spec, "failureDomain"), i, where)
+            placement = self._place(manifest.text(*spec, "failureDomain"), i, where)
             reason = "Cluster API generates machine names at creation"
             yield ConfiguredNode(
-                config, where, "", f"{name}-{i + 1}", reason, gaps=gaps, extra_fields={**fields, **at}
+                config, where, "", f"{name}-{i + 1}", reason, gaps=gaps, extra_fields={**fields, **placement}
             )
 
     def _find_bootstrap_configs(
@@ -209,10 +213,10 @@ class _ClusterApiReader:
         if manifest.kind == "TalosControlPlane":
             yield manifest, ("spec", "controlPlaneConfig", "controlplane")
         reference = (*spec, "bootstrap", "configRef")
-        for other in self._find_manifests(
+        for referenced in self._find_manifests(
             manifest.text(*reference, "kind") or "-", manifest.text(*reference, "name")
         ):
-            yield other, ("spec", "template", "spec")
+            yield referenced, ("spec", "template", "spec")
 
     def _apply_bootstrap_config(self, config: TalosSettings, document: Document, keys: Keys) -> TalosSettings:
         if version := normalize_version(document.text(*keys, "talosVersion")):
@@ -220,37 +224,39 @@ class _ClusterApiReader:
             config.record_location(document, *keys, "talosVersion", talos=version)
         for key in ("configPatches", "strategicPatches"):
             for i in range(document.count(*keys, key)):
-                at = (*keys, key, i)
-                config = self.patches.apply_inline(config, document.value(*at), document.line(*at))
+                patch_path = (*keys, key, i)
+                config = self.patches.apply_inline(
+                    config, document.value(*patch_path), document.line(*patch_path)
+                )
         return config
 
     def _read_hardware(self, manifest: Document, template: tuple[str, ...]) -> dict[str, Any]:
         """Return the machine fields from the infrastructure template."""
         fields: dict[str, Any] = {}
-        for other in self._find_manifests(
+        for referenced in self._find_manifests(
             manifest.text(*template, "kind") or "-", manifest.text(*template, "name")
         ):
             spec = ("spec", "template", "spec")
-            kind = next(filter(None, (other.text(*spec, key) for key in _INSTANCE_TYPE_KEYS)), "")
+            kind = next(filter(None, (referenced.text(*spec, key) for key in _INSTANCE_TYPE_KEYS)), "")
             if kind and self.provider in _CLOUDS.values():
                 fields["instance_type"] = kind
-            size = other.text(*spec, "rootVolume", "size")
+            size = referenced.text(*spec, "rootVolume", "size")
             if size.isdecimal() and self.provider == "aws":
-                medium = EBS_TYPES.get(other.text(*spec, "rootVolume", "type"), "unknown")
-                fields["disks"] = (c.Disk("root", int(size) * 2.0**30, medium, system=True),)
+                medium = EBS_TYPES.get(referenced.text(*spec, "rootVolume", "type"), "unknown")
+                fields["disks"] = (components.Disk("root", int(size) * 2.0**30, medium, system=True),)
             # Proxmox and vSphere templates state sizes instead of a type.
-            if cores := as_number(other.text(*spec, "numCores") or other.text(*spec, "numCPUs")):
-                fields["cores"] = int(cores * (as_number(other.text(*spec, "numSockets")) or 1))
-            if memory := as_number(other.text(*spec, "memoryMiB")):
+            if cores := as_number(referenced.text(*spec, "numCores") or referenced.text(*spec, "numCPUs")):
+                fields["cores"] = int(cores * (as_number(referenced.text(*spec, "numSockets")) or 1))
+            if memory := as_number(referenced.text(*spec, "memoryMiB")):
                 fields["memory"] = memory * 2.0**20
             if disk := as_number(
-                other.text(*spec, "disks", "bootVolume", "sizeGb") or other.text(*spec, "diskGiB")
+                referenced.text(*spec, "disks", "bootVolume", "sizeGb") or referenced.text(*spec, "diskGiB")
             ):
-                fields["disks"] = (c.Disk("root", disk * 2.0**30, "unknown", system=True),)
+                fields["disks"] = (components.Disk("root", disk * 2.0**30, "unknown", system=True),)
         return fields
 
     def _place(self, zone: str, number: int, where: str) -> dict[str, str]:
         zone = zone or (self.zones[number % len(self.zones)] if self.zones else "")
-        at, parts = resolve_placement(self.region, zone, where, self.provider)
-        self.sites |= {part.name: part for part in parts}
-        return at
+        placement, places = resolve_placement(self.region, zone, where, self.provider)
+        self.sites |= {place.name: place for place in places}
+        return placement

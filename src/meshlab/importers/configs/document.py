@@ -27,8 +27,8 @@ _VARIABLE = re.compile(r"\$\{(\w+)\}")
 class Document:
     """A YAML mapping with the line number of each key.
 
-    `file` is the name used in messages. `before` is the line offset of a text embedded in another document,
-    such as a patch. `named` is the prefix of key paths in messages. `clock` enforces the read timeout.
+    `file` is the name used in messages. `line_offset` applies to a text embedded in another document, such as a
+    patch. `path_prefix` precedes the key paths in messages, and `timer` enforces the read timeout.
     """
 
     def __init__(
@@ -116,13 +116,13 @@ class Document:
 
     def line(self, *keys: str | int) -> int:
         """Return the line of the deepest existing key on the path."""
-        holder = self.data
+        container = self.data
         line = min((place[0] for place in self.data.places.values()), default=1)
         for key in keys:
-            if not isinstance(holder, (YamlMap, YamlList)) or key not in holder.places:
+            if not isinstance(container, (YamlMap, YamlList)) or key not in container.places:
                 break
-            line = holder.places[key][0]
-            holder = holder[key]  # type: ignore[index]
+            line = container.places[key][0]
+            container = container[key]  # type: ignore[index]
         return line + self.before
 
     def locate(self, *keys: str | int) -> str:
@@ -141,13 +141,13 @@ class Document:
         patterns = re.compile("|".join(ignored_paths) or r"(?!)")
         for keys, reason in self._unusable.items():
             yield f"{self.locate(*keys)}: {self.path(keys)} {reason}"
-        seen = {keys[:i] for keys in self._read | self._visited for i in range(len(keys) + 1)}
-        listed: dict[str, str] = {}
-        for keys in self._unread((), seen):
+        visited_paths = {keys[:i] for keys in self._read | self._visited for i in range(len(keys) + 1)}
+        notes_by_path: dict[str, str] = {}
+        for keys in self._unread((), visited_paths):
             path = self.path(keys)
             if not patterns.fullmatch(path):
-                listed.setdefault(path, f"{self.locate(*keys)}: {path}")
-        yield from listed.values()
+                notes_by_path.setdefault(path, f"{self.locate(*keys)}: {path}")
+        yield from notes_by_path.values()
 
     def _unread(self, keys: Keys, seen: set[Keys]) -> Iterator[Keys]:
         """Yield the roots of the unread subtrees below a path."""
@@ -196,7 +196,7 @@ def parse_documents(text: str, file: str, before: int = 0) -> list[Document]:
         parsed = parse_yaml_documents(text, file)
     except InputError as error:
         raise redact_parse_error(error, before) from None
-    clock = YAML_LIMITS.with_env_overrides().start_timer(file)
+    timer = YAML_LIMITS.with_env_overrides().start_timer(file)
     for data in parsed:
         if data is None:
             continue
@@ -209,7 +209,7 @@ def parse_documents(text: str, file: str, before: int = 0) -> list[Document]:
                 file, "the file is encrypted with SOPS", "decrypt it first: `sops decrypt FILE`", before + 1
             )
         kind = data.get("kind")
-        results.append(Document(data, name, before, kind if isinstance(kind, str) else "", clock))
+        results.append(Document(data, name, before, kind if isinstance(kind, str) else "", timer))
     return results
 
 

@@ -115,30 +115,36 @@ class _InventoryReader:
         self.units = {column: unit.replace(" ", "") for column, unit in table.units.items()}
         self.problems: list[Problem] = []
         self.lines: dict[str, int] = {}
-        free = {}
+        unassigned_columns = {}
         for column in table.columns:
             header = re.sub(r"[\W_]", "", column)
             if suffix := re.fullmatch(r"(.+?)(?:in)?([kmgt]i?b|bytes|usd|eur|gbp)", header):
                 header = suffix[1]
                 self.units[column] = suffix[2]
-            free[header] = column
+            unassigned_columns[header] = column
         self.columns: dict[str, str] = {}
         for field, headers in _FIELDS.items():
-            if header := next((candidate for candidate in headers if candidate in free), ""):
-                self.columns[field] = free.pop(header)
+            if header := next((candidate for candidate in headers if candidate in unassigned_columns), ""):
+                self.columns[field] = unassigned_columns.pop(header)
         if "role" not in self.columns and any(
             parse_role(self._cell(row, "instance_type")) for row in table.rows
         ):
             self.columns["role"] = self.columns.pop("instance_type")
-        disks = [column for header, column in free.items() if _DISK_HEADER.fullmatch(header)]
-        self.disks = sorted(disks, key=lambda column: not re.match(r"os|boot|root|sys|install", column))
+        disk_columns = [
+            column for header, column in unassigned_columns.items() if _DISK_HEADER.fullmatch(header)
+        ]
+        self.disks = sorted(
+            disk_columns, key=lambda column: not re.match(r"os|boot|root|sys|install", column)
+        )
         self.notes = [
             f"{self.file}:{table.header_line}: column {column!r}"
             + "".join(
-                f"; did you mean {near!r}?" for near in suggest_names(column, _HEADERS)[:1] if near != column
+                f"; did you mean {suggestion!r}?"
+                for suggestion in suggest_names(column, _HEADERS)[:1]
+                if suggestion != column
             )
             for column in table.columns
-            if column not in (*self.columns.values(), *disks)
+            if column not in (*self.columns.values(), *disk_columns)
         ]
 
     def build_spec(self) -> PartialSpec:
@@ -147,9 +153,9 @@ class _InventoryReader:
             raise InputError.single(
                 self.table.file, "no column names the machines", hint, self.table.header_line
             )
-        parts = tuple(part for row in self.table.rows for part in self._machines(row))
+        components = tuple(component for row in self.table.rows for component in self._machines(row))
         raise_problems(self.problems)
-        return PartialSpec(parts, left_out=tuple(self.notes))
+        return PartialSpec(components, left_out=tuple(self.notes))
 
     def _cell(self, row: TableRow, field: str) -> str:
         cell = " ".join(row[self.columns.get(field, field if field not in _FIELDS else "")].split())
@@ -174,16 +180,18 @@ class _InventoryReader:
         label = self._cell(row, "name") if "name" in self.columns else role_text
         name = normalize_name(label)
         role = parse_role(role_text) or role_by_names(re.sub(r"\W", " ", role_text))[0].get("role")
-        footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
+        is_footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
             " " in label and len(row.cells) == 1
         )
-        if not label or footer:
+        if not label or is_footer:
             self.notes.append(f"{where}: the row names no machine")
             return
         if role_text and not role:
-            if near := suggest_names(role_text.lower(), ("control-plane", "master", "worker")):
+            if matches := suggest_names(role_text.lower(), ("control-plane", "master", "worker")):
                 self.problems.append(
-                    self.table.problem(row, f"unknown role {role_text[:40]!r}", f"did you mean {near[0]!r}?")
+                    self.table.problem(
+                        row, f"unknown role {role_text[:40]!r}", f"did you mean {matches[0]!r}?"
+                    )
                 )
             self.notes.append(f"{where}: {name} has the role {role_text[:40]!r}, not control-plane or worker")
             return
@@ -192,26 +200,34 @@ class _InventoryReader:
             self.problems.append(self.table.problem(row, f"{label[:70]!r} is not a machine name", hint))
         fields, gaps = ({"role": role}, ()) if role else role_by_names(name)
         fields |= self._fields(row)
-        listed = instance_type(fields.get("instance_type", ""))
-        provider = self._cell(row, "provider").lower() or (listed.provider if listed else "")
-        scheme = next((scheme for scheme, known in PROVIDERS.items() if provider in (scheme, known)), "")
+        catalogue_entry = instance_type(fields.get("instance_type", ""))
+        provider = self._cell(row, "provider").lower() or (
+            catalogue_entry.provider if catalogue_entry else ""
+        )
+        scheme = next(
+            (scheme for scheme, provider_name in PROVIDERS.items() if provider in (scheme, provider_name)), ""
+        )
         location, places = resolve_placement(self._cell(row, "site"), self._cell(row, "zone"), where, scheme)
         yield from places
         count = self._parse_cell(row, "count", self._parse_integer)
         check_machine_limit([len(self.lines), count or 1], self.table.file)
-        single = count in (None, 1) and "name" in self.columns
+        is_single_machine = count in (None, 1) and "name" in self.columns
         if count not in (None, 1):
             fields.pop("address", None)
-        free = (candidate for n in range(1, 10**9) if (candidate := f"{name[:56]}-{n}") not in self.lines)
+        unused_names = (
+            candidate for n in range(1, 10**9) if (candidate := f"{name[:56]}-{n}") not in self.lines
+        )
         for _ in range(1 if count is None else count):
-            machine_name = name if single else next(free)
-            if (first := self.lines.setdefault(machine_name, row.line)) != row.line:
+            machine_name = name if is_single_machine else next(unused_names)
+            if (first_line := self.lines.setdefault(machine_name, row.line)) != row.line:
                 self.problems.append(
                     self.table.problem(
-                        row, f"{machine_name} is already listed on line {first}", "remove one row"
+                        row, f"{machine_name} is already listed on line {first_line}", "remove one row"
                     )
                 )
-            yield PartialComponent(Machine, machine_name, fields | location, where, gaps, named=single)
+            yield PartialComponent(
+                Machine, machine_name, fields | location, where, gaps, named=is_single_machine
+            )
 
     def _fields(self, row: TableRow) -> dict[str, Any]:
         parsers: dict[str, Callable[[str, str], Any]] = {
@@ -233,8 +249,8 @@ class _InventoryReader:
         disks: list[Disk] = []
         for column in self.disks:
             for size, entry in self._parse_cell(row, column, self._parse_disks) or ():
-                named = _MEDIUM.search(f"{entry} {column} {self._cell(row, 'medium')}")
-                medium: Any = named[0].lower() if named else "unknown"
+                medium_match = _MEDIUM.search(f"{entry} {column} {self._cell(row, 'medium')}")
+                medium: Any = medium_match[0].lower() if medium_match else "unknown"
                 disk = Disk(f"disk{len(disks)}", size, medium, system=not disks and "data" not in column)
                 disks.append(replace(disk, fsync=SLOW_SYNC) if medium == "hdd" else disk)
         fields["disks"] = tuple(disks) or None
@@ -271,10 +287,12 @@ class _InventoryReader:
 
     def _parse_memory(self, cell: str, header_unit: str) -> float:
         # A bare number below 512 cannot be MiB: no node runs on that little.
-        obvious = "GiB" if re.fullmatch(r"\d{1,3}(?:\.0)?", cell) and float(cell) < 512 else ""
-        modules, value, unit = self._parse_size(cell, header_unit or obvious)
-        binary = parse_size_unit(f"{unit[:1]}iB")  # RAM is sold in powers of two, even when labelled GB
-        return modules * value * (binary or parse_size_unit(unit) or GIB)
+        implied_unit = "GiB" if re.fullmatch(r"\d{1,3}(?:\.0)?", cell) and float(cell) < 512 else ""
+        modules, value, unit = self._parse_size(cell, header_unit or implied_unit)
+        binary_unit_bytes = parse_size_unit(
+            f"{unit[:1]}iB"
+        )  # RAM is sold in powers of two, even when labelled GB
+        return modules * value * (binary_unit_bytes or parse_size_unit(unit) or GIB)
 
     def _parse_disks(self, cell: str, header_unit: str) -> list[tuple[float, str]]:
         if cell.startswith("/dev/"):

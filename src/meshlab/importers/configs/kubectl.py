@@ -49,10 +49,10 @@ class Kubectl:
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Import one file; see `import_snapshot`."""
         snapshot = snapshot_from_exports([parse_intact_export(text, file)])
-        stated = import_snapshot(snapshot)
-        if not stated.parts and (releases := find_unrendered(snapshot)):
+        partial_spec = import_snapshot(snapshot)
+        if not partial_spec.parts and (releases := find_unrendered(snapshot)):
             raise unrendered_error(releases)
-        return stated
+        return partial_spec
 
 
 def parse_intact_export(text: str, file: str) -> Export:
@@ -76,7 +76,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
     index = Index(snapshot)
     groups = pod_sets(index)
     nodes = import_nodes(index)
-    parts = import_workloads(index, groups)
+    workloads = import_workloads(index, groups)
     running = running or is_running_cluster(snapshot)
     gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
@@ -94,7 +94,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
         gaps.append(f"{ASSUMED}: {describe_unrendered(declared)}, so only their running pods are counted")
     return replace(
         nodes,
-        parts=(*nodes.parts, *parts),
+        parts=(*nodes.parts, *workloads),
         versions={**nodes.versions, **({"cni": cni} if (cni := cni_of(index)) else {})},
         networks=ranges_of(index),
         left_out=tuple(notes),
@@ -144,15 +144,15 @@ def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
         preferred = snapshot.find(*record.key)
         if preferred and preferred.detail == record.detail and preferred.get("spec") != record.get("spec"):
             yield f"{location_of(record)}: also defined in {Path(preferred.file).name}; using the first"
-    others: Counter[str] = Counter()
+    unsupported_counts: Counter[str] = Counter()
     for record in snapshot:
         if _is_supported(record):
             if not has_name(record):
                 yield f"{location_of(record)}: has no name"
         elif record.kind not in _WITHOUT_NOTE:
-            others[normalize_name(record.kind)] += 1
-    if others:
-        kinds = ", ".join(f"{kind} ({count})" for kind, count in sorted(others.items()))
+            unsupported_counts[normalize_name(record.kind)] += 1
+    if unsupported_counts:
+        kinds = ", ".join(f"{kind} ({count})" for kind, count in sorted(unsupported_counts.items()))
         pods = "" if _has_running_pods(snapshot) else " and any pods that they create"
         yield f"unsupported kinds{pods}: {kinds}"
 

@@ -63,9 +63,10 @@ def to_host_url(text: str) -> str:
 
 def labels_of(labels: object) -> tuple[tuple[str, str], ...]:
     """Return the valid Kubernetes labels of a mapping, sorted by key."""
-    pairs = (
-        (key, str(value).lower() if isinstance(value, bool) else "" if value is None else str(value))
-        for key, value in (labels.items() if isinstance(labels, dict) else ())
-        if not isinstance(value, dict | list)
-    )
+    pairs = []
+    for key, value in labels.items() if isinstance(labels, dict) else ():
+        if isinstance(value, bool):
+            pairs.append((key, str(value).lower()))
+        elif not isinstance(value, dict | list):
+            pairs.append((key, "" if value is None else str(value)))
     return tuple(sorted(pair for pair in pairs if _LABEL.fullmatch("=".join(pair))))

@@ -49,8 +49,12 @@ class OmniClasses:
             fields = _parse_selector_sizes(as_strings(spec.get("matchlabels"))) | _parse_provider_data(
                 _plain_keys(provider)
             )
-            unplaced = provider and not fields.keys() & {"host", "instance_type"}
-            gaps = ("host: the provider chooses the hypervisor; machines may share one",) if unplaced else ()
+            is_host_unknown = provider and not fields.keys() & {"host", "instance_type"}
+            gaps = (
+                ("host: the provider chooses the hypervisor; machines may share one",)
+                if is_host_unknown
+                else ()
+            )
             classes.append(
                 PartialComponent(
                     MachineGroup, normalize_name(as_string(metadata.get("id"))), fields, where, gaps

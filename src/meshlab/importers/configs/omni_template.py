@@ -60,22 +60,22 @@ class _OmniTemplateReader:
         self.parts: list[PartialComponent] = []
 
     def build_spec(self) -> PartialSpec:
-        shared = TalosSettings(whole=True)
+        cluster_settings = TalosSettings(whole=True)
         for entry in self.entries:
             if entry.kind == "Cluster":
-                shared = self._read_cluster(shared, entry)
-        sets = [entry for entry in self.entries if entry.kind in ("ControlPlane", "Workers")]
-        nodes = [node for entry in sets for node in self._read_machine_set(shared, entry)]
+                cluster_settings = self._read_cluster(cluster_settings, entry)
+        machine_sets = [entry for entry in self.entries if entry.kind in ("ControlPlane", "Workers")]
+        nodes = [node for entry in machine_sets for node in self._read_machine_set(cluster_settings, entry)]
         if not nodes:
             hint = "add `machines` or `machineClass` to the `kind: ControlPlane` document"
             raise InputError.single(self.file, "no machines found in the template", hint, 1)
         for entry in self.entries:
             if entry.kind or not entry.has("spec"):  # machine classes have their own importer
-                shared.left_out += entry.describe_unread(_IGNORED_PATHS)
+                cluster_settings.left_out += entry.describe_unread(_IGNORED_PATHS)
         if self.patches.missing:
-            for config in (shared, *(node.config for node in nodes)):
+            for config in (cluster_settings, *(node.config for node in nodes)):
                 config.whole = False
-        return build_partial_spec(shared, nodes, self.parts)
+        return build_partial_spec(cluster_settings, nodes, self.parts)
 
     def _read_cluster(self, config: TalosSettings, document: Document) -> TalosSettings:
         config.name = document.text("name")
@@ -99,15 +99,15 @@ class _OmniTemplateReader:
 
     def _workers_at_once(self) -> int:
         """Return the rollout parallelism if all worker sets agree on it, otherwise 0."""
-        sets = [entry for entry in self.entries if entry.kind == "Workers"]
-        places = [(f"{word}Strategy", "rolling", "maxParallelism") for word in ("update", "upgrade")]
-        if not all(entry.has(*place) for entry in sets for place in places):
+        machine_sets = [entry for entry in self.entries if entry.kind == "Workers"]
+        key_paths = [(f"{word}Strategy", "rolling", "maxParallelism") for word in ("update", "upgrade")]
+        if not all(entry.has(*key_path) for entry in machine_sets for key_path in key_paths):
             return 0
-        numbers = [{entry.text(*place) for place in places} for entry in sets]
-        for entry, place in product(sets, places):
-            entry.text(place[0], "type")
-        same = numbers[0] if numbers and all(entry == numbers[0] for entry in numbers) else set()
-        return min((int(number) for number in same if number.isdecimal()), default=0)
+        numbers = [{entry.text(*key_path) for key_path in key_paths} for entry in machine_sets]
+        for entry, key_path in product(machine_sets, key_paths):
+            entry.text(key_path[0], "type")
+        common_values = numbers[0] if numbers and all(entry == numbers[0] for entry in numbers) else set()
+        return min((int(number) for number in common_values if number.isdecimal()), default=0)
 
     def _apply_patches(self, config: TalosSettings, document: Document) -> TalosSettings:
         for i in range(document.count("patches")):
@@ -185,17 +185,17 @@ class _OmniTemplateReader:
         size = document.text("machineClass", "size")
         where = document.locate("machineClass")
         gaps: tuple[str, ...] = ()
-        if known := self._read_labelled_machines(config, group):
+        if labelled_nodes := self._read_labelled_machines(config, group):
             group_fields = {
                 "technology": "machine-class",
-                "machines": tuple(node.fallback_name for node in known),
+                "machines": tuple(node.fallback_name for node in labelled_nodes),
             }
             self.parts.append(
                 PartialComponent(
                     MachineGroup, normalize_name(group.removeprefix(f"{config.name}-")), group_fields, where
                 )
             )
-            return known
+            return labelled_nodes
         count = int(size) if size.isdecimal() else 1
         if not size.isdecimal():
             gaps = (f"machines: the template uses all machines of class {group}; assuming one",)

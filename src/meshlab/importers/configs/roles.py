@@ -25,7 +25,7 @@ _NAMES = (
     ("control-plane", _word("control(?:lers?)?|servers?")),
     ("worker", _word("work|wr?k|wkr|agents?|nodes?|compute")),
 )
-"""Unambiguous words come first."""
+"""Patterns for the machine names that suggest each role, with the unambiguous ones first."""
 _OUTSIDE = _word(
     r"bastion|jump(?:box|host)?|mg[mn]t|management|nat|vpn|runner|jenkins|gitlab|(?:ha)?proxy|lb|load[-_ ]?balancer"
     r"|nfs|db|database|monitoring|ansible|sonar\w*|nexus"
@@ -59,6 +59,6 @@ def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
 
 def is_outside_cluster(*names: str) -> bool:
     """Return whether the names suggest a machine outside the cluster: ``worker-lb``, but not ``worker-db-1``."""
-    pool = _word(r"db|database|monitoring|mg[mn]t|management|runner")
+    pool_name_pattern = _word(r"db|database|monitoring|mg[mn]t|management|runner")
     is_node = any(pattern.search(name) for _, pattern in _NAMES[:3] for name in names)
-    return any(_OUTSIDE.search(pool.sub("-", name) if is_node else name) for name in names)
+    return any(_OUTSIDE.search(pool_name_pattern.sub("-", name) if is_node else name) for name in names)

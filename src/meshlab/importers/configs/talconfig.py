@@ -66,8 +66,8 @@ class Talconfig:
         document = parse_documents(text, file)[0]
         document.variables = _read_environment(file)
         patches = TalosPatchLoader(file)
-        shared = _apply_patches(_read_shared_config(document), document, patches)
-        nodes = [_read_node(shared, document, patches, i) for i in range(document.count("nodes"))]
+        cluster_settings = _apply_patches(_read_shared_config(document), document, patches)
+        nodes = [_read_node(cluster_settings, document, patches, i) for i in range(document.count("nodes"))]
         if not nodes:
             raise InputError.single(
                 file, "no machines found in `nodes`", "each node needs a `hostname`", document.line("nodes")
@@ -75,8 +75,8 @@ class Talconfig:
         if patches.missing:
             for node in nodes:
                 node.config.whole = False
-        shared.left_out += document.describe_unread(_IGNORED_PATHS)
-        return build_partial_spec(shared, nodes)
+        cluster_settings.left_out += document.describe_unread(_IGNORED_PATHS)
+        return build_partial_spec(cluster_settings, nodes)
 
 
 def _read_environment(file: str) -> dict[str, str]:
@@ -123,12 +123,12 @@ def _apply_patches(
 ) -> TalosSettings:
     """Apply the patches at a path. Each is inline, or a file reference such as ``@./name.yaml``."""
     for i in range(document.count(*keys, "patches")):
-        at = (*keys, "patches", i)
-        value = document.value(*at)
+        patch_path = (*keys, "patches", i)
+        value = document.value(*patch_path)
         if isinstance(value, str) and value.startswith("@"):
-            config = patches.apply_file(config, value[1:], document.locate(*at))
+            config = patches.apply_file(config, value[1:], document.locate(*patch_path))
         else:
-            config = patches.apply_inline(config, value, document.line(*at))
+            config = patches.apply_inline(config, value, document.line(*patch_path))
     for key in _OLD_PATCHES:
         if document.has(*keys, key):
             config = patches.apply_inline(config, document.value(*keys, key), document.line(*keys, key))
@@ -146,8 +146,8 @@ def _read_node(
     config.role = "control-plane" if is_control_plane else "worker"
     config.whole = True
     for address in document.text(*keys, "ipAddress").split(","):
-        if known := normalize_address(address.strip()):
-            config.addresses[known] = document.locate(*keys, "ipAddress")
+        if ip_address := normalize_address(address.strip()):
+            config.addresses[ip_address] = document.locate(*keys, "ipAddress")
     _apply_node_settings(config, document, keys, group)
     if disk := document.text(*keys, "installDisk"):
         config.disk = disk, document.locate(*keys, "installDisk")

@@ -30,24 +30,24 @@ class TalosConfig:
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings. Keys and tokens are not read."""
-        parsed = parse_documents(text, file)
-        live = {
+        documents = parse_documents(text, file)
+        resources_by_node = {
             document.text("node"): document
-            for document in reversed(parsed)
+            for document in reversed(documents)
             if document.has("spec") and document.has("metadata")
         }
-        if live and _LIVE.search(text):
+        if resources_by_node and _LIVE.search(text):
             return build_partial_spec(
                 TalosSettings(),
                 [
                     _build_node(_unwrap_resource(document, file), document.locate("spec"))
-                    for document in reversed(live.values())
+                    for document in reversed(resources_by_node.values())
                 ],
             )
-        config = TalosSettings().with_documents(parsed)
+        config = TalosSettings().with_documents(documents)
         if not (config.role or config.hostname or config.addresses):
             return build_partial_spec(config, ())
-        return build_partial_spec(TalosSettings(), [_build_node(parsed, parsed[0].locate("machine"))])
+        return build_partial_spec(TalosSettings(), [_build_node(documents, documents[0].locate("machine"))])
 
 
 def _unwrap_resource(document: Document, file: str) -> list[Document]:

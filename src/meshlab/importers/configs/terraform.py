@@ -73,9 +73,9 @@ class _TerraformJsonReader:
         if isinstance(data.get("resources"), list):
             resources += self._read_state_file(data["resources"])
         resources += _read_json_configuration(as_mapping(data.get("resource")))
-        before = as_mapping(as_mapping(data.get("prior_state")).get("values"))
+        prior_state = as_mapping(as_mapping(data.get("prior_state")).get("values"))
         resources += (
-            entry for entry in self._read_module(as_mapping(before.get("root_module"))) if entry.data
+            entry for entry in self._read_module(as_mapping(prior_state.get("root_module"))) if entry.data
         )
         for key in ("planned_values", "values"):
             resources += self._read_module(as_mapping(as_mapping(data.get(key)).get("root_module")))
@@ -91,8 +91,13 @@ class _TerraformJsonReader:
 
     def _read_state_file(self, listed: list[Any]) -> Iterator[Resource]:
         for entry in as_mappings(listed):
-            data = entry.get("mode") == "data"
-            parts = (entry.get("module"), "data" if data else "", entry.get("type"), entry.get("name"))
+            is_data_source = entry.get("mode") == "data"
+            parts = (
+                entry.get("module"),
+                "data" if is_data_source else "",
+                entry.get("type"),
+                entry.get("name"),
+            )
             base = ".".join(str(part) for part in parts if part)
             for instance in as_mappings(entry.get("instances")):
                 key = instance.get("index_key")
@@ -101,7 +106,7 @@ class _TerraformJsonReader:
                 sensitive_paths = instance.get("sensitive_attributes")
                 for path in sensitive_paths if isinstance(sensitive_paths, list) else ():
                     values = _drop_sensitive_attribute(values, path)
-                yield self._resource(str(entry.get("type", "")), base + index, values, data)
+                yield self._resource(str(entry.get("type", "")), base + index, values, is_data_source)
 
     def _resource(self, kind: str, address: str, values: Mapping[str, Any], data: bool) -> Resource:
         return Resource(kind, address, values, self.expressions.get(_INDEX.sub("", address), {}), data)
@@ -143,10 +148,10 @@ class _TerraformJsonReader:
 
     def _region(self, data: Mapping[str, Any], configuration: Mapping[str, Any]) -> str:
         """Return the AWS provider's region, from a literal or a variable."""
-        declared = as_mapping(as_mapping(data.get("provider")).get("aws")).get("region")
+        declared_region = as_mapping(as_mapping(data.get("provider")).get("aws")).get("region")
         provider = as_mapping(as_mapping(configuration.get("provider_config")).get("aws"))
         region = as_mapping(as_mapping(provider.get("expressions")).get("region"))
-        value = region.get("constant_value", declared)
+        value = region.get("constant_value", declared_region)
         for text in _references(region):
             value = as_mapping(as_mapping(data.get("variables")).get(text.removeprefix("var."))).get(
                 "value", value
@@ -156,8 +161,8 @@ class _TerraformJsonReader:
 
 def _read_json_configuration(declared: Mapping[str, Any]) -> Iterator[Resource]:
     """Yield the resources of a ``.tf.json`` file. Each uses its reference expression as a placeholder id."""
-    for kind, named in declared.items():
-        for name, attributes in as_mapping(named).items():
+    for kind, resources_by_name in declared.items():
+        for name, attributes in as_mapping(resources_by_name).items():
             yield Resource(
                 kind,
                 f"{kind}.{name}",
@@ -196,17 +201,23 @@ def _drop_sensitive_values(value: Any, sensitive: Any) -> Any:
     if isinstance(value, dict):
         marks = sensitive if isinstance(sensitive, dict) else {}
         return {
-            k: _drop_sensitive_values(v, marks.get(k)) for k, v in value.items() if marks.get(k) is not True
+            key: _drop_sensitive_values(item, marks.get(key))
+            for key, item in value.items()
+            if marks.get(key) is not True
         }
     if isinstance(value, list):
-        listed = sensitive if isinstance(sensitive, list) else []
-        marks_of = [*listed, *([None] * (len(value) - len(listed)))]
-        return [_drop_sensitive_values(v, m) for v, m in zip(value, marks_of, strict=False) if m is not True]
+        item_marks = sensitive if isinstance(sensitive, list) else []
+        padded_marks = [*item_marks, *([None] * (len(value) - len(item_marks)))]
+        return [
+            _drop_sensitive_values(item, mark)
+            for item, mark in zip(value, padded_marks, strict=False)
+            if mark is not True
+        ]
     return value
 
 
 def _drop_sensitive_attribute(values: dict[str, Any], path: Any) -> dict[str, Any]:
     """Remove the top-level attribute that contains a sensitive path."""
-    first = path[0] if isinstance(path, list) and path else path
-    name = first.get("value") if isinstance(first, dict) else first
+    first_step = path[0] if isinstance(path, list) and path else path
+    name = first_step.get("value") if isinstance(first_step, dict) else first_step
     return {key: value for key, value in values.items() if key != name}

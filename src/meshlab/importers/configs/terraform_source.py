@@ -71,16 +71,18 @@ class TerraformSource:
         variables: dict[str, Attribute] = dict(body.attributes)
         for path in (*(_find_auto_var_files(folder) if folder else ()), *map(Path, self.values)):
             variables |= _read_var_file(path)
-        installed = _find_installed_modules(folder) if folder else {}
+        installed_modules = _find_installed_modules(folder) if folder else {}
 
         def load_module(parent_folder: str, source: str, names: str) -> tuple[str, Body] | None:
             module_path = (
-                Path(parent_folder, source) if folder and source.startswith(".") else installed.get(names)
+                Path(parent_folder, source)
+                if folder and source.startswith(".")
+                else installed_modules.get(names)
             )
             if module_path and module_path.is_dir():
                 return str(module_path), _parse_module(module_path)
-            known = _BUNDLED_MODULE.fullmatch(source)
-            return ("", _load_bundled_module(known[1])) if known else None
+            bundled_match = _BUNDLED_MODULE.fullmatch(source)
+            return ("", _load_bundled_module(bundled_match[1])) if bundled_match else None
 
         return evaluate_configuration(body, variables, str(folder or "."), load_module, folder)
 
@@ -98,13 +100,13 @@ class TerraformSource:
         except RecursionError:
             message = "the chain of references between Terraform values is too long to resolve"
             raise InputError.single(file, message, _HINT) from None
-        in_json = sorted(folder.glob("*.tf.json")) if folder else []
-        unread = (f"{path.name} and its overrides were not imported" for path in in_json)
-        missing = tuple(
-            f"{Path(file).name}: {entry}" for entry in (*_describe_unresolved(evaluation), *unread)
+        json_files = sorted(folder.glob("*.tf.json")) if folder else []
+        json_notes = (f"{path.name} and its overrides were not imported" for path in json_files)
+        missing_notes = tuple(
+            f"{Path(file).name}: {entry}" for entry in (*_describe_unresolved(evaluation), *json_notes)
         )
         if not spec.find_all(Machine):
-            skipped = "; ".join((*spec.left_out, *missing)[:_MAX_LISTED])
+            skipped = "; ".join((*spec.left_out, *missing_notes)[:_MAX_LISTED])
             raise InputError.single(
                 file,
                 f"the configuration creates no supported machines{f' ({skipped})' * bool(skipped)}",
@@ -117,12 +119,12 @@ class TerraformSource:
             for key, version in evaluation.versions.items()
             if key not in spec.versions
         )
-        parts = tuple(_mark_unknown_count(part, evaluation) for part in spec.parts)
+        components = tuple(_mark_unknown_count(component, evaluation) for component in spec.parts)
         return replace(
             spec,
             versions={**evaluation.versions, **spec.versions},
-            parts=parts,
-            left_out=(*spec.left_out, *missing),
+            parts=components,
+            left_out=(*spec.left_out, *missing_notes),
             doubts=gaps,
         )
 
@@ -144,9 +146,9 @@ def _files(folder: Path) -> Iterator[Path]:
 
 def _find_auto_var_files(folder: Path) -> Iterator[Path]:
     """Return the variable files that Terraform loads automatically, in its order."""
-    first = (folder / f"terraform{ending}" for ending in _AUTO_VAR_SUFFIXES)
-    others = sorted(path for ending in _AUTO_VAR_SUFFIXES for path in folder.glob(f"*.auto{ending}"))
-    return (path for path in (*first, *others) if path.is_file())
+    default_files = (folder / f"terraform{suffix}" for suffix in _AUTO_VAR_SUFFIXES)
+    auto_files = sorted(path for suffix in _AUTO_VAR_SUFFIXES for path in folder.glob(f"*.auto{suffix}"))
+    return (path for path in (*default_files, *auto_files) if path.is_file())
 
 
 def _read_var_file(path: Path) -> Mapping[str, Attribute]:
@@ -185,11 +187,11 @@ def _parse_module(folder: Path) -> Body:
     for path in sorted(_files(folder), key=_is_override_file):
         for block in parse(read_text(path), str(path)).blocks:
             name = block.kind, block.labels
-            before = (
+            overridden_blocks = (
                 [b for b in merged.blocks if (b.kind, b.labels) == name] if _is_override_file(path) else []
             )
-            if before and block.kind not in ("locals", "provider"):
-                apply_override(before[0].body, block.body)
+            if overridden_blocks and block.kind not in ("locals", "provider"):
+                apply_override(overridden_blocks[0].body, block.body)
             else:
                 merged.blocks.append(block)
     return merged
@@ -203,14 +205,14 @@ def _is_override_file(path: Path) -> bool:
 def _describe_unresolved(evaluation: HclEvaluation) -> Iterator[str]:
     """Describe each unresolved value that affects the design, with a few of its uses."""
     for reason, places in evaluation.missing.items():
-        relevant = [place for place in places if _RELEVANT_ATTRIBUTE.match(place)]
-        if not relevant:
+        relevant_uses = [place for place in places if _RELEVANT_ATTRIBUTE.match(place)]
+        if not relevant_uses:
             continue
         if reason.startswith("module "):
             yield f"{reason} is not among the files, so its resources were not imported"
         else:
-            more = f" and {len(relevant) - _MAX_LISTED} more" * (len(relevant) > _MAX_LISTED)
-            yield f"{reason} cannot be resolved from the files: {', '.join(relevant[:_MAX_LISTED])}{more}"
+            suffix = f" and {len(relevant_uses) - _MAX_LISTED} more" * (len(relevant_uses) > _MAX_LISTED)
+            yield f"{reason} cannot be resolved from the files: {', '.join(relevant_uses[:_MAX_LISTED])}{suffix}"
 
 
 def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:

@@ -1,4 +1,4 @@
-"""Import topf's `topf.yaml` and its patch folders.
+"""Import the `topf.yaml` and patch folders of topf, a tool that manages Talos clusters from configuration files.
 
 The keys and patch order follow postfinance/topf 2a60138 (2026-08-05), `pkg/config`: all nodes, role, node, with
 each folder sorted by name. Fields in templates (`.yaml.tpl`) are substituted. Conditions and loops are skipped
@@ -58,26 +58,31 @@ class Topf:
         """
         document = parse_documents(text, file)[0]
         patches = TalosPatchLoader(file)
-        shared = TalosSettings(name=document.text("clusterName"))
+        cluster_settings = TalosSettings(name=document.text("clusterName"))
         for key, field_name in (("talosVersion", "talos"), ("kubernetesVersion", "kubernetes")):
             if version := normalize_version(document.text(key)):
-                shared.versions[field_name] = version
-                shared.record_location(document, key, **{field_name: version})
+                cluster_settings.versions[field_name] = version
+                cluster_settings.record_location(document, key, **{field_name: version})
         if endpoint := sanitize_url(document.text("clusterEndpoint")):
-            shared.networks["endpoint"] = endpoint
-            shared.record_location(document, "clusterEndpoint", endpoint=endpoint)
+            cluster_settings.networks["endpoint"] = endpoint
+            cluster_settings.record_location(document, "clusterEndpoint", endpoint=endpoint)
         folder = Path(file).parent / (document.text("patchesDir") or ".")
-        nodes = [_read_node(shared, document, patches, folder, i) for i in range(document.count("nodes"))]
+        nodes = [
+            _read_node(cluster_settings, document, patches, folder, node_index)
+            for node_index in range(document.count("nodes"))
+        ]
         if not nodes:
             raise InputError.single(
                 file, "no machines found in `nodes`", "each node needs a `host`", document.line("nodes")
             )
         if document.text("nodesProvider"):
-            shared.left_out.append(f"{document.locate('nodesProvider')}: nodes listed by an external program")
-        shared.left_out += document.describe_unread(_IGNORED_PATHS)
+            cluster_settings.left_out.append(
+                f"{document.locate('nodesProvider')}: nodes listed by an external program"
+            )
+        cluster_settings.left_out += document.describe_unread(_IGNORED_PATHS)
         for node in nodes:
             node.config.whole = not patches.missing
-        return build_partial_spec(shared, nodes)
+        return build_partial_spec(cluster_settings, nodes)
 
 
 def _read_node(
@@ -118,12 +123,12 @@ def _read_node(
 def _render_template(text: str, document: Document, node: int) -> tuple[str, bool]:
     """Substitute fields, preserving line numbers. Also return whether the template was rendered completely."""
 
-    def value(field: re.Match[str]) -> str:
-        first, *rest = field[1].split(".")
+    def substitute_field(field: re.Match[str]) -> str:
+        root_key, *nested_keys = field[1].split(".")
         keys = (
-            ("nodes", node, rest[0].lower(), *rest[1:])
-            if first == "Node" and rest
-            else (first[0].lower() + first[1:], *rest)
+            ("nodes", node, nested_keys[0].lower(), *nested_keys[1:])
+            if root_key == "Node" and nested_keys
+            else (root_key[0].lower() + root_key[1:], *nested_keys)
         )
         return document.text(*keys) or field[0]
 
@@ -137,4 +142,4 @@ def _render_template(text: str, document: Document, node: int) -> tuple[str, boo
         if not blocks:
             break
         complete = False
-    return _FIELD.sub(value, text), complete
+    return _FIELD.sub(substitute_field, text), complete

@@ -1,4 +1,8 @@
-"""Complete a partial spec to a topology, recording every assumed value in `gaps`. Start at `complete`."""
+"""Complete a partial spec to a topology by filling in defaults. Start at `complete`.
+
+Most defaults come from the bundled reference cluster. Each assumed value is recorded as a gap, a "field:
+reason" note on its component.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +21,13 @@ from meshlab.importers.defaults.services import (
     on_known_machines,
 )
 from meshlab.importers.partial_spec import PartialSpec
-from meshlab.model import components as c
+from meshlab.model import components as model
 from meshlab.model.errors import InputError
 from meshlab.model.topology import Topology
 
 __all__ = ["complete"]
 
-_KINDS_WITHOUT_DEFAULTS = (c.Application, c.LoadBalancer, c.MachineGroup, c.Firewall)
+_KINDS_WITHOUT_DEFAULTS = (model.Application, model.LoadBalancer, model.MachineGroup, model.Firewall)
 
 
 def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
@@ -44,7 +48,7 @@ def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
     stated = _without_needless_mesh(stated, len(layout.sites))
     all_machines = build_machines(stated, layout, reference_cluster)
     control_planes = tuple(machine.name for machine in all_machines if machine.role == "control-plane")
-    components: list[c.Component] = [
+    components: list[model.Component] = [
         *layout.components,
         *build_hosts(all_machines, reference_cluster),
         *all_machines,
@@ -69,9 +73,9 @@ def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
         name=name,
         components=tuple(components),
         drawn=tuple(edge for edge in stated.drawn if {edge.source, edge.target} <= set(name_counts)),
-        versions=replace(c.Versions(), **stated.versions),
+        versions=replace(model.Versions(), **stated.versions),
         networks=ranges,
-        settings=replace(c.ControlPlane(), **stated.settings),
+        settings=replace(model.ControlPlane(), **stated.settings),
         left_out=(*stated.left_out, *layout.left_out),
         origin=origin,
     )
@@ -81,7 +85,7 @@ def _with_schedulable_nodes(stated: PartialSpec) -> PartialSpec:
     """Assume that a cluster without workers runs pods on its control plane, unless a source could show otherwise."""
     if "allow_scheduling" in stated.settings or stated.machine_configs or stated.sketch:
         return stated
-    if any(part.get("role") != "control-plane" for part in stated.find_all(c.Machine)):
+    if any(partial.get("role") != "control-plane" for partial in stated.find_all(model.Machine)):
         return stated
     gap = "allow-scheduling: not specified; assuming true, because the cluster has no workers"
     return replace(
@@ -91,53 +95,58 @@ def _with_schedulable_nodes(stated: PartialSpec) -> PartialSpec:
 
 def _without_needless_mesh(stated: PartialSpec, sites: int) -> PartialSpec:
     """Disable KubeSpan, as Talos does by default, for a single site with no specified overlay."""
-    if sites > 1 or c.Overlay in stated.absent or stated.find_all(c.Overlay) or stated.find_all(c.Discovery):
+    if (
+        sites > 1
+        or model.Overlay in stated.absent
+        or stated.find_all(model.Overlay)
+        or stated.find_all(model.Discovery)
+    ):
         return stated
     gap = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
-    absent = stated.absent | {c.Overlay, c.Discovery}
+    absent = stated.absent | {model.Overlay, model.Discovery}
     return replace(stated, absent=absent, doubts=(*stated.doubts, gap))
 
 
 def _drop_undefined_machines(stated: PartialSpec) -> PartialSpec:
     """Remove references to machines that no document defines."""
-    known = {part.name for part in stated.find_all(c.Machine)}
-    parts = []
+    machine_names = {partial.name for partial in stated.find_all(model.Machine)}
+    partials = []
     left_out = list(stated.left_out)
-    for part in stated.parts:
-        key = {c.LoadBalancer: "targets", c.RaftGroup: "voters"}.get(part.kind, "machines")
-        present = tuple(name for name in part.get(key, ()) if name in known)
-        undefined = sorted(set(part.get(key, ())) - known)
-        if undefined:
+    for partial in stated.parts:
+        key = {model.LoadBalancer: "targets", model.RaftGroup: "voters"}.get(partial.kind, "machines")
+        defined_machines = tuple(name for name in partial.get(key, ()) if name in machine_names)
+        missing = sorted(set(partial.get(key, ())) - machine_names)
+        if missing:
             left_out.append(
-                f"{part.where}: {part.name} on {', '.join(undefined[:5])}: no imported file defines these machines"
+                f"{partial.where}: {partial.name} on {', '.join(missing[:5])}: no imported file defines these machines"
             )
-            if "controller" in part.ids:
-                parts.append(on_known_machines(part, {name: name for name in present}))
+            if "controller" in partial.ids:
+                partials.append(on_known_machines(partial, {name: name for name in defined_machines}))
                 continue
-            if not present:
+            if not defined_machines:
                 continue
-            part = replace(part, said={**part.said, key: present})
-        parts.append(part)
-    return replace(stated, parts=tuple(parts), left_out=tuple(left_out))
+            partial = replace(partial, said={**partial.said, key: defined_machines})
+        partials.append(partial)
+    return replace(stated, parts=tuple(partials), left_out=tuple(left_out))
 
 
-def _build_plain_components(stated: PartialSpec, taken: set[str]) -> list[c.Component]:
+def _build_plain_components(stated: PartialSpec, taken: set[str]) -> list[model.Component]:
     """Build the components that need no defaults. A conflicting name gets a kind suffix: ``etcd-application``."""
     components = []
-    for part in (part for kind in _KINDS_WITHOUT_DEFAULTS for part in stated.find_all(kind)):
-        name = f"{part.name[:49]}-{part.kind.kind}" if part.name in taken else part.name
+    for partial in (partial for kind in _KINDS_WITHOUT_DEFAULTS for partial in stated.find_all(kind)):
+        name = f"{partial.name[:49]}-{partial.kind.kind}" if partial.name in taken else partial.name
         taken.add(name)
-        components.append(part.kind(name=name, gaps=part.doubts, **part.said))
+        components.append(partial.kind(name=name, gaps=partial.doubts, **partial.said))
     return components
 
 
-def _attach_cluster_gaps(components: list[c.Component], gaps: tuple[str, ...]) -> None:
+def _attach_cluster_gaps(components: list[model.Component], gaps: tuple[str, ...]) -> None:
     """Attach cluster-wide gaps to the API service, or to the first component if there is none."""
     index = next(
         (
             i
             for i, component in enumerate(components)
-            if isinstance(component, c.Service) and component.role == "api"
+            if isinstance(component, model.Service) and component.role == "api"
         ),
         0,
     )

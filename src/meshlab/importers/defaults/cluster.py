@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from meshlab.importers.defaults.ranges import first_free_range
 from meshlab.importers.partial_spec import PartialSpec
-from meshlab.model import components as c
+from meshlab.model import components as model
 
 _RANGES = {
     "pods": ("10.244.0.0/16", "172.24.0.0/14", "10.128.0.0/14"),
@@ -16,19 +16,19 @@ _RANGES = {
 """The Talos default, then fallbacks in case it overlaps a specified range."""
 
 
-def build_networks(stated: PartialSpec) -> c.Networks:
+def build_networks(stated: PartialSpec) -> model.Networks:
     """Return the cluster's networks, choosing non-overlapping CIDRs for unspecified ones."""
     fields = dict(stated.networks)
-    sites = [part.get("network", "") for part in stated.find_all(c.Site)]
+    sites = [site.get("network", "") for site in stated.find_all(model.Site)]
     for key, candidates in _RANGES.items():
-        others = [fields.get(other, "") for other in _RANGES if other != key]
-        fields.setdefault(key, first_free_range(candidates, (*sites, *others)) or candidates[0])
-    return replace(c.Networks(), **fields)
+        other_cidrs = [fields.get(other, "") for other in _RANGES if other != key]
+        fields.setdefault(key, first_free_range(candidates, (*sites, *other_cidrs)) or candidates[0])
+    return replace(model.Networks(), **fields)
 
 
-def describe_cluster_defaults(stated: PartialSpec, ranges: c.Networks) -> Iterator[str]:
+def describe_cluster_defaults(stated: PartialSpec, ranges: model.Networks) -> Iterator[str]:
     """Yield a gap for each assumed version and CIDR."""
-    versions = c.Versions()
+    versions = model.Versions()
     for key in ("talos", "kubernetes"):
         if key not in stated.versions:
             yield f"{key}: not specified; assuming version {getattr(versions, key)}"

@@ -19,22 +19,22 @@ def build_links(stated: PartialSpec, places: SiteAssignments, reference: Topolog
     sites = places.sites
     pairs: list[tuple[str, str, Link]] = []
     for site in sites:
-        inside = places.link_endpoints(site.name)
-        pairs += [(a, b, inter_zone) for a, b in combinations(inside, 2)]
-        if site.place == "datacentre" or len(inside) == 1:
-            pairs.append((inside[0], inside[0], internal))
+        endpoints = places.link_endpoints(site.name)
+        pairs += [(a, b, inter_zone) for a, b in combinations(endpoints, 2)]
+        if site.place == "datacentre" or len(endpoints) == 1:
+            pairs.append((endpoints[0], endpoints[0], internal))
     pairs += [(a.name, b.name, wan) for a, b in combinations(sites, 2)]
-    specified = {frozenset((part.get("a"), part.get("b"))): part for part in stated.find_all(Link)}
-    return [_link(a, b, template, specified.get(frozenset((a, b)))) for a, b, template in pairs]
+    specified_links = {frozenset((part.get("a"), part.get("b"))): part for part in stated.find_all(Link)}
+    return [_link(a, b, template, specified_links.get(frozenset((a, b)))) for a, b, template in pairs]
 
 
 def _link(a: str, b: str, template: Link, specified: PartialComponent | None) -> Link:
     median_ms = template.latency.quantile(0.5) * 1000
-    missing = [
+    defaults = [
         FieldDefault("latency", None, f"not specified; {median_ms:.3g} ms one way, {FROM_REFERENCE}"),
         FieldDefault("bandwidth", None, f"the design gives no bandwidth, loss or MTU; {FROM_REFERENCE}"),
     ]
     part = PartialComponent(
         Link, f"{a}--{b}", specified.said if specified else {}, specified.where if specified else ""
     )
-    return build_component(template, part, missing, (NO_RATES,), a=a, b=b)
+    return build_component(template, part, defaults, (NO_RATES,), a=a, b=b)

@@ -21,29 +21,33 @@ _HOME_PEER = "not specified; assuming the machine is behind NAT"
 
 
 def with_classes(stated: PartialSpec) -> PartialSpec:
-    """Give the machines of each Omni machine class the fields of that class."""
+    """Apply the fields of each Omni machine class to its machines."""
     members = {group.name: group.get("machines", ()) for group in stated.find_all(MachineGroup)}
-    sized = (
+    class_members = (
         replace(machine_class, kind=Machine, name=name, named=False)
         for machine_class in stated.classes
         for name in members.get(machine_class.name, ())
     )
-    unused = (
+    unused_class_notes = (
         f"{machine_class.where}: no imported template uses machine class {machine_class.name}"
         for machine_class in stated.classes
         if machine_class.name not in members and machine_class.said
     )
     return replace(
-        stated, parts=merge_duplicates((*stated.parts, *sized)), left_out=(*stated.left_out, *unused)
+        stated,
+        parts=merge_duplicates((*stated.parts, *class_members)),
+        left_out=(*stated.left_out, *unused_class_notes),
     )
 
 
 def without_host_zones(stated: PartialSpec) -> PartialSpec:
     """Drop zones that only repeat a hypervisor's name, so that one failure domain is not counted twice."""
-    zoned = [part for part in stated.find_all(Machine) if part.get("zone")]
-    if not zoned or any(part.get("zone") != f"{part.get('site')}-{part.get('host')}" for part in zoned):
+    zoned_machines = [partial for partial in stated.find_all(Machine) if partial.get("zone")]
+    if not zoned_machines or any(
+        partial.get("zone") != f"{partial.get('site')}-{partial.get('host')}" for partial in zoned_machines
+    ):
         return stated
-    remaining = (part for part in stated.parts if part.kind is not Zone)
+    remaining = (partial for partial in stated.parts if partial.kind is not Zone)
     return replace(
         stated,
         parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in remaining),
@@ -53,27 +57,33 @@ def without_host_zones(stated: PartialSpec) -> PartialSpec:
 def build_machines(stated: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Machine]:
     """Return every machine with its location and size."""
     kinds = {site.name: site.place for site in places.sites}
-    taken = {part.name for part in stated.parts} | {
+    used_names = {partial.name for partial in stated.parts} | {
         component.name for component in (*places.components, *reference.services, *reference.raft_groups)
     }
-    chains = (
+    blockchain_workloads = (
         component
         for component in stated.find_all(Workload)
         if component.get("role") in CHAINS and "controller" not in component.ids
     )
-    needs_disks = {name for component in chains for name in component.get("machines", ())}
-    built = []
-    for part in stated.find_all(Machine):
-        placement = places.machines[part.name]
-        if part.name in needs_disks and not part.get("disks") and kinds[placement.site] == "datacentre":
+    needs_disks = {name for component in blockchain_workloads for name in component.get("machines", ())}
+    machines = []
+    for partial in stated.find_all(Machine):
+        placement = places.machines[partial.name]
+        if partial.name in needs_disks and not partial.get("disks") and kinds[placement.site] == "datacentre":
             # A plan for a drawn blockchain node must put its volume somewhere. The gap keeps verdicts unknown.
             gap = f"disks: the design gives no sizes; {FROM_REFERENCE}"
-            part = replace(
-                part, said={**part.said, "disks": reference.workers[-1].disks}, doubts=(*part.doubts, gap)
+            partial = replace(
+                partial,
+                said={**partial.said, "disks": reference.workers[-1].disks},
+                doubts=(*partial.doubts, gap),
             )
-        machine = explicit_labels(_machine(part, placement, kinds[placement.site], reference, stated.sketch))
-        built.append(replace(machine, host=f"{machine.host[:58]}-host") if machine.host in taken else machine)
-    return built
+        machine = explicit_labels(
+            _machine(partial, placement, kinds[placement.site], reference, stated.sketch)
+        )
+        machines.append(
+            replace(machine, host=f"{machine.host[:58]}-host") if machine.host in used_names else machine
+        )
+    return machines
 
 
 def build_hosts(built: list[Machine], reference: Topology) -> list[Host]:
@@ -104,52 +114,62 @@ def explicit_labels(machine: Machine) -> Machine:
 def _machine(
     part: PartialComponent, placement: MachineLocation, place: str, reference: Topology, sketch: bool
 ) -> Machine:
-    cloud = place != "datacentre"
-    similar = reference.control_plane[0] if cloud or part.get("host") else reference.workers[-1]
+    is_cloud = place != "datacentre"
+    reference_machine = reference.control_plane[0] if is_cloud or part.get("host") else reference.workers[-1]
     template = Machine(
         name=part.name,
         role="worker",
         site="",
-        boot=similar.boot,
-        reliability=similar.reliability,
-        source=similar.source,
+        boot=reference_machine.boot,
+        reliability=reference_machine.reliability,
+        source=reference_machine.source,
     )
-    missing = [
+    defaults = [
         FieldDefault("role", "worker", "not specified; assuming worker"),
-        FieldDefault("public_address", True, _CLOUD_PEER) if cloud else FieldDefault("nat", True, _HOME_PEER),
+        FieldDefault("public_address", True, _CLOUD_PEER)
+        if is_cloud
+        else FieldDefault("nat", True, _HOME_PEER),
         *_sizes(part),
         FieldDefault("boot", None, f"not specified; {FROM_REFERENCE}"),
     ]
     if sketch and place == "aws-region":  # a drawn cluster has yet to be launched, which needs a type
         cores = part.get("cores", 0)
         memory = part.get("memory", 0.0)
-        chosen = find_smallest_aws_instance(cores, memory) if cores or memory else similar.instance_type
-        missing.append(
-            FieldDefault("instance_type", chosen, f"not specified; a plan would launch {chosen or 'none'}")
+        chosen_type = (
+            find_smallest_aws_instance(cores, memory) if cores or memory else reference_machine.instance_type
         )
-    elif cloud:
-        missing.append(FieldDefault("instance_type", None, UNKNOWN))
-    if any(default.field == "disks" and default.value for default in missing):
+        defaults.append(
+            FieldDefault(
+                "instance_type", chosen_type, f"not specified; a plan would launch {chosen_type or 'none'}"
+            )
+        )
+    elif is_cloud:
+        defaults.append(FieldDefault("instance_type", None, UNKNOWN))
+    if any(default.field == "disks" and default.value for default in defaults):
         part = replace(
             part,
             doubts=tuple(gap for gap in part.doubts if part.get("disks") or not gap.startswith("disks:")),
         )
-    known: dict[str, Any] = {"site": placement.site, "zone": placement.zone, "address": placement.address}
-    return build_component(template, part, missing, (*placement.gaps, NO_RATES), **known)
+    location_fields: dict[str, Any] = {
+        "site": placement.site,
+        "zone": placement.zone,
+        "address": placement.address,
+    }
+    return build_component(template, part, defaults, (*placement.gaps, NO_RATES), **location_fields)
 
 
 def _sizes(part: PartialComponent) -> list[FieldDefault]:
     name = part.get("instance_type", "")
-    listed = instance_type(name)
+    catalogue_entry = instance_type(name)
     no_disks = FieldDefault("disks", None, UNKNOWN)
-    if listed is None:
+    if catalogue_entry is None:
         gap = f"instance type {name} is not in the catalogue; left unknown" if name else UNKNOWN
         return [FieldDefault("cores", None, gap), FieldDefault("memory", None, gap), no_disks]
     uncertain = any(gap.startswith("instance-type:") for gap in part.doubts)
     gap = f"inferred from instance type {name}" if uncertain else ""
-    included = FieldDefault("disks", (Disk("sda", listed.disk, system=True),), "")
+    included_disk = FieldDefault("disks", (Disk("sda", catalogue_entry.disk, system=True),), "")
     return [
-        FieldDefault("cores", listed.cores, gap),
-        FieldDefault("memory", listed.memory, gap),
-        included if listed.disk else no_disks,
+        FieldDefault("cores", catalogue_entry.cores, gap),
+        FieldDefault("memory", catalogue_entry.memory, gap),
+        included_disk if catalogue_entry.disk else no_disks,
     ]

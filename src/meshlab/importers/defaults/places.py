@@ -1,4 +1,7 @@
-"""Build sites and zones, and assign each machine a location and an address."""
+"""Build the sites and zones of an imported design, and assign each machine a location and an address.
+
+Each value that has to be assumed is recorded as a gap, a "field: reason" note on its component.
+"""
 
 from __future__ import annotations
 
@@ -40,11 +43,11 @@ class SiteAssignments:
     @property
     def sites(self) -> list[Site]:
         """The sites, in the order of the design."""
-        return [part for part in self.components if isinstance(part, Site)]
+        return [partial for partial in self.components if isinstance(partial, Site)]
 
     def link_endpoints(self, site: str) -> list[str]:
         """Return a site's zones that have machines, or the site itself."""
-        used = {standing.zone for standing in self.machines.values() if standing.site == site}
+        used = {location.zone for location in self.machines.values() if location.site == site}
         return sorted(used - {""}) or [site]
 
 
@@ -59,12 +62,12 @@ class _SiteAssigner:
         self.reference = reference
         self.machines = stated.find_all(Machine)
         self.layout = SiteAssignments()
-        self.gaps: dict[str, list[str]] = {part.name: [] for part in self.machines}
+        self.gaps: dict[str, list[str]] = {partial.name: [] for partial in self.machines}
         self.outside: set[str] = set()
         self.sites = self._sites()
         self.site_of_zone = {zone.name: str(zone.get("site")) for zone in stated.find_all(Zone)}
-        self.site_of = {part.name: self._site_of(part) for part in self.machines}
-        self.zone_of = {part.name: part.get("zone", "") for part in self.machines}
+        self.site_of = {partial.name: self._site_of(partial) for partial in self.machines}
+        self.zone_of = {partial.name: partial.get("zone", "") for partial in self.machines}
         self.taken_ranges = [
             cluster.pods,
             cluster.services,
@@ -75,22 +78,24 @@ class _SiteAssigner:
     def run(self) -> SiteAssignments:
         counts: Counter[bool] = Counter()
         for site in self._sorted_sites():
-            cloud = site.get("place", "datacentre") != "datacentre"
-            self._add_site(site, counts[cloud])
-            counts[cloud] += 1
+            is_cloud = site.get("place", "datacentre") != "datacentre"
+            self._add_site(site, counts[is_cloud])
+            counts[is_cloud] += 1
         return self.layout
 
     def _sites(self) -> dict[str, PartialComponent]:
-        sites = {part.name: part for part in self.stated.find_all(Site)}
-        for part in self.machines:
-            name = part.get("site", "")
+        sites = {partial.name: partial for partial in self.stated.find_all(Site)}
+        for partial in self.machines:
+            name = partial.get("site", "")
             if name and name not in sites:
-                sites[name] = PartialComponent(Site, name, where=part.where)
+                sites[name] = PartialComponent(Site, name, where=partial.where)
         return sites or {DATACENTRE: _default_site(DATACENTRE)}
 
     def _sorted_sites(self) -> list[PartialComponent]:
         """Return cloud sites first, as in the reference cluster."""
-        return sorted(self.sites.values(), key=lambda part: part.get("place", "datacentre") == "datacentre")
+        return sorted(
+            self.sites.values(), key=lambda partial: partial.get("place", "datacentre") == "datacentre"
+        )
 
     def _site_of(self, part: PartialComponent) -> str:
         """Choose a machine's site by its site field, zone or address, falling back to the first site."""
@@ -122,48 +127,60 @@ class _SiteAssigner:
     def _addresses(self) -> dict[str, str]:
         """Return the specified addresses by machine name, rejecting duplicates."""
         owners: dict[str, str] = {}
-        for part in self.machines:
-            address = part.get("address", "")
+        for partial in self.machines:
+            address = partial.get("address", "")
             if address in owners:
-                text = f"{part.where}: address {address} of {part.name}: already used by {owners[address]}"
+                text = (
+                    f"{partial.where}: address {address} of {partial.name}: already used by {owners[address]}"
+                )
                 self.layout.left_out.append(text)
             elif address:
-                owners[address] = part.name
+                owners[address] = partial.name
         return {name: address for address, name in owners.items()}
 
     def _add_site(self, site: PartialComponent, number: int) -> None:
-        machine_names = [part.name for part in self.machines if self.site_of[part.name] == site.name]
+        machine_names = [partial.name for partial in self.machines if self.site_of[partial.name] == site.name]
         place = site.get("place", "datacentre")
         zones = self._assign_zones(site, machine_names)
         network, network_gap = self._choose_network(site, machine_names, number)
         reference = next(
             s for s in self.reference.sites if (s.place == "datacentre") == (place == "datacentre")
         )
-        rates = NO_RATES if place != "cloud" else f"{NO_RATES} (rates of an AWS region)"
-        missing = [
+        rates_gap = NO_RATES if place != "cloud" else f"{NO_RATES} (rates of an AWS region)"
+        defaults = [
             FieldDefault("network", network, network_gap),
             FieldDefault("place", place, "not specified; assuming a data centre"),
         ]
-        firewall = (
+        firewall_gap = (
             "firewall: the design gives no inbound rules (UDP 51820, TCP 6443, TCP 50000); none were added"
         )
         region = site.get("region", "")
         network = site.get("network", network)
-        firewalled = {name for part in self.stated.find_all(Firewall) for name in part.get("machines", ())}
-        gaps = (rates,) if machine_names and firewalled.issuperset(machine_names) else (rates, firewall)
+        firewalled = {
+            name for partial in self.stated.find_all(Firewall) for name in partial.get("machines", ())
+        }
+        gaps = (
+            (rates_gap,)
+            if machine_names and firewalled.issuperset(machine_names)
+            else (rates_gap, firewall_gap)
+        )
         self.layout.components.append(
-            build_component(reference, site, missing, gaps, region=region, network=network)
+            build_component(reference, site, defaults, gaps, region=region, network=network)
         )
         subnets = self._choose_subnets(zones, network)
         for zone in zones:
-            part = next(
+            partial = next(
                 (z for z in self.stated.find_all(Zone) if z.name == zone), PartialComponent(Zone, zone)
             )
             subnet, gap = subnets[zone]
-            known = {"site": site.name, "zone_id": part.get("zone_id", "")}
+            zone_fields = {"site": site.name, "zone_id": partial.get("zone_id", "")}
             self.layout.components.append(
                 build_component(
-                    self.reference.zones[0], part, [FieldDefault("subnet", subnet, gap)], (NO_RATES,), **known
+                    self.reference.zones[0],
+                    partial,
+                    [FieldDefault("subnet", subnet, gap)],
+                    (NO_RATES,),
+                    **zone_fields,
                 )
             )
         self._assign_addresses(
@@ -172,20 +189,26 @@ class _SiteAssigner:
 
     def _assign_zones(self, site: PartialComponent, machine_names: list[str]) -> list[str]:
         """Return a site's zones. Every machine gets one if the site is in AWS or has any zone."""
-        known = [part.name for part in self.stated.find_all(Zone) if part.get("site") == site.name]
-        known += [self.zone_of[name] for name in machine_names if self.zone_of[name]]
+        known_zones = [
+            partial.name for partial in self.stated.find_all(Zone) if partial.get("site") == site.name
+        ]
+        known_zones += [self.zone_of[name] for name in machine_names if self.zone_of[name]]
         region = site.get("region") or site.name
-        if not known and site.get("place") != "aws-region":
+        if not known_zones and site.get("place") != "aws-region":
             for name in machine_names if site.get("provider") == "aws" else ():
                 self.gaps[name].append("zone: not specified; the region is unknown too")
             return []
-        choice = sorted(set(known)) if site.get("place") != "aws-region" else []
+        candidate_zones = sorted(set(known_zones)) if site.get("place") != "aws-region" else []
         for i, name in enumerate(machine_names):
             if not self.zone_of[name]:
-                zone = choice[i % len(choice)] if choice else f"{region}{_LETTERS[i % len(_LETTERS)]}"
+                zone = (
+                    candidate_zones[i % len(candidate_zones)]
+                    if candidate_zones
+                    else f"{region}{_LETTERS[i % len(_LETTERS)]}"
+                )
                 self.zone_of[name] = zone
                 self.gaps[name].append(f"zone: not specified; assuming {zone}")
-        return sorted({*known, *(self.zone_of[name] for name in machine_names)})
+        return sorted({*known_zones, *(self.zone_of[name] for name in machine_names)})
 
     def _choose_network(
         self, site: PartialComponent, machine_names: list[str], number: int
@@ -193,32 +216,32 @@ class _SiteAssigner:
         """Return a site's CIDR and its gap. An unspecified CIDR covers the machines' addresses, or is a free one."""
         if site.get("network"):
             return str(site.get("network")), ""
-        known = [self.addresses[name] for name in machine_names if name in self.addresses]
+        known_addresses = [self.addresses[name] for name in machine_names if name in self.addresses]
         subnets = [
-            z.get("subnet")
-            for z in self.stated.find_all(Zone)
-            if z.get("site") == site.name and z.get("subnet")
+            zone.get("subnet")
+            for zone in self.stated.find_all(Zone)
+            if zone.get("site") == site.name and zone.get("subnet")
         ]
-        ends = [str(ipaddress.ip_network(text)[i]) for text in subnets for i in (0, -1)]
+        subnet_bounds = [str(ipaddress.ip_network(text)[i]) for text in subnets for i in (0, -1)]
         interface_ranges = (
             cidr
             for cidr in self.stated.ranges
-            if known and all(_contains(cidr, address) for address in known)
+            if known_addresses and all(_contains(cidr, address) for address in known_addresses)
         )
         interface_range = next(interface_ranges, "")
         if interface_range and ranges.is_disjoint(ipaddress.ip_network(interface_range), self.taken_ranges):
             self.taken_ranges.append(interface_range)
             return interface_range, ""
-        if known or ends:
-            network = ranges.find_covering_network((*known, *ends))
+        if known_addresses or subnet_bounds:
+            network = ranges.find_covering_network((*known_addresses, *subnet_bounds))
             if network is None or not ranges.is_disjoint(network, self.taken_ranges):
                 return "", "the design gives no address range; no CIDR covers only this site's machines"
             text = str(network)
             reason = f"the design gives no address ranges; {network} covers the listed addresses"
         else:
-            first = 40 if site.get("place", "datacentre") == "datacentre" else 20
-            numbers = (*range(first + number, first + 20), *range(100, 200))
-            text = ranges.first_free_range((f"10.{n}.0.0/16" for n in numbers), self.taken_ranges)
+            base_octet = 40 if site.get("place", "datacentre") == "datacentre" else 20
+            octets = (*range(base_octet + number, base_octet + 20), *range(100, 200))
+            text = ranges.first_free_range((f"10.{n}.0.0/16" for n in octets), self.taken_ranges)
             reason = _NO_RANGES.format(text)
         self.taken_ranges.append(text)
         return text, reason
@@ -226,23 +249,25 @@ class _SiteAssigner:
     def _choose_subnets(self, zones: list[str], network: str) -> dict[str, tuple[str, str]]:
         """Return each zone's subnet and gap: as specified, covering its addresses, or the next free subnet."""
         specified = {z.name: str(z.get("subnet")) for z in self.stated.find_all(Zone) if z.get("subnet")}
-        used = [specified[zone] for zone in zones if zone in specified]
+        used_subnets = [specified[zone] for zone in zones if zone in specified]
         subnets: dict[str, tuple[str, str]] = {}
-        fresh = _split_network(network) if network else iter(())
+        candidate_subnets = _split_network(network) if network else iter(())
         for zone in zones:
             if zone in specified:
                 subnets[zone] = specified[zone], ""
                 continue
-            known = [a for name, a in self.addresses.items() if self.zone_of[name] == zone]
-            covering = ranges.find_covering_network(known) if known else None
+            zone_addresses = [a for name, a in self.addresses.items() if self.zone_of[name] == zone]
+            covering = ranges.find_covering_network(zone_addresses) if zone_addresses else None
             if covering:
                 subnet = str(covering)
             else:
-                subnet = "" if known else ranges.first_free_range(fresh, used)
-            inside = not network or not subnet or _contains(network, subnet)
-            if subnet and not (inside and ranges.is_disjoint(ipaddress.ip_network(subnet), used)):
+                subnet = "" if zone_addresses else ranges.first_free_range(candidate_subnets, used_subnets)
+            is_in_network = not network or not subnet or _contains(network, subnet)
+            if subnet and not (
+                is_in_network and ranges.is_disjoint(ipaddress.ip_network(subnet), used_subnets)
+            ):
                 subnet = ""
-            used.append(subnet)
+            used_subnets.append(subnet)
             reason = _NO_RANGES.format(subnet) if subnet else "not specified for this zone"
             subnets[zone] = subnet, reason
         return subnets
@@ -250,21 +275,23 @@ class _SiteAssigner:
     def _assign_addresses(
         self, site: PartialComponent, machine_names: list[str], network: str, subnets: dict[str, str]
     ) -> None:
-        taken = set(self.addresses.values())
-        fresh: dict[str, Iterator[str]] = {}
+        used_addresses = set(self.addresses.values())
+        free_addresses: dict[str, Iterator[str]] = {}
         for name in machine_names:
             zone = self.zone_of[name]
             cidr = subnets.get(zone) or network
             address = self.addresses.get(name, "")
             if address and cidr and not _is_usable_address(site, cidr, address):
-                part = next(part for part in self.machines if part.name == name)
+                partial = next(partial for partial in self.machines if partial.name == name)
                 self.layout.left_out.append(
-                    f"{part.where}: address {address} of {name}: not a usable host address in {cidr}"
+                    f"{partial.where}: address {address} of {name}: not a usable host address in {cidr}"
                 )
                 address = ""
             if not address and cidr:
-                address = next(fresh.setdefault(cidr, ranges.iter_free_addresses(cidr, taken)), "")
-                taken.add(address)
+                address = next(
+                    free_addresses.setdefault(cidr, ranges.iter_free_addresses(cidr, used_addresses)), ""
+                )
+                used_addresses.add(address)
                 gap = f"address: not specified; assuming {address}"
                 self.gaps[name].append(gap)
             elif not address:
@@ -287,9 +314,9 @@ def _is_usable_address(site: PartialComponent, network: str, address: str) -> bo
     if not _contains(network, address):
         return False
     outer = ipaddress.ip_network(network)
-    number = int(ipaddress.ip_address(address)) - int(outer.network_address)
-    first = 4 if site.get("place") == "aws-region" else 1
-    return outer.num_addresses < 4 or first <= number < outer.num_addresses - 1
+    offset = int(ipaddress.ip_address(address)) - int(outer.network_address)
+    reserved_count = 4 if site.get("place") == "aws-region" else 1
+    return outer.num_addresses < 4 or reserved_count <= offset < outer.num_addresses - 1
 
 
 def _split_network(network: str) -> Iterator[str]:
@@ -299,7 +326,7 @@ def _split_network(network: str) -> Iterator[str]:
     prefix = (
         usual_prefix if outer.prefixlen <= usual_prefix - 2 else min(outer.prefixlen + 2, outer.max_prefixlen)
     )
-    parts = outer.subnets(new_prefix=prefix)
+    subnets = outer.subnets(new_prefix=prefix)
     if prefix == usual_prefix:
-        next(parts)
-    return (str(part) for part in parts)
+        next(subnets)
+    return (str(subnet) for subnet in subnets)

@@ -16,13 +16,13 @@ _FIRST_HOST_OFFSET = 11
 
 def find_covering_network(addresses: Iterable[str]) -> Network | None:
     """Return the smallest range from /24 to /16 (IPv6: /64 to /48) that contains the addresses, or None."""
-    known: list[Address] = [ipaddress.ip_address(text) for text in addresses]
-    if not known or len({address.version for address in known}) > 1:
+    ip_addresses: list[Address] = [ipaddress.ip_address(text) for text in addresses]
+    if not ip_addresses or len({address.version for address in ip_addresses}) > 1:
         return None
-    version = known[0].version
+    version = ip_addresses[0].version
     for prefix in range(_NARROWEST_PREFIX[version], _WIDEST_PREFIX[version] - 1, -1):
-        network = ipaddress.ip_network(f"{known[0]}/{prefix}", strict=False)
-        if all(address in network for address in known):
+        network = ipaddress.ip_network(f"{ip_addresses[0]}/{prefix}", strict=False)
+        if all(address in network for address in ip_addresses):
             return network
     return None
 

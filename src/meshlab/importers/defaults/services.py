@@ -7,54 +7,54 @@ from dataclasses import replace
 
 from meshlab.importers.defaults.components import FROM_REFERENCE, NO_RATES, FieldDefault, build_component
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
-from meshlab.model import components as c
+from meshlab.model import components as model
 from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
 
-def build_mesh(stated: PartialSpec, reference: Topology) -> list[c.Component]:
+def build_mesh(stated: PartialSpec, reference: Topology) -> list[model.Component]:
     """Return the overlay, discovery service and Omni, if the design has them."""
-    components: list[c.Component] = []
-    if c.Overlay not in stated.absent:
+    components: list[model.Component] = []
+    if model.Overlay not in stated.absent:
         components += [_overlay(stated), _discovery(stated, reference)]
-    omni = stated.find_first(c.Orchestrator)
+    omni = stated.find_first(model.Orchestrator)
     if omni and reference.orchestrator:
         gap = "not specified; assuming Omni does not hold disk encryption keys"
-        missing = [
+        defaults = [
             FieldDefault("endpoint", "", "not specified"),
             FieldDefault("disk_encryption", False, gap),
         ]
-        components.append(build_component(reference.orchestrator, omni, missing, (NO_RATES,)))
+        components.append(build_component(reference.orchestrator, omni, defaults, (NO_RATES,)))
     return components
 
 
-def _overlay(stated: PartialSpec) -> c.Overlay:
-    part = stated.find_first(c.Overlay) or PartialComponent(
-        c.Overlay, "kubespan", doubts=("overlay: not specified; assuming KubeSpan",)
+def _overlay(stated: PartialSpec) -> model.Overlay:
+    partial = stated.find_first(model.Overlay) or PartialComponent(
+        model.Overlay, "kubespan", doubts=("overlay: not specified; assuming KubeSpan",)
     )
-    missing = [FieldDefault("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
-    discovery = stated.find_first(c.Discovery)
+    defaults = [FieldDefault("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
+    discovery = stated.find_first(model.Discovery)
     name = discovery.name if discovery else "discovery"
-    return build_component(c.Overlay(name="kubespan"), part, missing, discovery=name)
+    return build_component(model.Overlay(name="kubespan"), partial, defaults, discovery=name)
 
 
-def _discovery(stated: PartialSpec, reference: Topology) -> c.Discovery:
+def _discovery(stated: PartialSpec, reference: Topology) -> model.Discovery:
     assert reference.discovery is not None
-    part = stated.find_first(c.Discovery) or PartialComponent(
-        c.Discovery,
+    partial = stated.find_first(model.Discovery) or PartialComponent(
+        model.Discovery,
         "discovery",
         doubts=("endpoint: not specified; assuming the public discovery service, as KubeSpan needs one",),
     )
-    return build_component(reference.discovery, part, (), (NO_RATES,))
+    return build_component(reference.discovery, partial, (), (NO_RATES,))
 
 
 def build_raft_groups(
     stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
-) -> list[c.Component]:
+) -> list[model.Component]:
     """Return the etcd group, and Vault's if present. The voters default to the control-plane nodes."""
-    components: list[c.Component] = []
+    components: list[model.Component] = []
     timeouts_gap = "the design gives no Raft timeouts; {} are assumed"
-    etcd = _find_or_empty(stated, c.RaftGroup, "etcd")
+    etcd = _find_or_empty(stated, model.RaftGroup, "etcd")
     voters = etcd.get("voters") or control_planes
     if voters:
         gap = FieldDefault("heartbeat", None, timeouts_gap.format("etcd's defaults, 100 ms and 1 s,"))
@@ -62,54 +62,60 @@ def build_raft_groups(
     vault = _vault_machines(stated, control_planes)
     if vault:
         gap = FieldDefault("heartbeat", None, timeouts_gap.format("Vault's defaults"))
-        part = _find_or_empty(stated, c.RaftGroup, "vault")
+        partial = _find_or_empty(stated, model.RaftGroup, "vault")
         components.append(
-            build_component(reference.raft_group("vault"), part, [gap], voters=part.get("voters") or vault)
+            build_component(
+                reference.raft_group("vault"), partial, [gap], voters=partial.get("voters") or vault
+            )
         )
     return components
 
 
-def _find_or_empty(stated: PartialSpec, kind: type[c.Component], name: str) -> PartialComponent:
-    return next((part for part in stated.find_all(kind) if part.name == name), PartialComponent(kind, name))
+def _find_or_empty(stated: PartialSpec, kind: type[model.Component], name: str) -> PartialComponent:
+    return next(
+        (partial for partial in stated.find_all(kind) if partial.name == name), PartialComponent(kind, name)
+    )
 
 
 def _vault(stated: PartialSpec) -> PartialComponent | None:
-    return next((part for part in stated.find_all(c.Workload) if part.get("role") == "vault"), None)
+    return next(
+        (partial for partial in stated.find_all(model.Workload) if partial.get("role") == "vault"), None
+    )
 
 
 def _vault_machines(stated: PartialSpec, control_planes: tuple[str, ...]) -> tuple[str, ...]:
-    part = _vault(stated)
-    return (part.get("machines") or control_planes) if part else ()
+    partial = _vault(stated)
+    return (partial.get("machines") or control_planes) if partial else ()
 
 
 def build_services(
     stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
-) -> list[c.Component]:
+) -> list[model.Component]:
     """Return the API, controller, mesh and management services."""
-    components: list[c.Component] = []
+    components: list[model.Component] = []
     if control_planes:
         roles = ("api", "controller")
         components += [
-            build_component(service, PartialComponent(c.Service, service.name), members=control_planes)
+            build_component(service, PartialComponent(model.Service, service.name), members=control_planes)
             for service in reference.services
             if service.role in roles
         ]
-    if c.Overlay not in stated.absent:
-        overlay = stated.find_first(c.Overlay)
+    if model.Overlay not in stated.absent:
+        overlay = stated.find_first(model.Overlay)
         components.append(
-            c.Service(name="mesh", role="mesh", members=(overlay.name if overlay else "kubespan",))
+            model.Service(name="mesh", role="mesh", members=(overlay.name if overlay else "kubespan",))
         )
-    omni = stated.find_first(c.Orchestrator)
+    omni = stated.find_first(model.Orchestrator)
     if omni:
-        components.append(c.Service(name="management", role="management", members=(omni.name,)))
+        components.append(model.Service(name="management", role="management", members=(omni.name,)))
     return components
 
 
 def build_workloads(
     stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
-) -> list[c.Component]:
+) -> list[model.Component]:
     """Return Vault and the blockchain nodes."""
-    components: list[c.Component] = []
+    components: list[model.Component] = []
     sizes = [
         FieldDefault("storage", None, f"the design gives no size; {FROM_REFERENCE}"),
         FieldDefault("image", None, f"not specified; {FROM_REFERENCE}"),
@@ -119,8 +125,8 @@ def build_workloads(
     if vault and machines:
         gap = "not specified; assuming Shamir key shares, the Vault default"
         probes = "probes: the design does not specify probes, disruption budgets or anti-affinity for Vault"
-        missing = [FieldDefault("seal", "shamir", gap), *sizes]
-        missing += [
+        defaults = [FieldDefault("seal", "shamir", gap), *sizes]
+        defaults += [
             FieldDefault(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
         ]
         template = _template(reference.workload("vault-server"), vault)
@@ -128,29 +134,34 @@ def build_workloads(
             build_component(
                 template,
                 vault,
-                missing,
+                defaults,
                 () if "controller" in vault.ids else (probes,),
                 machines=machines,
                 replicas=len(machines),
             )
         )
-    for chain in CHAINS:
-        for part in (p for p in stated.find_all(c.Workload) if p.get("role") == chain and p.get("machines")):
+    for blockchain in CHAINS:
+        for partial in (
+            p for p in stated.find_all(model.Workload) if p.get("role") == blockchain and p.get("machines")
+        ):
             cores = FieldDefault("cores", None, f"the design gives no cores or memory; {FROM_REFERENCE}")
-            replicas = len(part.get("machines"))
+            replicas = len(partial.get("machines"))
             components.append(
                 build_component(
-                    _template(reference.workload(chain), part), part, [*sizes, cores], replicas=replicas
+                    _template(reference.workload(blockchain), partial),
+                    partial,
+                    [*sizes, cores],
+                    replicas=replicas,
                 )
             )
     return components
 
 
-def _template(example: c.Workload, part: PartialComponent) -> c.Workload:
+def _template(example: model.Workload, part: PartialComponent) -> model.Workload:
     """A workload read from Kubernetes takes no sizes or constraints from the reference cluster."""
     if "controller" not in part.ids:
         return example
-    return c.Workload(name=example.name, role=example.role, group=example.group)
+    return model.Workload(name=example.name, role=example.role, group=example.group)
 
 
 def on_known_machines(part: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
@@ -158,14 +169,14 @@ def on_known_machines(part: PartialComponent, names: Mapping[str, str]) -> Parti
     nodes = part.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
     fields = {**part.said, "machines": machines}
-    lost = len(nodes) - len(machines)
-    if not lost:
+    unmapped_count = len(nodes) - len(machines)
+    if not unmapped_count:
         return replace(part, said=fields)
     if part.get("controller") in ("static", "daemonset"):
         fields["replicas"] = len(machines) or int(part.get("controller") == "daemonset")
     elif machines:
-        fields["unscheduled"] = part.get("unscheduled", 0) + lost
+        fields["unscheduled"] = part.get("unscheduled", 0) + unmapped_count
     for key in ("role", "audit_storage", "snapshot_storage", "snapshot_every"):  # a profile needs every node
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
-    return replace(part, kind=c.Application, said=fields, doubts=(*part.doubts, gap))
+    return replace(part, kind=model.Application, said=fields, doubts=(*part.doubts, gap))

@@ -1,4 +1,7 @@
-"""Detect several clusters in one diagram. A spec holds one cluster, so only the first is imported."""
+"""Detect several clusters in one diagram. A spec holds one cluster, so only the first is imported.
+
+A frame is a subgraph of the diagram, and a box is a node or a subgraph.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Flag machines with generic names, such as "GPU Node", that may have been drawn twice."""
+"""Flag machines with generic names, such as "GPU Node", that imported diagrams may show twice.
+
+The flag is a gap: a note on the machine that asks the user to check an assumption.
+"""
 
 from __future__ import annotations
 
@@ -16,30 +19,35 @@ def flag_possible_duplicates(drawings: Sequence[PartialSpec]) -> Iterator[Partia
     The other machine either appears only in an earlier diagram, or has a similar name and is joined by an
     arrow. The latter is common when a diagram shows both the physical network and the overlay.
     """
-    earlier: dict[str, PartialComponent] = {}
+    earlier_machines: dict[str, PartialComponent] = {}
     for drawing in drawings:
         machines = drawing.find_all(Machine)
-        matches = match_machines(tuple(earlier.values()), machines)
-        shown = {first.name for first, _ in matches}
-        known = {second.name for _, second in matches}
-        absent = [part for part in earlier.values() if part.name not in shown]
-        new = [part for part in machines if part.name not in known]
+        matches = match_machines(tuple(earlier_machines.values()), machines)
+        matched_earlier_names = {first.name for first, _ in matches}
+        matched_names = {second.name for _, second in matches}
+        unmatched_earlier = [
+            machine for machine in earlier_machines.values() if machine.name not in matched_earlier_names
+        ]
+        new_machines = [machine for machine in machines if machine.name not in matched_names]
         namesakes = _namesakes(drawing)
         flagged: dict[str, PartialComponent] = {}
-        for part in new:
-            if not parse_unnumbered_name(part.name):
+        for machine in new_machines:
+            if not parse_unnumbered_name(machine.name):
                 continue
-            compatible = (candidate for candidate in absent if are_compatible(candidate, part))
-            if other := namesakes.get(part.name) or next(compatible, None):
-                flagged[part.name] = _flag_duplicate(part, other)
-        parts = (flagged.get(part.name, part) if part.kind is Machine else part for part in drawing.parts)
+            compatible = (candidate for candidate in unmatched_earlier if are_compatible(candidate, machine))
+            if other := namesakes.get(machine.name) or next(compatible, None):
+                flagged[machine.name] = _flag_duplicate(machine, other)
+        parts = (
+            flagged.get(machine.name, machine) if machine.kind is Machine else machine
+            for machine in drawing.parts
+        )
         yield replace(drawing, parts=tuple(parts))
-        earlier |= {part.name: part for part in new}
+        earlier_machines |= {machine.name: machine for machine in new_machines}
 
 
 def _namesakes(drawing: PartialSpec) -> dict[str, PartialComponent]:
     """Map each machine name to a connected machine whose name is its suffix."""
-    machines = {part.name: part for part in drawing.find_all(Machine)}
+    machines = {machine.name: machine for machine in drawing.find_all(Machine)}
     return {
         name: machines[other]
         for edge in drawing.drawn

@@ -1,4 +1,7 @@
-"""Decide which boxes of a diagram are machines, and name them."""
+"""Decide which boxes of an imported diagram are machines, and name them.
+
+A frame is a subgraph of the diagram, and a box is a node or a subgraph.
+"""
 
 from __future__ import annotations
 
@@ -44,54 +47,56 @@ def find_hosts(tree: DiagramTree, kind_overrides: Mapping[str, str]) -> dict[str
     4. Nodes with a machine size, or with a hostname and machines as siblings.
     5. A "worker nodes" frame that shows no machines.
     """
-    roles, pointed_at = find_role_boxes(tree)
+    roles, machines_by_arrow = find_role_boxes(tree)
     machines: dict[str, MachineNames] = {}
     for node in tree.chart.nodes:
-        named = (
+        machine_names = (
             _match_override(node, kind_overrides)
             if node.id in kind_overrides
-            else pointed_at.get(node.id) or _match_name(node)
+            else machines_by_arrow.get(node.id) or _match_name(node)
         )
-        if named and node.id not in kind_overrides and _is_within_machine(node, tree):
+        if machine_names and node.id not in kind_overrides and _is_within_machine(node, tree):
             continue
-        if named:
-            machines[node.id] = named
+        if machine_names:
+            machines[node.id] = machine_names
     for frame in sorted(tree.chart.subgraphs, key=lambda frame: -len(tree.ancestors(frame))):
-        inside = [box for box in tree.descendants(frame) if box.id in machines]
-        named = (
+        contents = [box for box in tree.descendants(frame) if box.id in machines]
+        machine_names = (
             _match_override(frame, kind_overrides)
             if frame.id in kind_overrides
             else _match_frame(frame, tree)
         )
-        if named and not inside:
-            machines[frame.id] = named
-    row = {frame.parent for frame in tree.chart.subgraphs if frame.id in machines}
+        if machine_names and not contents:
+            machines[frame.id] = machine_names
+    frame_parents = {frame.parent for frame in tree.chart.subgraphs if frame.id in machines}
     for frame in tree.chart.subgraphs:
         host = re.search(r"\(([a-z][\w.-]*\d)\)\s*$", frame.label, re.IGNORECASE)
         if (
             host
-            and frame.parent in row
+            and frame.parent in frame_parents
             and frame.id not in machines
             and parse_hostname(host[1])
             and tree.descendants(frame)
         ):
             machines[frame.id] = MachineNames((parse_hostname(host[1]),), "")
-    in_frames = {
+    nested_ids = {
         box.id for frame in tree.chart.subgraphs if frame.id in machines for box in tree.descendants(frame)
     }
     machine_parents = {box.parent for box in tree.boxes if box.id in machines}
     for node in tree.chart.nodes:
-        if node.id in {*machines, *kind_overrides, *in_frames, *roles} or classify_box(node):
+        if node.id in {*machines, *kind_overrides, *nested_ids, *roles} or classify_box(node):
             continue
         in_cluster = any(_CLUSTER.search(frame.label) for frame in tree.ancestors(node))
-        named = _match_heuristically(node, node.parent in machine_parents, in_cluster)
-        if named and any(named.names == other.names for other in machines.values()):
-            named = replace(named, names=(_disambiguate_name(node, named.names[0], tree),))
-        if named:
-            machines[node.id] = named
-    if not any(named.role == "worker" for named in machines.values()):
+        machine_names = _match_heuristically(node, node.parent in machine_parents, in_cluster)
+        if machine_names and any(machine_names.names == other.names for other in machines.values()):
+            machine_names = replace(
+                machine_names, names=(_disambiguate_name(node, machine_names.names[0], tree),)
+            )
+        if machine_names:
+            machines[node.id] = machine_names
+    if not any(machine_names.role == "worker" for machine_names in machines.values()):
         machines |= _find_worker_frames(tree, {*machines, *kind_overrides})
-    return {id_: named for id_, named in machines.items() if id_ not in in_frames}
+    return {id_: machine_names for id_, machine_names in machines.items() if id_ not in nested_ids}
 
 
 def _is_within_machine(node: Node, tree: DiagramTree) -> bool:
@@ -110,11 +115,16 @@ def _find_worker_frames(tree: DiagramTree, taken: set[str]) -> dict[str, Machine
     """Return frames titled like "worker nodes" that show workloads but no machines."""
     machines = {}
     for frame in tree.chart.subgraphs:
-        plain = parse_unnumbered_name(frame.label)
-        inside = {box.id for box in tree.descendants(frame)}
+        unnumbered_name = parse_unnumbered_name(frame.label)
+        contents = {box.id for box in tree.descendants(frame)}
         ancestors = {box.id for box in tree.ancestors(frame)}
-        if plain and plain.role == "worker" and inside and not taken & {frame.id, *inside, *ancestors}:
-            machines[frame.id] = plain
+        if (
+            unnumbered_name
+            and unnumbered_name.role == "worker"
+            and contents
+            and not taken & {frame.id, *contents, *ancestors}
+        ):
+            machines[frame.id] = unnumbered_name
     return machines
 
 
@@ -122,22 +132,30 @@ def _match_override(box: Box, kind_overrides: Mapping[str, str]) -> MachineNames
     kind = kind_overrides[box.id]
     if kind not in _ROLES:
         return None
-    named = parse_machine_names(box.label) or parse_unnumbered_name(box.label) or parse_machine_names(box.id)
-    names = named.names if named else (parse_hostname(box.label) or parse_hostname(box.id) or box.id.lower(),)
+    machine_names = (
+        parse_machine_names(box.label) or parse_unnumbered_name(box.label) or parse_machine_names(box.id)
+    )
+    names = (
+        machine_names.names
+        if machine_names
+        else (parse_hostname(box.label) or parse_hostname(box.id) or box.id.lower(),)
+    )
     return MachineNames(names, _ROLES[kind])
 
 
 def _match_name(box: Box) -> MachineNames | None:
     kind = classify_box(box)
-    named = parse_machine_names(box.label)
-    if kind in ("omni", "managed") or (kind == "load-balancer" and not _hosts_load_balancer(box, named)):
+    machine_names = parse_machine_names(box.label)
+    if kind in ("omni", "managed") or (
+        kind == "load-balancer" and not _hosts_load_balancer(box, machine_names)
+    ):
         return None
-    named = (
-        named
+    machine_names = (
+        machine_names
         or (parse_name_with_role(box.label) if kind not in _EXTERNAL_KINDS else None)
         or parse_machine_names(box.id)
     )
-    return None if named and not named.role and kind in _EXTERNAL_KINDS else named
+    return None if machine_names and not machine_names.role and kind in _EXTERNAL_KINDS else machine_names
 
 
 def _hosts_load_balancer(box: Box, named: MachineNames | None) -> bool:
@@ -150,35 +168,41 @@ def _match_frame(frame: Subgraph, tree: DiagramTree) -> MachineNames | None:
     """Match a frame that has a machine name or contains node software."""
     if classify_box(frame) == "managed":
         return None
-    inside = [box.label for box in tree.descendants(frame) if isinstance(box, Node)]
-    named = parse_machine_names(frame.label) or parse_name_with_role(frame.label)
-    if named and (inside or not named.counted) and (named.role or classify_box(frame) not in _EXTERNAL_KINDS):
-        return named
-    if any(map(_is_master_or_worker, inside)):
-        return None
-    if any(SYSTEM_SOFTWARE.search(label) for label in inside) and (
-        plain := parse_unnumbered_name(frame.label)
+    contents = [box.label for box in tree.descendants(frame) if isinstance(box, Node)]
+    machine_names = parse_machine_names(frame.label) or parse_name_with_role(frame.label)
+    if (
+        machine_names
+        and (contents or not machine_names.counted)
+        and (machine_names.role or classify_box(frame) not in _EXTERNAL_KINDS)
     ):
-        return plain
+        return machine_names
+    if any(map(_is_master_or_worker, contents)):
+        return None
+    if any(SYSTEM_SOFTWARE.search(label) for label in contents) and (
+        unnumbered_name := parse_unnumbered_name(frame.label)
+    ):
+        return unnumbered_name
     host = frame.label.strip().lower()
-    is_host = re.fullmatch(r"[a-z][a-z0-9.-]*", host) and any(NODE_SOFTWARE.search(label) for label in inside)
+    is_host = re.fullmatch(r"[a-z][a-z0-9.-]*", host) and any(
+        NODE_SOFTWARE.search(label) for label in contents
+    )
     return MachineNames((host,), "") if is_host else None
 
 
 def _is_master_or_worker(label: str) -> bool:
     """Return whether a label is a hostname with a role, such as "k3s-master"."""
-    plain = parse_unnumbered_name(label)
+    unnumbered_name = parse_unnumbered_name(label)
     return (
-        plain is not None
-        and bool(plain.role)
+        unnumbered_name is not None
+        and bool(unnumbered_name.role)
         and re.fullmatch(r"[\w.-]+", label.split("\n", 1)[0]) is not None
     )
 
 
 def _match_heuristically(node: Node, has_machine_siblings: bool, in_cluster: bool) -> MachineNames | None:
-    plain = parse_unnumbered_name(node.label)
-    if plain:
-        return plain
+    unnumbered_name = parse_unnumbered_name(node.label)
+    if unnumbered_name:
+        return unnumbered_name
     name = parse_hostname(node.label)
     evidence_fields = _SIZES | {"address"} if in_cluster else _SIZES
     if name and (has_machine_siblings or evidence_fields & parse_machine_fields(node.label).keys()):

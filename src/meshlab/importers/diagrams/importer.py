@@ -42,9 +42,9 @@ class DiagramImporter:
         """Import the diagrams and prose. Raise `InputError` if they contain no machines."""
         document = extract_diagrams(text, file)
         rows = parse_host_tables(document.prose, Path(file).name)
-        printed = parse_pasted_nodes(document.prose, Path(file).name)
+        kubectl_spec = parse_pasted_nodes(document.prose, Path(file).name)
         if not any(row.get("role") for row in rows):
-            rows = printed.parts or (*rows, *parse_host_lists(document.prose, Path(file).name))
+            rows = kubectl_spec.parts or (*rows, *parse_host_lists(document.prose, Path(file).name))
         if not document.diagrams and not any(row.get("role") for row in rows):
             raise InputError.single(
                 file,
@@ -60,7 +60,7 @@ class DiagramImporter:
             if diagram_specs[-1].parts:
                 check_machine_limit((len(spec.find_all(Machine)) for spec in diagram_specs), file)
         diagram_specs = list(flag_possible_duplicates(_keep_single_cluster(diagram_specs)))
-        machines = [part for spec in diagram_specs for part in spec.find_all(Machine)]
+        machines = [machine for spec in diagram_specs for machine in spec.find_all(Machine)]
         tables = match_rows_to_diagram(rows, machines)
         if not any(spec.parts for spec in (*diagram_specs, tables)):
             skipped = "; ".join(text for spec in diagram_specs for text in spec.left_out[:5])
@@ -75,7 +75,7 @@ class DiagramImporter:
                 *diagram_specs,
                 tables,
                 _instance_types_from_prose(machines, diagram_specs, prose),
-                replace(printed, parts=()),
+                replace(kubectl_spec, parts=()),
                 prose_spec,
             ]
         )
@@ -90,31 +90,39 @@ class DiagramImporter:
             chart = reader(diagram.text, name, diagram.line)
         except InputError as error:
             return PartialSpec(left_out=tuple(f"{p.file}:{p.line}: {p.message}" for p in error.problems))
-        stated = interpret_diagram(chart, prose, name, said_as)
-        unread = tuple(f"{name}:{problem.line}: {problem.message}" for problem in chart.unread)
-        empty = () if stated.parts else (f"{name}:{diagram.line}: the diagram contains no machines",)
-        return replace(stated, left_out=(*stated.left_out, *unread, *empty))
+        partial_spec = interpret_diagram(chart, prose, name, said_as)
+        syntax_notes = tuple(f"{name}:{problem.line}: {problem.message}" for problem in chart.unread)
+        empty_notes = (
+            () if partial_spec.parts else (f"{name}:{diagram.line}: the diagram contains no machines",)
+        )
+        return replace(partial_spec, left_out=(*partial_spec.left_out, *syntax_notes, *empty_notes))
 
 
 def _keep_single_cluster(diagram_specs: list[PartialSpec]) -> list[PartialSpec]:
     """Skip diagrams whose control plane differs from that of the most detailed diagram."""
 
     def find_control_planes(one: PartialSpec) -> list[PartialComponent]:
-        return [part for part in one.find_all(Machine) if part.get("role") == "control-plane" and part.named]
+        return [
+            machine
+            for machine in one.find_all(Machine)
+            if machine.get("role") == "control-plane" and machine.named
+        ]
 
     def detail_score(one: PartialSpec) -> tuple[int, int]:
-        return sum("address" in part.said for part in one.find_all(Machine)), len(one.find_all(Machine))
+        return sum("address" in machine.said for machine in one.find_all(Machine)), len(one.find_all(Machine))
 
-    first = max(
+    primary_spec = max(
         (spec for spec in diagram_specs if find_control_planes(spec)), key=detail_score, default=PartialSpec()
     )
     selected = []
     for spec in diagram_specs:
         control_planes = find_control_planes(spec)
         if control_planes and not any(
-            is_same_machine(part, other) for part in control_planes for other in find_control_planes(first)
+            is_same_machine(machine, other)
+            for machine in control_planes
+            for other in find_control_planes(primary_spec)
         ):
-            names = ", ".join(part.name for part in control_planes[:3])
+            names = ", ".join(machine.name for machine in control_planes[:3])
             reason = "it shows a different cluster, or the imported cluster with different machine names"
             spec = PartialSpec(
                 left_out=(*spec.left_out, f"{control_planes[0].where}: the diagram with {names}: {reason}")
@@ -136,8 +144,10 @@ def _instance_types_from_prose(
     types = prose.instance_types()
     return PartialSpec(
         tuple(
-            PartialComponent(Machine, part.name, {"instance_type": types[part.get("role")]}, prose.file)
-            for part in machines
-            if part.get("site") in aws_sites and part.get("role") in types and not part.get("instance_type")
+            PartialComponent(Machine, machine.name, {"instance_type": types[machine.get("role")]}, prose.file)
+            for machine in machines
+            if machine.get("site") in aws_sites
+            and machine.get("role") in types
+            and not machine.get("instance_type")
         )
     )

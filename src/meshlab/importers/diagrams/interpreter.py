@@ -1,4 +1,7 @@
-"""Interpret one parsed diagram as machines, sites, workloads and links."""
+"""Interpret one parsed diagram as machines, sites, workloads and links.
+
+A frame is a subgraph, and a box is a node or a subgraph. A gap is a note that records an assumption for the user.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ from meshlab.importers.partial_spec import (
     check_machine_limit,
     merge_duplicates,
 )
-from meshlab.model import components as c
+from meshlab.model import components as model
 
 _SCALING = re.compile(r"\bASG\b|auto ?scaling", re.IGNORECASE)
 _ENDPOINT = re.compile(r"(?:https://)?([\w-]+(?:\.[\w-]+)*\.siderolabs\.(?:io|com))")
@@ -56,10 +59,10 @@ def interpret_diagram(
     `prose` supplies details that the diagram omits. `file` is used in source locations. `kind_overrides` maps
     box ids or labels to the user's choice from `kinds.ASSIGNABLE_KINDS`.
     """
-    named = (
+    machine_names = (
         parse_machine_names(box.label) or parse_machine_names(box.id) for box in DiagramTree(chart).boxes
     )
-    check_machine_limit((len(parsed.names) for parsed in named if parsed), file)
+    check_machine_limit((len(parsed.names) for parsed in machine_names if parsed), file)
     return _DiagramInterpreter(chart, prose, file, kind_overrides).run()
 
 
@@ -141,25 +144,25 @@ class _DiagramInterpreter:
     def _add_machines(self) -> None:
         boxes = [box for box in self.tree.boxes if box.id in self.hosts]
         boxes.sort(key=lambda box: box.line)
-        placed = [(box, *self.sites.locate(box)) for box in boxes]
-        taken: dict[str, Box] = {}
-        for box, site, zone in placed:
+        located_boxes = [(box, *self.sites.locate(box)) for box in boxes]
+        box_by_name: dict[str, Box] = {}
+        for box, site, zone in located_boxes:
             site = site or self.sites.default_site()
             zone = zone or (self.sites.zone_from_prose(site) if site else "")
             names = self.hosts[box.id].names
             self.names[box.id] = names
             for name in names:
-                if name in taken:
+                if name in box_by_name:
                     self._skip(
                         box,
-                        f"duplicate of machine {name} on line {taken[name].line}; merged",
+                        f"duplicate of machine {name} on line {box_by_name[name].line}; merged",
                     )
-                taken.setdefault(name, box)
+                box_by_name.setdefault(name, box)
             self._add_machine(box, self.hosts[box.id], site, zone)
 
     def _add_machine(self, box: Box, named: MachineNames, site: str, zone: str) -> None:
-        inside = self.tree.descendants(box) if isinstance(box, Subgraph) else []
-        text = "\n".join((box.label, *(other.label for other in inside)))
+        contents = self.tree.descendants(box) if isinstance(box, Subgraph) else []
+        text = "\n".join((box.label, *(child.label for child in contents)))
         fields: dict[str, Any] = {"site": site, "zone": zone, **parse_machine_fields(box.label)}
         if "address" not in fields:
             fields["address"] = expand_short_address(
@@ -187,14 +190,15 @@ class _DiagramInterpreter:
             fields["role"] = role
         fields = {key: value for key, value in fields.items() if value != ""}
         where = self._locate(box)
-        known = not named.counted and not named.several
+        has_explicit_names = not named.counted and not named.several
         self.parts += [
-            PartialComponent(c.Machine, name, fields, where, tuple(gaps), named=known) for name in named.names
+            PartialComponent(model.Machine, name, fields, where, tuple(gaps), named=has_explicit_names)
+            for name in named.names
         ]
         self._add_known_workloads(text, named.names, where)
-        for other in (o for o in inside if isinstance(o, Node)):
-            self.names[other.id] = named.names
-            self._add_application(other, named.names)
+        for child in (o for o in contents if isinstance(o, Node)):
+            self.names[child.id] = named.names
+            self._add_application(child, named.names)
 
     def _infer_role(self, box: Box) -> str:
         """Infer a machine's role from its label, or from the nearest frame that mentions one."""
@@ -205,35 +209,37 @@ class _DiagramInterpreter:
 
     def _add_known_workloads(self, text: str, machines: tuple[str, ...], where: str) -> None:
         if kinds.ETCD.search(text):
-            self.parts.append(PartialComponent(c.RaftGroup, "etcd", {"voters": machines}, where))
+            self.parts.append(PartialComponent(model.RaftGroup, "etcd", {"voters": machines}, where))
         if kinds.VAULT.search(text):
             fields = {"role": "vault", "machines": machines}
-            self.parts.append(PartialComponent(c.Workload, "vault-server", fields, where))
-        for chain in kinds.chains_in(text):
-            fields = {"role": chain, "machines": machines}
-            drawn = f"role: {chain.capitalize()} appears in the diagram but not in the text"
-            gap = f"{drawn}; following the diagram"
-            gaps = () if not self.prose.text.strip() or self.prose.affirms(chain) else (gap,)
-            self.parts.append(PartialComponent(c.Workload, chain, fields, where, gaps))
+            self.parts.append(PartialComponent(model.Workload, "vault-server", fields, where))
+        for blockchain in kinds.chains_in(text):
+            fields = {"role": blockchain, "machines": machines}
+            mismatch = f"role: {blockchain.capitalize()} appears in the diagram but not in the text"
+            gap = f"{mismatch}; following the diagram"
+            gaps = () if not self.prose.text.strip() or self.prose.affirms(blockchain) else (gap,)
+            self.parts.append(PartialComponent(model.Workload, blockchain, fields, where, gaps))
 
     def _add_application(self, box: Node, machines: tuple[str, ...]) -> None:
         """Import any other box inside a machine as an application."""
         line = box.label.split("\n", 1)[0]
-        first_two = " ".join(box.label.split("\n")[:2])
-        known = (kinds.ETCD, kinds.VAULT, kinds.SYSTEM_SOFTWARE, *kinds.CHAINS.values())
+        leading_lines = " ".join(box.label.split("\n")[:2])
+        known_software = (kinds.ETCD, kinds.VAULT, kinds.SYSTEM_SOFTWARE, *kinds.CHAINS.values())
         name = slug(line)[:50]
         if re.match(r"pods?\b", line, re.IGNORECASE):
             self._skip(box, "a pod with no recognised workload")
-        elif name and not any(pattern.search(f"{first_two} {box.id}") for pattern in known):
+        elif name and not any(pattern.search(f"{leading_lines} {box.id}") for pattern in known_software):
             self.parts.append(
-                PartialComponent(c.Application, name, {"machines": machines}, self._locate(box))
+                PartialComponent(model.Application, name, {"machines": machines}, self._locate(box))
             )
 
     # -- everything else
 
     def _add_frame(self, frame: Subgraph) -> None:
-        inside = self.tree.descendants(frame)
-        machines = tuple(name for box in inside if box.id in self.hosts for name in self.hosts[box.id].names)
+        contents = self.tree.descendants(frame)
+        machines = tuple(
+            name for box in contents if box.id in self.hosts for name in self.hosts[box.id].names
+        )
         if frame.id in self.names or any(
             ancestor.id in self.hosts for ancestor in self.tree.ancestors(frame)
         ):
@@ -247,22 +253,22 @@ class _DiagramInterpreter:
             if role_of(f"{frame.label} {frame.id}") or _SCALING.search(frame.label):
                 self._add_group(frame, machines)
         else:
-            all_machines = {name for named in self.hosts.values() for name in named.names}
+            all_machines = {name for machine_names in self.hosts.values() for name in machine_names.names}
             if len(set(machines)) < len(all_machines) or self._is_inside_site(frame):
                 self._add_group(frame, machines)
 
     def _report_skipped_frame(self, frame: Subgraph) -> None:
         """Report a frame once if none of its contents were imported."""
-        inside = self.tree.descendants(frame)
+        descendants = self.tree.descendants(frame)
         if frame in self.clusters[1:]:
-            first = self.clusters[0]
+            primary = self.clusters[0]
             self._skip(
                 frame,
-                f"a spec holds one cluster, and {first.label.split(chr(10))[0]!r} was imported; to import this one "
-                f"instead, pass `--as {first.id}=nothing`",
+                f"a spec holds one cluster, and {primary.label.split(chr(10))[0]!r} was imported; to import this one "
+                f"instead, pass `--as {primary.id}=nothing`",
             )
         elif self._is_skipped(frame) and not any(map(self._is_skipped, self.tree.ancestors(frame))):
-            titles = [box.label.split("\n")[0][:30] for box in inside if isinstance(box, Node)]
+            titles = [box.label.split("\n")[0][:30] for box in descendants if isinstance(box, Node)]
             contents = f"{', '.join(titles[:_MAX_TITLES])}{', …' * (len(titles) > _MAX_TITLES)}"
             self._skip(frame, f"contains no machines ({contents})" if titles else "empty group")
 
@@ -271,21 +277,25 @@ class _DiagramInterpreter:
 
     def _add_group(self, frame: Subgraph, machines: tuple[str, ...]) -> None:
         """Add a machine group, named after its members' role or the frame's title."""
-        roles = {part.get("role") for part in self.parts if part.kind is c.Machine and part.name in machines}
-        plain = (
+        roles = {
+            component.get("role")
+            for component in self.parts
+            if component.kind is model.Machine and component.name in machines
+        }
+        role_name = (
             {"control-plane": "control-plane", "worker": "workers"}.get(*roles) if len(roles) == 1 else None
         )
         title = re.sub(r"\d+(?:\.\d+){3}\S*", "", frame.label.split("(")[0]).lower()
-        titled = slug(title)[:40]
-        taken = {name for names in self.names.values() for name in names}
+        title_name = slug(title)[:40]
+        used_names = {name for names in self.names.values() for name in names}
         name = next(
-            (n for n in (plain, titled, f"{titled}-{frame.line}") if n and n not in taken),
+            (n for n in (role_name, title_name, f"{title_name}-{frame.line}") if n and n not in used_names),
             f"group-{frame.line}",
         )
         self.names[frame.id] = (name,)
         technology = "autoscaling-group" if _SCALING.search(frame.label) else "pool"
         fields = {"technology": technology, "machines": tuple(dict.fromkeys(machines))}
-        self.parts.append(PartialComponent(c.MachineGroup, name, fields, self._locate(frame)))
+        self.parts.append(PartialComponent(model.MachineGroup, name, fields, self._locate(frame)))
 
     def _add_infrastructure(self, node: Node) -> None:
         if node.id in self.names:
@@ -295,7 +305,7 @@ class _DiagramInterpreter:
                 self._add_omni(node)
             case "discovery":
                 self.names[node.id] = ("discovery",)
-                self.parts.append(PartialComponent(c.Discovery, "discovery", {}, self._locate(node)))
+                self.parts.append(PartialComponent(model.Discovery, "discovery", {}, self._locate(node)))
             case "overlay":
                 self._add_overlay(node)
             case "load-balancer":
@@ -334,7 +344,7 @@ class _DiagramInterpreter:
         self.names[box.id] = ("kubespan",)
         prefix = DesignProse(box.label).prefix()
         fields = {"claimed_prefix": prefix} if prefix else {}
-        self.parts.append(PartialComponent(c.Overlay, "kubespan", fields, self._locate(box)))
+        self.parts.append(PartialComponent(model.Overlay, "kubespan", fields, self._locate(box)))
 
     def _add_omni(self, node: Node) -> None:
         self.names[node.id] = ("omni",)
@@ -343,14 +353,16 @@ class _DiagramInterpreter:
         }
         if endpoint := _ENDPOINT.search(node.label):
             fields["endpoint"] = f"https://{endpoint[1]}"
-        keys = self.prose.omni_holds_keys()
-        if keys is not None:
-            fields["disk_encryption"] = keys
-        self.parts.append(PartialComponent(c.Orchestrator, "omni", fields, self._locate(node)))
+        omni_holds_keys = self.prose.omni_holds_keys()
+        if omni_holds_keys is not None:
+            fields["disk_encryption"] = omni_holds_keys
+        self.parts.append(PartialComponent(model.Orchestrator, "omni", fields, self._locate(node)))
 
     def _add_load_balancer(self, node: Node) -> None:
         """Add a load balancer whose targets follow its arrows. A virtual IP prefers control-plane nodes."""
-        control_planes = {part.name for part in self.parts if part.get("role") == "control-plane"}
+        control_planes = {
+            component.name for component in self.parts if component.get("role") == "control-plane"
+        }
         outgoing: list[str] = []
         incoming: list[str] = []
         for edge in self.chart.edges:
@@ -358,13 +370,15 @@ class _DiagramInterpreter:
                 outgoing += self._machines_at(edge.target)
             if edge.target == node.id:
                 incoming += self._machines_at(edge.source)
-        holders = [name for name in (*outgoing, *incoming) if name in control_planes]
+        connected_control_planes = [name for name in (*outgoing, *incoming) if name in control_planes]
         targets = outgoing
         if kinds.classify_load_balancer(node.label) == "vip":
             siblings = [
                 name for frame in self.tree.ancestors(node)[:1] for name in self._machines_at(frame.id)
             ]
-            targets = holders or outgoing or [name for name in siblings if name in control_planes]
+            targets = (
+                connected_control_planes or outgoing or [name for name in siblings if name in control_planes]
+            )
         if not targets:
             return
         name = slug(node.label.split("\n")[0].split("(")[0])[:40] or node.id
@@ -372,27 +386,27 @@ class _DiagramInterpreter:
             "technology": kinds.classify_load_balancer(node.label),
             "targets": tuple(dict.fromkeys(targets)),
         }
-        if known := find_addresses(node.label):
-            fields["address"] = known[0]
+        if addresses := find_addresses(node.label):
+            fields["address"] = addresses[0]
         ports = tuple(int(a or b) for a, b in _PORT.findall(node.label))
         if ports or not control_planes & set(targets):
             fields["ports"] = ports or (443,)
         self.names[node.id] = (name,)
-        self.parts.append(PartialComponent(c.LoadBalancer, name, fields, self._locate(node)))
+        self.parts.append(PartialComponent(model.LoadBalancer, name, fields, self._locate(node)))
 
     def _machines_at(self, id_: str) -> tuple[str, ...]:
         """Return the machines of a box, or all machines inside a frame."""
         if id_ in self.hosts:
             return self.hosts[id_].names
         frame = next((frame for frame in self.chart.subgraphs if frame.id == id_), None)
-        inside = self.tree.descendants(frame) if frame else []
-        return tuple(name for box in inside if box.id in self.hosts for name in self.hosts[box.id].names)
+        contents = self.tree.descendants(frame) if frame else []
+        return tuple(name for box in contents if box.id in self.hosts for name in self.hosts[box.id].names)
 
     # -- arrows
 
-    def _edges(self) -> tuple[list[PartialComponent], tuple[c.DrawnEdge, ...]]:
+    def _edges(self) -> tuple[list[PartialComponent], tuple[model.DrawnEdge, ...]]:
         links: list[PartialComponent] = []
-        drawn: list[c.DrawnEdge] = []
+        arrows: list[model.DrawnEdge] = []
         for edge in self.chart.edges:
             ends = self._edge_locations(edge)
             fields, gaps = parse_link_fields(edge.label)
@@ -400,14 +414,14 @@ class _DiagramInterpreter:
                 a, b = ends
                 links.append(
                     PartialComponent(
-                        c.Link, f"{a}--{b}", {"a": a, "b": b, **fields}, f"{self.file}:{edge.line}", gaps
+                        model.Link, f"{a}--{b}", {"a": a, "b": b, **fields}, f"{self.file}:{edge.line}", gaps
                     )
                 )
             if not (fields and ends and _EXPORTED_LINK_LABEL.fullmatch(edge.label)):
-                drawn += self._expand_edge(edge)
-        return links, tuple(dict.fromkeys(drawn))
+                arrows += self._expand_edge(edge)
+        return links, tuple(dict.fromkeys(arrows))
 
-    def _expand_edge(self, edge: Edge) -> Iterator[c.DrawnEdge]:
+    def _expand_edge(self, edge: Edge) -> Iterator[model.DrawnEdge]:
         """Yield an arrow for each pair of distinct components that an edge connects."""
         pairs = list(product(self.names.get(edge.source, ()), self.names.get(edge.target, ())))
         if len(pairs) > _MAX_PAIRS:
@@ -417,18 +431,18 @@ class _DiagramInterpreter:
             )
         for source, target in pairs[:_MAX_PAIRS]:
             if source != target:
-                yield c.DrawnEdge(source, target, " ".join(edge.label.split()), edge.both)
+                yield model.DrawnEdge(source, target, " ".join(edge.label.split()), edge.both)
 
     def _edge_locations(self, edge: Edge) -> tuple[str, str] | None:
         """Return the sites or zones that an edge connects, if they differ."""
-        machines = {part.name: part for part in self.parts if part.kind is c.Machine}
+        machines = {component.name: component for component in self.parts if component.kind is model.Machine}
         places = []
         for end in (edge.source, edge.target):
             for name in self.names.get(end, ())[:1]:
-                part = machines.get(name)
-                places.append(part.get("site", "") if part else name)
-        known = {*self.sites.parts, *self.sites.zones}
-        return (places[0], places[1]) if len(set(places) & known) == 2 else None
+                component = machines.get(name)
+                places.append(component.get("site", "") if component else name)
+        known_places = {*self.sites.parts, *self.sites.zones}
+        return (places[0], places[1]) if len(set(places) & known_places) == 2 else None
 
     # -- skipped elements
 
@@ -436,8 +450,8 @@ class _DiagramInterpreter:
         return f"{self.file}:{box.line}"
 
     def _skip(self, box: Box, reason: str) -> None:
-        first = box.label.split("\n")[0][:60]
-        description = repr(box.id[:60]) if first == box.id else f"{box.id[:60]!r} ({first})"
+        first_line = box.label.split("\n")[0][:60]
+        description = repr(box.id[:60]) if first_line == box.id else f"{box.id[:60]!r} ({first_line})"
         arrows = sum(box.id in (edge.source, edge.target) for edge in self.chart.edges)
         arrow_note = (
             f", with {arrows} arrow{'s' if arrows > 1 else ''}" if arrows and box.id not in self.names else ""

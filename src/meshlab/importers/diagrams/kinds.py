@@ -1,4 +1,7 @@
-"""Classify boxes that are not machines, and list the kinds a user can assign (`--as lb=load-balancer`)."""
+"""Classify the boxes of an imported diagram that are not machines, such as load balancers or people.
+
+`ASSIGNABLE_KINDS` lists the kinds that a user can assign by hand, as in `--as lb=load-balancer`.
+"""
 
 from __future__ import annotations
 

@@ -54,11 +54,11 @@ def parse_machine_fields(text: str) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     private = [a for a in find_addresses(text) if not ipaddress.ip_address(a).is_global]
     public = [a for a in find_addresses(text) if a not in private]
-    known = [*private, *public]
-    if known:
-        fields["address"] = known[0]
-    if known[1:]:
-        fields["other_addresses"] = tuple(known[1:])
+    addresses = [*private, *public]
+    if addresses:
+        fields["address"] = addresses[0]
+    if addresses[1:]:
+        fields["other_addresses"] = tuple(addresses[1:])
     if private and public:
         fields["public_address"] = True
     if instance := _INSTANCE.search(text):
@@ -98,12 +98,14 @@ def find_addresses(text: str) -> list[str]:
 
 def expand_short_address(text: str, ancestor_labels: Sequence[str]) -> str:
     """Expand a line such as ".211" with the CIDR of the nearest enclosing frame."""
-    last = re.search(r"^\s*\.(\d{1,3})\s*$", text, re.MULTILINE)
-    range_ = next((cidr for label in ancestor_labels for cidr in find_cidrs(label)), "")
-    if last is None or not range_ or int(range_.partition("/")[2]) < 24:
+    last_octet = re.search(r"^\s*\.(\d{1,3})\s*$", text, re.MULTILINE)
+    network = next((cidr for label in ancestor_labels for cidr in find_cidrs(label)), "")
+    if last_octet is None or not network or int(network.partition("/")[2]) < 24:
         return ""
-    address = ipaddress.ip_address(f"{range_.partition('/')[0].rpartition('.')[0]}.{min(int(last[1]), 255)}")
-    return str(address) if address in ipaddress.ip_network(range_) else ""
+    address = ipaddress.ip_address(
+        f"{network.partition('/')[0].rpartition('.')[0]}.{min(int(last_octet[1]), 255)}"
+    )
+    return str(address) if address in ipaddress.ip_network(network) else ""
 
 
 def find_cidrs(text: str) -> list[str]:
@@ -134,15 +136,17 @@ def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
 
 def _disks(text: str) -> Iterator[Disk]:
     """Yield the disks in a text. A sole disk, or one labelled like "20 GB OS", is the system disk."""
-    listed: list[tuple[float, str]] = []
+    sizes_and_media: list[tuple[float, str]] = []
     for match in _DISK.finditer(text):
         count, size, medium = (match[1], match[2], match[3]) if match[2] else (match[5], match[6], match[4])
-        listed += [(_parse_bytes(size, binary=False), medium.lower())] * int(count or 1)
-    listed.sort(key=lambda disk: bool(_SLOW.fullmatch(disk[1])))
-    for i, (size, medium) in enumerate(listed):
+        sizes_and_media += [(_parse_bytes(size, binary=False), medium.lower())] * int(count or 1)
+    sizes_and_media.sort(key=lambda disk: bool(_SLOW.fullmatch(disk[1])))
+    for i, (size, medium) in enumerate(sizes_and_media):
         kind: Any = medium if medium in ("nvme", "ssd", "hdd", "gp3", "io2") else "unknown"
         if size:
-            disk = Disk(name=f"disk{i}", size=size, medium=kind, system=medium == "os" or len(listed) == 1)
+            disk = Disk(
+                name=f"disk{i}", size=size, medium=kind, system=medium == "os" or len(sizes_and_media) == 1
+            )
             yield replace(disk, fsync=SLOW_SYNC) if _SLOW.fullmatch(medium) else disk
 
 

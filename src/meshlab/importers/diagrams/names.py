@@ -86,8 +86,8 @@ SOFTWARE = re.compile(
 class MachineNames:
     """The machines that a label denotes. `role` is empty if the name implies none.
 
-    `counted` means that the names were generated from a count. `several` means that the label is a plural
-    without a count, for which one name is generated.
+    `from_count` means that the names were generated from a count. `count_unknown` means that the label is a
+    plural without a count, for which one name is generated.
     """
 
     names: tuple[str, ...]
@@ -99,53 +99,55 @@ class MachineNames:
 def parse_machine_names(text: str) -> MachineNames | None:
     """Parse a numbered name, range, list or count from a label's title or an id."""
     line = _clean_line(title(text))
-    spread = _BRACKETS.search(line)
-    if spread:
-        line = f"{line[: spread.start()]}{spread[1]}..{spread[2]}{line[spread.end() :]}"
-    counted = _COUNT.search(line)
-    if counted:
-        return _expand_count(counted)
+    range_match = _BRACKETS.search(line)
+    if range_match:
+        line = f"{line[: range_match.start()]}{range_match[1]}..{range_match[2]}{line[range_match.end() :]}"
+    count_match = _COUNT.search(line)
+    if count_match:
+        return _expand_count(count_match)
     match = _NUMBERED_NAME.search(line)
     if match is None or _is_software(f"{match['stem']}{match['gap']}{match['number']}"):
         return None
     if not role_of(f"{match['stem']}1") and _is_software(line[: match.start()]):
-        return None  # "Ethereum node 1" is a node of a chain, "DNS server 1" a service
+        return None  # "Ethereum node 1" is a blockchain node, and "DNS server 1" is a service.
     stem = match["stem"]
-    before = line[: match.start()]
-    if " " in f"{stem}{match['gap']}" and len(before.split()) <= _MAX_WORDS_BEFORE_ROLE:
-        stem = f"{before}{stem}"  # keep "Edge" in "Edge Node 1", but not "rack" in "rack master-1"
+    prefix = line[: match.start()]
+    if " " in f"{stem}{match['gap']}" and len(prefix.split()) <= _MAX_WORDS_BEFORE_ROLE:
+        stem = f"{prefix}{stem}"  # keep "Edge" in "Edge Node 1", but not "rack" in "rack master-1"
     stem = _to_hostname(stem) + ("-" if match["gap"] or " " in match["stem"] else "")
-    first = match["number"].lower()
-    after = line[match.end() :]
-    if _HARDWARE_SUFFIX.fullmatch(after):
+    first_number = match["number"].lower()
+    suffix = line[match.end() :]
+    if _HARDWARE_SUFFIX.fullmatch(suffix):
         return None  # "Node 1 NVMe" is a disk of node 1
     role = role_of(f"{match['stem']}1")
-    spread = re.fullmatch(r"-(\d{1,4})", match["rest"])
-    if spread and " " in match["gap"]:
-        after = f"..{spread[1]}"  # "worker 1-8", unlike the host worker-1-8
-    elif match["rest"] or not first.isdigit():
-        return MachineNames((f"{stem}{first}{match['rest'].lower().replace('_', '-')}",), role)
-    more = _RANGE_END.match(after)
+    range_match = re.fullmatch(r"-(\d{1,4})", match["rest"])
+    if range_match and " " in match["gap"]:
+        suffix = f"..{range_match[1]}"  # "worker 1-8", unlike the host worker-1-8
+    elif match["rest"] or not first_number.isdigit():
+        return MachineNames((f"{stem}{first_number}{match['rest'].lower().replace('_', '-')}",), role)
+    range_end = _RANGE_END.match(suffix)
     if (
-        more
-        and int(first) < int(more["last"]) < int(first) + _MAX_MACHINES_PER_LABEL
-        and _is_number_range(more["to"], after)
+        range_end
+        and int(first_number) < int(range_end["last"]) < int(first_number) + _MAX_MACHINES_PER_LABEL
+        and _is_number_range(range_end["to"], suffix)
     ):
-        numbers = [str(n).zfill(len(first)) for n in range(int(first), int(more["last"]) + 1)]
+        numbers = [
+            str(n).zfill(len(first_number)) for n in range(int(first_number), int(range_end["last"]) + 1)
+        ]
     else:
-        numbers = [first]
-        while item := _LIST.match(after):
+        numbers = [first_number]
+        while item := _LIST.match(suffix):
             numbers.append(item[1])
-            after = after[item.end() :]
+            suffix = suffix[item.end() :]
     return MachineNames(tuple(dict.fromkeys(f"{stem}{number}" for number in numbers)), role)
 
 
 def parse_unnumbered_name(text: str) -> MachineNames | None:
     """Parse a machine name without a number, such as "Master node" or "gateway-vm"."""
     line = _clean_line(title(text)).strip(" .:-")
-    first, _, other = line.partition("/")
-    if other and role_of(first) == role_of(other) != "":
-        line = first.strip()  # synonyms, as in "Control Plane / Master Node"
+    first_title, _, second_title = line.partition("/")
+    if second_title and role_of(first_title) == role_of(second_title) != "":
+        line = first_title.strip()  # synonyms, as in "Control Plane / Master Node"
     match = _UNNUMBERED.fullmatch(line)
     if match is None or _is_software(line) or _NO_MACHINE.search(line):
         return None
@@ -170,10 +172,12 @@ def parse_name_with_role(text: str) -> MachineNames | None:
 
 def title(text: str) -> str:
     """Return a label's first line, joined with the second if the title wraps."""
-    first, _, rest = text.partition("\n")
-    second = rest.split("\n", 1)[0]
+    first_line, _, rest = text.partition("\n")
+    second_line = rest.split("\n", 1)[0]
     return (
-        f"{first} {second.strip()}" if role_of(first) and _TITLE_CONTINUATION.match(second.strip()) else first
+        f"{first_line} {second_line.strip()}"
+        if role_of(first_line) and _TITLE_CONTINUATION.match(second_line.strip())
+        else first_line
     )
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.importers.diagrams.label_fields import find_cidrs, instance_types
 from meshlab.importers.diagrams.names import BOTH_ROLES
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
-from meshlab.model import components as c
+from meshlab.model import components as model
 
 _CNI = {
     "flannel": "flannel",
@@ -92,10 +92,10 @@ class DesignProse:
         if len(cni) == 1:
             versions["cni"] = cni.pop()
         networks = dict(self._networks())
-        parts = [part for part in (self._overlay(), self._vault() if vault else None) if part]
-        absent = {c.Overlay, c.Discovery} if self.denies(r"\bkubespan\b") else set()
+        components = [part for part in (self._overlay(), self._vault() if vault else None) if part]
+        absent = {model.Overlay, model.Discovery} if self.denies(r"\bkubespan\b") else set()
         return PartialSpec(
-            tuple(part for part in parts if part.kind not in absent),
+            tuple(part for part in components if part.kind not in absent),
             versions,
             networks,
             {"allow_scheduling": True} if _BOTH_ROLES.search(self.text) else {},
@@ -118,18 +118,18 @@ class DesignProse:
 
     def _networks(self) -> Iterator[tuple[str, Any]]:
         for key, name in (("pods", r"\bpods?\b"), ("services", r"\bservices?\b")):
-            after = rf"{name}[^.;\n\d]{{0,30}}({_RANGE})"
-            near = rf"{after}|({_RANGE})\s+(?:for|as|is)[^.;\d]{{0,15}}{name}"
-            match = re.search(near, self.text, re.IGNORECASE)
+            name_then_cidr = rf"{name}[^.;\n\d]{{0,30}}({_RANGE})"
+            cidr_pattern = rf"{name_then_cidr}|({_RANGE})\s+(?:for|as|is)[^.;\d]{{0,15}}{name}"
+            match = re.search(cidr_pattern, self.text, re.IGNORECASE)
             if match and find_cidrs(match[1] or match[2]):
                 yield key, match[1] or match[2]
         endpoint = re.search(r"https://[\w.-]+:6443(?![\w/])", self.text)
         if endpoint:
             yield "endpoint", endpoint[0]
         mtu = [
-            self._mtu(s)
-            for s in self._find_sentences(r"\bmtu\b")
-            if re.search(r"\b(?:pods?|cni|cilium|flannel|calico)\b", s, re.I)
+            self._mtu(sentence)
+            for sentence in self._find_sentences(r"\bmtu\b")
+            if re.search(r"\b(?:pods?|cni|cilium|flannel|calico)\b", sentence, re.I)
         ]
         if any(mtu):
             yield "pod_mtu", next(filter(None, mtu))
@@ -151,22 +151,25 @@ class DesignProse:
             value = self._mtu(sentence)
             if value >= 1280 and re.search(r"kubespan|wireguard|overlay|tunnel", sentence, re.IGNORECASE):
                 fields["mtu"] = value
-        return PartialComponent(c.Overlay, "kubespan", fields, self.file)
+        return PartialComponent(model.Overlay, "kubespan", fields, self.file)
 
     def _vault(self) -> PartialComponent | None:
         if not self.affirms(r"\b(?:vault|openbao)\b"):
             return None
         fields: dict[str, Any] = {"role": "vault"}
-        sealing = [
+        seal_sentences = [
             s for s in self._find_sentences(r"seal") if re.search(r"\bvault|openbao|unseal", s, re.IGNORECASE)
         ]
-        if any(_KMS.search(sentence) and not _is_negated(sentence, _KMS.pattern) for sentence in sealing):
+        if any(
+            _KMS.search(sentence) and not _is_negated(sentence, _KMS.pattern) for sentence in seal_sentences
+        ):
             fields["seal"] = "awskms"
         elif any(
-            re.search(r"shamir|unseal keys|key shares|by hand|manual", s, re.IGNORECASE) for s in sealing
+            re.search(r"shamir|unseal keys|key shares|by hand|manual", s, re.IGNORECASE)
+            for s in seal_sentences
         ):
             fields["seal"] = "shamir"
-        return PartialComponent(c.Workload, "vault-server", fields, self.file)
+        return PartialComponent(model.Workload, "vault-server", fields, self.file)
 
 
 def _is_negated(sentence: str, pattern: str) -> bool:
@@ -174,7 +177,9 @@ def _is_negated(sentence: str, pattern: str) -> bool:
     match = re.search(pattern, sentence, re.IGNORECASE)
     if match is None:
         return False
-    before = sentence[max(0, match.start() - 40) : match.start()]
-    after = sentence[match.end() : match.end() + 40]
-    negation = re.search(rf"{_NEGATION_BEFORE}(?:\W+\w+){{0,2}}\W*$", before, re.IGNORECASE)
-    return bool(negation or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_NEGATION_AFTER}", after, re.IGNORECASE))
+    preceding_text = sentence[max(0, match.start() - 40) : match.start()]
+    following_text = sentence[match.end() : match.end() + 40]
+    negation = re.search(rf"{_NEGATION_BEFORE}(?:\W+\w+){{0,2}}\W*$", preceding_text, re.IGNORECASE)
+    return bool(
+        negation or re.match(rf"(?:\W+\w+){{0,3}}?\W+{_NEGATION_AFTER}", following_text, re.IGNORECASE)
+    )

@@ -1,4 +1,4 @@
-"""Detect boxes such as "master node" that only assign a role to the hosts they point to."""
+"""Detect diagram boxes, such as "master node", that only assign a role to the hosts that their arrows point to."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ def find_role_boxes(tree: DiagramTree) -> tuple[frozenset[str], Mapping[str, Mac
     roles: dict[str, Role] = {}
     hosts: dict[str, MachineNames] = {}
     for node in tree.chart.nodes:
-        plain = parse_unnumbered_name(node.label)
-        if plain is None or not plain.role:
+        role_label = parse_unnumbered_name(node.label)
+        if role_label is None or not role_label.role:
             continue
         targets = [
             nodes[edge.target] for edge in tree.chart.edges if edge.source == node.id and edge.target in nodes
         ]
         for target in targets:
             if name := _host(target):
-                roles[node.id] = plain.role
-                hosts[target.id] = MachineNames((name,), plain.role)
+                roles[node.id] = role_label.role
+                hosts[target.id] = MachineNames((name,), role_label.role)
     return (frozenset(roles), hosts) if len(set(roles.values())) == 2 else (frozenset(), {})
 
 

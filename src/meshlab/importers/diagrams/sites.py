@@ -1,4 +1,7 @@
-"""Infer each machine's site and zone from its enclosing frames, then its label, then the prose."""
+"""Infer the site and zone of each machine in an imported diagram.
+
+The sources, in order, are the subgraphs that enclose it (called frames), its label and the document's prose.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from meshlab.importers.diagrams.names import role_of, slug
 from meshlab.importers.diagrams.tree import Box, DiagramTree
 from meshlab.importers.mermaid import Subgraph
 from meshlab.importers.partial_spec import PartialComponent
-from meshlab.model import components as c
+from meshlab.model import components as model
 
 DEFAULT_REGION = "us-east-1"
 _NETWORK = re.compile(r"\bvpc\b|\bvnet\b|\bvirtual network\b|\blan\b", re.IGNORECASE)
@@ -92,10 +95,10 @@ class SiteResolver:
         """Take the site type from the innermost frame. An outer frame of that type may supply the name."""
         if not hints:
             return ""
-        first = hints[0][1]
-        same = [(frame, place) for frame, place in hints if place.place == first.place]
-        exact = next(((frame, place) for frame, place in same if place.exact), None)
-        frame, place = exact or same[-1]
+        innermost_hint = hints[0][1]
+        same_type_hints = [(frame, place) for frame, place in hints if place.place == innermost_hint.place]
+        specific_hint = next(((frame, place) for frame, place in same_type_hints if place.exact), None)
+        frame, place = specific_hint or same_type_hints[-1]
         if not place.region and label_hint.region and label_hint.place == place.place:
             place = label_hint
         if place.zone and place.place != "datacentre":
@@ -126,7 +129,7 @@ class SiteResolver:
             gaps += ("site: not in the diagram; created for machines outside any site",)
         if name not in self.parts:
             self.parts[name] = PartialComponent(
-                c.Site, name, fields, f"{self.file}:{line}" if line else self.file, gaps
+                model.Site, name, fields, f"{self.file}:{line}" if line else self.file, gaps
             )
         return name
 
@@ -163,7 +166,7 @@ class SiteResolver:
                 network = next(iter(find_cidrs(frame.label)), "")
                 fields = {"site": site, **({"subnet": network} if network else {})}
                 self.zones.setdefault(
-                    zone, PartialComponent(c.Zone, zone, fields, f"{self.file}:{frame.line}")
+                    zone, PartialComponent(model.Zone, zone, fields, f"{self.file}:{frame.line}")
                 )
         return zone
 

@@ -1,4 +1,4 @@
-"""The nesting of a diagram's nodes and subgraphs."""
+"""The nesting of a diagram's elements. A frame is a subgraph, and a box is a node or a subgraph."""
 
 from __future__ import annotations
 

@@ -26,27 +26,31 @@ def read(source: MermaidSource, file: str) -> Flowchart:
     nodes: dict[str, Node] = {}
     groups: dict[str, Subgraph] = {}
     edges = []
-    unread = []
+    problems = []
     begin = source.text.find("\n", source.begin)
     offset = begin if begin >= 0 else len(source.text)
     for text in source.text[offset:].split("\n"):
         line = source.line(offset)
         statement = text.strip()
         offset += len(text) + 1
-        if part := _PART.fullmatch(statement):
-            label = render_label(part["label"] or ("" if part["what"] == "junction" else part["id"]))
-            if part["what"] == "group":
-                groups.setdefault(part["id"], Subgraph(part["id"], label, part["parent"] or "", line))
+        if element := _PART.fullmatch(statement):
+            label = render_label(element["label"] or ("" if element["what"] == "junction" else element["id"]))
+            if element["what"] == "group":
+                groups.setdefault(
+                    element["id"], Subgraph(element["id"], label, element["parent"] or "", line)
+                )
             else:
-                nodes.setdefault(part["id"], Node(part["id"], label, part["parent"] or "", line))
+                nodes.setdefault(element["id"], Node(element["id"], label, element["parent"] or "", line))
         elif edge := _EDGE.fullmatch(statement):
             edges.append((edge, line))
         elif statement and not _NOT_DRAWN.fullmatch(statement):
-            unread.append(Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}"))
-    drawn = tuple(_edge(edge, nodes, line) for edge, line in edges)
-    return Flowchart("TD", tuple(nodes.values()), tuple(groups.values()), drawn, tuple(unread)).normalize(
-        file
-    )
+            problems.append(
+                Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}")
+            )
+    parsed_edges = tuple(_edge(edge, nodes, line) for edge, line in edges)
+    return Flowchart(
+        "TD", tuple(nodes.values()), tuple(groups.values()), parsed_edges, tuple(problems)
+    ).normalize(file)
 
 
 def _edge(edge: re.Match[str], nodes: dict[str, Node], line: int) -> Edge:

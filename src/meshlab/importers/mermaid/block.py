@@ -56,13 +56,13 @@ class _BlockParser:
             return self._open_subgraph(frame.end(), offset)
         id_, offset = self._parse_node(offset)
         while id_ and (arrow := parse_arrow(self.text, offset)):
-            other, end = self._parse_node(arrow.end)
-            if not other:
+            target_id, end = self._parse_node(arrow.end)
+            if not target_id:
                 break
             if arrow.shown:
                 line = self.source.line(self._skip(arrow.begin))
-                self.edges.append(Edge(id_, other, arrow.label, arrow.both, arrow.dotted, line))
-            id_ = other
+                self.edges.append(Edge(id_, target_id, arrow.label, arrow.both, arrow.dotted, line))
+            id_ = target_id
             offset = end
         return offset
 
@@ -103,8 +103,8 @@ class _BlockParser:
     def _label(self, offset: int) -> tuple[int, str | None]:
         try:
             return parse_shape_label(self.text, offset)
-        except MermaidSyntaxError as unread:
-            self.unread.append(Problem(self.file, self.source.line(unread.at), 0, str(unread)))
+        except MermaidSyntaxError as error:
+            self.unread.append(Problem(self.file, self.source.line(error.at), 0, str(error)))
             return self.text.find("\n", offset) % (len(self.text) + 1), None
 
     def _skip_width(self, offset: int) -> int:

@@ -54,15 +54,17 @@ class Flowchart:
         """Drop dangling edges and nesting cycles. Raise `InputError` if the diagram contains only errors."""
         if self.unread and not self.nodes and not self.subgraphs:
             raise InputError(self.unread)
-        parents = {frame.id: frame.parent for frame in self.subgraphs}
+        parents = {subgraph.id: subgraph.parent for subgraph in self.subgraphs}
         parents = _break_cycles({id_: parent for id_, parent in parents.items() if parent in parents})
-        drawn = {node.id for node in self.nodes} | {frame.id for frame in self.subgraphs}
-        dangling = [edge for edge in self.edges if not {edge.source, edge.target} <= drawn]
+        defined_ids = {node.id for node in self.nodes} | {subgraph.id for subgraph in self.subgraphs}
+        dangling = [edge for edge in self.edges if not {edge.source, edge.target} <= defined_ids]
         return replace(
             self,
-            nodes=tuple(replace(n, parent=n.parent if n.parent in drawn else "") for n in self.nodes),
-            subgraphs=tuple(replace(frame, parent=parents.get(frame.id, "")) for frame in self.subgraphs),
-            edges=tuple(edge for edge in self.edges if {edge.source, edge.target} <= drawn),
+            nodes=tuple(replace(n, parent=n.parent if n.parent in defined_ids else "") for n in self.nodes),
+            subgraphs=tuple(
+                replace(subgraph, parent=parents.get(subgraph.id, "")) for subgraph in self.subgraphs
+            ),
+            edges=tuple(edge for edge in self.edges if {edge.source, edge.target} <= defined_ids),
             unread=tuple(sorted([*self.unread, *_problems(dangling, file)])),
         )
 

@@ -121,8 +121,8 @@ class _FlowchartParser:
         )
 
     def _skip(self, offset: int) -> int:
-        between = _BETWEEN.match(self.text, offset)
-        return between.end() if between else offset
+        separator = _BETWEEN.match(self.text, offset)
+        return separator.end() if separator else offset
 
     def _parse_statement(self, offset: int) -> int:
         """Parse one statement and return its end offset."""
@@ -143,15 +143,15 @@ class _FlowchartParser:
 
     def _open_subgraph(self, begin: int, offset: int) -> int:
         """Parse `subgraph id [label]`, `subgraph id`, or a multi-word label without an id."""
-        if named := _FRAME_ID.match(self.text, offset):
+        if id_match := _FRAME_ID.match(self.text, offset):
             try:
-                end, title = parse_shape_label(self.text, named.end())
+                end, title = parse_shape_label(self.text, id_match.end())
             except MermaidSyntaxError:  # the bracket is part of the label
                 end = offset
                 title = None
-            if title is not None and (closed := _STATEMENT_ENDS.match(self.text, end)):
-                self.open.append(_Frame((named[1] or named[2] or "").strip(), title, begin))
-                return closed.end()
+            if title is not None and (statement_end := _STATEMENT_ENDS.match(self.text, end)):
+                self.open.append(_Frame((id_match[1] or id_match[2] or "").strip(), title, begin))
+                return statement_end.end()
         match = _TITLE.match(self.text, offset)
         assert match is not None
         label_text = match[1] if match[1] is not None else match[2]
@@ -173,8 +173,8 @@ class _FlowchartParser:
         """Parse a chain of nodes and arrows, keeping everything before a syntax error."""
         sources, offset = self._parse_node_group(begin)
         arrow = parse_arrow(self.text, offset)
-        ends = _STATEMENT_ENDS.match(self.text, offset)
-        if not arrow and not ends and all(node.label is None for node in sources):
+        statement_end = _STATEMENT_ENDS.match(self.text, offset)
+        if not arrow and not statement_end and all(node.label is None for node in sources):
             raise MermaidSyntaxError("expected an arrow", begin)  # the line is prose
         if arrow or sources[0].id not in self.edge_ids:  # otherwise `e1@{…}` styles an edge
             self._register_nodes(sources, member=True)
@@ -184,10 +184,10 @@ class _FlowchartParser:
             self._connect([n.id for n in sources], [n.id for n in targets], arrow)
             sources = targets
             arrow = parse_arrow(self.text, offset)
-            ends = _STATEMENT_ENDS.match(self.text, offset)
-        if not ends:
+            statement_end = _STATEMENT_ENDS.match(self.text, offset)
+        if not statement_end:
             raise MermaidSyntaxError("expected an arrow", offset)
-        return ends.end()
+        return statement_end.end()
 
     def _parse_node_group(self, offset: int, arrow: int = -1) -> tuple[list[_NodeReference], int]:
         """Parse nodes joined by `&`. `arrow` is the offset of the preceding arrow, for error messages."""
@@ -209,10 +209,10 @@ class _FlowchartParser:
                 )
             )
             offset = self._skip_class(end)
-            more = _AND.match(self.text, offset)
-            if not more:
+            ampersand = _AND.match(self.text, offset)
+            if not ampersand:
                 return nodes, offset
-            offset = more.end()
+            offset = ampersand.end()
 
     def _skip_class(self, offset: int) -> int:
         match = _CLASS.match(self.text, offset)
@@ -221,8 +221,8 @@ class _FlowchartParser:
     def _register_nodes(self, references: list[_NodeReference], member: bool = False) -> None:
         """Add or update nodes. The last label of a node wins."""
         for node in references:
-            known = self.nodes.get(node.id)
-            if known is None or node.label or (node.label == "" and known.label == node.id):
+            existing = self.nodes.get(node.id)
+            if existing is None or node.label or (node.label == "" and existing.label == node.id):
                 label_text = node.id if node.label is None else node.label
                 self.nodes[node.id] = Node(node.id, label_text, line=self.source.line(node.at))
             if member:
@@ -233,7 +233,9 @@ class _FlowchartParser:
         if len(self.edges) + len(sources) * len(targets) > _MAX_EDGES:
             message = f"the diagram has more than {_MAX_EDGES} arrows"
             raise InputError.single(self.file, message, "simplify the diagram", line)
-        pairs = [(s, t) for s in sources for t in targets]
-        self.edge_ids |= {arrow.id, *(f"L_{s}_{t}_0" for s, t in pairs)}
+        pairs = [(source, target) for source in sources for target in targets]
+        self.edge_ids |= {arrow.id, *(f"L_{source}_{target}_0" for source, target in pairs)}
         if arrow.shown:
-            self.edges += [Edge(s, t, arrow.label, arrow.both, arrow.dotted, line) for s, t in pairs]
+            self.edges += [
+                Edge(source, target, arrow.label, arrow.both, arrow.dotted, line) for source, target in pairs
+            ]

@@ -22,10 +22,10 @@ class MermaidSource:
     """
 
     def __init__(self, text: str, first_line: int = 1) -> None:
-        numbered = _without_comments(text.replace("\r\n", "\n").replace("\r", "\n"), first_line)
-        self.text = "\n".join(line for _, line in numbered)
-        self._lines = [number for number, _ in numbered] or [first_line]
-        self._starts = [0, *accumulate(len(line) + 1 for _, line in numbered)]
+        numbered_lines = _without_comments(text.replace("\r\n", "\n").replace("\r", "\n"), first_line)
+        self.text = "\n".join(line for _, line in numbered_lines)
+        self._lines = [number for number, _ in numbered_lines] or [first_line]
+        self._starts = [0, *accumulate(len(line) + 1 for _, line in numbered_lines)]
         self.begin = len(self.text) - len(self.text.lstrip())
         keyword = _KEYWORD.match(self.text, self.begin)
         self.kind = "flowchart" if _FLOWCHART.match(self.text, self.begin) else keyword[0] if keyword else ""
@@ -37,12 +37,12 @@ class MermaidSource:
 
 def _without_comments(text: str, first_line: int) -> list[tuple[int, str]]:
     lines = _without_directives(text).split("\n")
-    numbered = list(enumerate(lines, first_line))
+    numbered_lines = list(enumerate(lines, first_line))
     begin = next((i for i, line in enumerate(lines) if line.strip()), 0)
     if lines[begin].strip() == "---":
         end = next((i for i in range(begin + 1, len(lines)) if lines[i].strip() == "---"), begin)
-        numbered = numbered[end + 1 :]
-    return [(number, line) for number, line in numbered if not line.lstrip().startswith("%%")]
+        numbered_lines = numbered_lines[end + 1 :]
+    return [(number, line) for number, line in numbered_lines if not line.lstrip().startswith("%%")]
 
 
 def _without_directives(text: str) -> str:

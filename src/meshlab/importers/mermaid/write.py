@@ -10,13 +10,13 @@ def write(chart: Flowchart) -> str:
     lines = [f"flowchart {chart.direction}"]
 
     def write_children(parent: str, depth: int) -> None:
-        pad = "    " * depth
+        indent = "    " * depth
         for node in (n for n in chart.nodes if n.parent == parent):
-            lines.append(f"{pad}{node.id}[{_quote(node.label)}]")
-        for sub in (s for s in chart.subgraphs if s.parent == parent):
-            lines.append(f"{pad}subgraph {sub.id}[{_quote(sub.label)}]")
-            write_children(sub.id, depth + 1)
-            lines.append(f"{pad}end")
+            lines.append(f"{indent}{node.id}[{_quote(node.label)}]")
+        for subgraph in (s for s in chart.subgraphs if s.parent == parent):
+            lines.append(f"{indent}subgraph {subgraph.id}[{_quote(subgraph.label)}]")
+            write_children(subgraph.id, depth + 1)
+            lines.append(f"{indent}end")
 
     write_children("", 1)
     for edge in chart.edges:

@@ -50,26 +50,24 @@ def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -
     spans: list[Span] = []
     is_secret = False
     seen: set[bytes] = set()
-    for member in scanner.iter_entries(data, offset) if scanner else _iter_yaml_entries(data, offset):
-        if not member.key and has_more_input:
+    for entry in scanner.iter_entries(data, offset) if scanner else _iter_yaml_entries(data, offset):
+        if not entry.key and has_more_input:
             return NEEDS_MORE_INPUT
-        if member.key in seen:
+        if entry.key in seen:
             break  # A repeated key belongs to the next object.
-        seen.add(member.key)
-        if member.key == b"kind":
-            if is_secret or data[member.begin : member.end].strip(b"\\\"' \t\r") != b"Secret":
+        seen.add(entry.key)
+        if entry.key == b"kind":
+            if is_secret or data[entry.begin : entry.end].strip(b"\\\"' \t\r") != b"Secret":
                 break
             is_secret = True
             if spans:
                 return spans  # The scan that starts at "kind" finds any later values.
-        elif member.key in _DATA_KEYS:
-            values = (
-                scanner.find_value_spans(data, member) if scanner else _find_yaml_value_spans(data, member)
-            )
+        elif entry.key in _DATA_KEYS:
+            values = scanner.find_value_spans(data, entry) if scanner else _find_yaml_value_spans(data, entry)
             if values is None:
                 break
             spans += values
-        elif not is_secret and not member.is_scalar:
+        elif not is_secret and not entry.is_scalar:
             break  # A Secret has only scalars between "data" and "kind".
     return spans if is_secret else []
 
@@ -84,7 +82,7 @@ class _JsonScanner:
         """Yield an object's entries, starting with the one at `offset`."""
         while key := self._key.match(data, offset):
             begin = end = key.end()
-            plain = data[begin : begin + 1] not in (b"{", b"[")
+            is_scalar = data[begin : begin + 1] not in (b"{", b"[")
             depth = 0
             for token in self._token.finditer(data, begin):
                 if token["secret"]:
@@ -101,7 +99,7 @@ class _JsonScanner:
             else:
                 yield _MappingEntry(b"")
                 return
-            yield _MappingEntry(key["key"], begin, end, plain)
+            yield _MappingEntry(key["key"], begin, end, is_scalar)
             if depth < 0:
                 return
             offset = end + 1
@@ -120,40 +118,40 @@ class _JsonScanner:
 
 @lru_cache(8)
 def _compile_json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
-    q = re.escape(quote)
-    inside = rb"(?>[^\"\\]|\\.)*+" if quote == b'"' else rb"(?>(?!(?<!\\)" + q + rb")[^\n])*+"
-    string = q + inside + q
-    key = rb"\s*" + q + rb"(?P<key>" + inside + rb")" + q + rb"\s*:\s*"
-    pair = key + q + rb"(?P<value>" + inside + rb")" + q + rb"\s*,?"
-    secret = q + rb"kind" + q + rb"\s*:\s*" + q + rb"Secret" + q
+    delimiter = re.escape(quote)
+    string_body = rb"(?>[^\"\\]|\\.)*+" if quote == b'"' else rb"(?>(?!(?<!\\)" + delimiter + rb")[^\n])*+"
+    string = delimiter + string_body + delimiter
+    key = rb"\s*" + delimiter + rb"(?P<key>" + string_body + rb")" + delimiter + rb"\s*:\s*"
+    pair = key + delimiter + rb"(?P<value>" + string_body + rb")" + delimiter + rb"\s*,?"
+    secret = delimiter + rb"kind" + delimiter + rb"\s*:\s*" + delimiter + rb"Secret" + delimiter
     token = rb"(?P<secret>" + secret + rb")|" + string + rb"|(?P<edge>[\[\]{},])"
     return tuple(re.compile(pattern, re.DOTALL) for pattern in (string, key, pair, token))
 
 
 def _iter_yaml_entries(data: bytes, offset: int) -> Iterator[_MappingEntry]:
     """Yield a mapping's entries, starting with the line at `offset`."""
-    first = _LINE.match(data, offset)
-    if first is None:
+    first_line = _LINE.match(data, offset)
+    if first_line is None:
         return
-    width = len(first["indent"])
-    current: re.Match[bytes] | None = first
+    indent_width = len(first_line["indent"])
+    entry_line: re.Match[bytes] | None = first_line
     while (end := data.find(b"\n", offset)) >= 0:
         offset = end + 1
         line = _LINE.match(data, offset)
-        blank = data[offset : offset + width + 1].strip(b" ") in (b"", b"\n", b"\r")
-        if blank or data.startswith(b"#", offset):
+        is_blank = data[offset : offset + indent_width + 1].strip(b" ") in (b"", b"\n", b"\r")
+        if is_blank or data.startswith(b"#", offset):
             continue
-        indent = re.match(rb" *", data[offset : offset + width + 1])
-        assert indent is not None and current is not None
-        if len(indent[0]) > width:
+        indent = re.match(rb" *", data[offset : offset + indent_width + 1])
+        assert indent is not None and entry_line is not None
+        if len(indent[0]) > indent_width:
             continue
-        yield _make_yaml_entry(current, offset)
-        if len(indent[0]) < width or line is None or len(line["indent"]) != width:
+        yield _make_yaml_entry(entry_line, offset)
+        if len(indent[0]) < indent_width or line is None or len(line["indent"]) != indent_width:
             return
-        current = line
+        entry_line = line
     yield _MappingEntry(b"")
-    if current is not None:
-        yield _make_yaml_entry(current, len(data))
+    if entry_line is not None:
+        yield _make_yaml_entry(entry_line, len(data))
 
 
 def _make_yaml_entry(line: re.Match[bytes], end: int) -> _MappingEntry:
@@ -166,15 +164,15 @@ def _make_yaml_entry(line: re.Match[bytes], end: int) -> _MappingEntry:
 def _find_yaml_value_spans(data: bytes, member: _MappingEntry) -> list[Span]:
     """Return the value spans of a string map, with one span per line for multi-line values."""
     spans: list[Span] = []
-    width = None
+    indent_width = None
     offset = member.begin
     while offset < member.end:
         end = data.find(b"\n", offset, member.end)
         end = member.end if end < 0 else end
         line = _LINE.match(data, offset, end)
-        if line and width is None:
-            width = len(line["indent"])
-        if line and len(line["indent"]) == width:
+        if line and indent_width is None:
+            indent_width = len(line["indent"])
+        if line and len(line["indent"]) == indent_width:
             if line["value"] and not BLOCK_SCALAR_HEADER.match(line["value"]):
                 spans.append(line.span("value"))
         elif data[offset:end].strip():

@@ -156,8 +156,8 @@ def _is_literal_value(match: Match) -> bool:
         return False  # An unquoted JSON value is a number, not a secret.
     if b"=" in match["gap"] and match["gap"][-1:] not in b" \t":
         return True
-    after = match.string[match.end() : match.end() + 200].split(b"\n", 1)[0].strip()
-    fills_line = _YAML_KEY_PREFIX_PATTERN.match(_get_line_prefix(match)) is not None and after[:1] in (
+    line_suffix = match.string[match.end() : match.end() + 200].split(b"\n", 1)[0].strip()
+    fills_line = _YAML_KEY_PREFIX_PATTERN.match(_get_line_prefix(match)) is not None and line_suffix[:1] in (
         b"",
         b"#",
     )
@@ -172,9 +172,13 @@ def _is_passphrase(match: Match) -> bool:
 
 
 def _is_secret(match: Match) -> bool:
-    before = match.string[max(0, match.start() - 1) : match.start()]
-    bare = match["key"] is None and not before.isalnum() and before not in (b"_", b"-")
-    return _is_literal_value(match) and not (bare and _OBJECT_NAME_PATTERN.match(match["secret"]))
+    previous_char = match.string[max(0, match.start() - 1) : match.start()]
+    is_standalone_word = (
+        match["key"] is None and not previous_char.isalnum() and previous_char not in (b"_", b"-")
+    )
+    return _is_literal_value(match) and not (
+        is_standalone_word and _OBJECT_NAME_PATTERN.match(match["secret"])
+    )
 
 
 SECRET_PATTERNS = (
@@ -301,11 +305,11 @@ SECRET_PATTERNS = (
     SecretPattern("Kubernetes Secret", (b"kind:",), rb"[ \t]*[\"']?secret[\"']?[ \t\r\n]*$"),
 )
 SECRET_LINE_PREFILTER = b"|".join(
-    re.escape(word) + form.prefilter for form in SECRET_PATTERNS for word in form.keywords
+    re.escape(keyword) + pattern.prefilter for pattern in SECRET_PATTERNS for keyword in pattern.keywords
 )
 """An RE2-compatible regex for lines that may contain a secret. Match it case-insensitively."""
 _INDEXED_KEYWORDS = tuple(
-    (word, number) for number, form in enumerate(SECRET_PATTERNS) for word in form.keywords
+    (keyword, index) for index, pattern in enumerate(SECRET_PATTERNS) for keyword in pattern.keywords
 )
 
 

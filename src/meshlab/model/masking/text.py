@@ -20,6 +20,6 @@ def mask_text(text: str) -> str:
     data = text.encode(errors="replace")
     masked = bytearray(data)
     for offset, pattern in find_secret_candidates(data.lower()):
-        for first, last in pattern.find_spans(data, offset, False):
-            masked[first:last] = bytes(last - first)
+        for start, end in pattern.find_spans(data, offset, False):
+            masked[start:end] = bytes(end - start)
     return re.sub("\0+", MASK, masked.decode(errors="replace"))

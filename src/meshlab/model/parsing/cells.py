@@ -108,11 +108,11 @@ def parse_date_cell(text: str, dayfirst: bool | None = None) -> datetime:
     {'2026-03-25'}
     """
     dayfirst = detect_day_first([text]) if dayfirst is None else dayfirst
-    numeric = _NUMERIC_DATE.match(text)
-    if numeric and dayfirst is None and int(numeric[1]) != int(numeric[3]):
+    date_match = _NUMERIC_DATE.match(text)
+    if date_match and dayfirst is None and int(date_match[1]) != int(date_match[3]):
         raise ValueError(f"the order of day and month in {text!r} is ambiguous; use YYYY-MM-DD")
     try:
-        parsed = _parse_datetime(text[:80], bool(numeric and dayfirst))
+        parsed = _parse_datetime(text[:80], bool(date_match and dayfirst))
         return parsed.astimezone(UTC) if parsed.tzinfo else parsed.replace(tzinfo=UTC)
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"{text[:60]!r} is not a date; use YYYY-MM-DD") from None

@@ -70,16 +70,16 @@ def read_json_lines(
         Skip lines that do not start with a brace, such as plain text in a JSON log.
     """
     limits = JSON_LIMITS.with_env_overrides()
-    last: tuple[int, str] | None = None
-    for number, line in read_numbered_lines(path, JSON_LIMITS, hint):
+    pending_line: tuple[int, str] | None = None
+    for line_number, line in read_numbered_lines(path, JSON_LIMITS, hint):
         if skip_non_json and not line.lstrip().startswith("{"):
             continue
-        if last is not None:
-            yield from _parse_line(*last, str(path), hint, limits)
-        last = (number, line)
-    if last is not None:
+        if pending_line is not None:
+            yield from _parse_line(*pending_line, str(path), hint, limits)
+        pending_line = (line_number, line)
+    if pending_line is not None:
         try:
-            yield from _parse_line(*last, str(path), hint, limits)
+            yield from _parse_line(*pending_line, str(path), hint, limits)
         except InputError:
             if not allow_truncated:
                 raise
@@ -172,10 +172,8 @@ def _check_depth_and_numbers(
 
 def _exceeds_depth(text: str, depth: int) -> bool:
     """Return whether arrays and objects are nested more than `depth` levels deep."""
-    return any(
-        current_depth > depth
-        for current_depth in accumulate(1 if t[0] in "[{" else -(t[0] in "]}") for t in _TOKEN.finditer(text))
-    )
+    depth_changes = (1 if token[0] in "[{" else -(token[0] in "]}") for token in _TOKEN.finditer(text))
+    return any(current_depth > depth for current_depth in accumulate(depth_changes))
 
 
 def _make_depth_error(text: str, file: str, limits: Limits, first_line: int) -> InputError:
@@ -193,5 +191,5 @@ def _make_depth_error(text: str, file: str, limits: Limits, first_line: int) -> 
 def _make_non_finite_error(text: str, file: str, hint: str, first_line: int) -> InputError:
     match = next((m for m in _NON_FINITE_PATTERN.finditer(text) if m["strange"]), None)
     line = first_line + (text.count("\n", 0, match.start()) if match else 0)
-    number = match["strange"][:40] if match else "a value"
-    return InputError.single(file, f"not JSON: {number} is not a finite number", hint, line)
+    literal = match["strange"][:40] if match else "a value"
+    return InputError.single(file, f"not JSON: {literal} is not a finite number", hint, line)

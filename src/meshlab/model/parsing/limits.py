@@ -58,12 +58,12 @@ class Limits:
     def with_overrides(self, text: str) -> Limits:
         """Return a copy with overrides such as ``size=200MB,depth=300`` applied."""
         overrides: dict[str, float | int] = {}
-        for part in filter(None, (part.strip() for part in text.split(","))):
-            name, _, value = (word.strip() for word in part.partition("="))
+        for assignment in filter(None, (assignment.strip() for assignment in text.split(","))):
+            name, _, value = (word.strip() for word in assignment.partition("="))
             if name not in _LIMIT_PARSERS:
-                known = ", ".join(field.name for field in fields(self))
+                limit_names = ", ".join(field.name for field in fields(self))
                 raise InputError.single(
-                    "--limits", f"invalid limit {part!r}; expected one of {known}", _EXAMPLE
+                    "--limits", f"invalid limit {assignment!r}; expected one of {limit_names}", _EXAMPLE
                 )
             try:
                 overrides[name] = _LIMIT_PARSERS[name](value)

@@ -128,15 +128,25 @@ def table_from_rows(
 ) -> CsvTable:
     """Build a table from (line, cells by column) pairs, such as the rows of a DataFrame or a spec."""
     aliases = _index_aliases(columns or {})
-    named = [
-        (line, {aliases.get(_make_alias_key(k), k): v.strip(_BLANKS) for k, v in row.items()})
+    normalized_rows = [
+        (
+            line,
+            {
+                aliases.get(_make_alias_key(column), column): cell.strip(_BLANKS)
+                for column, cell in row.items()
+            },
+        )
         for line, row in rows
     ]
-    headers = list(dict.fromkeys(header for _, row in named for header in row))
+    headers = list(dict.fromkeys(header for _, row in normalized_rows for header in row))
     records = (
-        (line, [row.get(header, "") for header in headers]) for line, row in named if any(row.values())
+        (line, [row.get(header, "") for header in headers])
+        for line, row in normalized_rows
+        if any(row.values())
     )
-    return _build_table(file, headers, records, columns, required, named[0][0] if named else 0, ",")
+    return _build_table(
+        file, headers, records, columns, required, normalized_rows[0][0] if normalized_rows else 0, ","
+    )
 
 
 def _build_table(
@@ -149,8 +159,8 @@ def _build_table(
     separator: str,
 ) -> CsvTable:
     aliases = _index_aliases({**dict.fromkeys(required, ()), **(columns or {})})
-    named = [_parse_column_header(header, aliases) for header in headers]
-    names = [name for name, _ in named]
+    names_and_units = [_parse_column_header(header, aliases) for header in headers]
+    names = [name for name, _ in names_and_units]
     _check_header(file, header_line, [name for name in names if name], required)
     rows: list[TableRow] = []
     problems: list[Problem] = []
@@ -168,7 +178,7 @@ def _build_table(
         file,
         tuple(filter(None, names)),
         tuple(header for header, name in zip(headers, names, strict=True) if name),
-        {name: unit for name, unit in named if unit},
+        {name: unit for name, unit in names_and_units if unit},
         tuple(rows),
         header_line,
         separator,
@@ -177,9 +187,11 @@ def _build_table(
 
 def raise_problems(problems: Sequence[Problem]) -> None:
     """Raise an `InputError` with the first `MAX_PROBLEMS` problems, if there are any."""
-    if rest := problems[MAX_PROBLEMS:]:
-        more = Problem(rest[0].file, rest[0].line, 0, f"{len(rest):,} more problems from this line on")
-        raise InputError([*problems[:MAX_PROBLEMS], more])
+    if omitted := problems[MAX_PROBLEMS:]:
+        summary = Problem(
+            omitted[0].file, omitted[0].line, 0, f"{len(omitted):,} more problems from this line on"
+        )
+        raise InputError([*problems[:MAX_PROBLEMS], summary])
     if problems:
         raise InputError(problems)
 
@@ -231,11 +243,11 @@ def _find_header(text: str, file: str, separators: str, aliases: Mapping[str, st
     for separator in separators:
         try:
             for line, cells in islice(_iter_records(text[:4_000_000], file, separator), _HEADER_SEARCH_ROWS):
-                known = len(
+                expected_name_count = len(
                     {_parse_column_header(cell, aliases)[0] for cell in cells} & set(aliases.values())
                 )
-                words = sum(bool(cell) and not cell[0].isdigit() for cell in cells)
-                candidates.append(((known, words, -line), separator, line))
+                text_cell_count = sum(bool(cell) and not cell[0].isdigit() for cell in cells)
+                candidates.append(((expected_name_count, text_cell_count, -line), separator, line))
         except InputError as error:
             errors.append(error)
     if not candidates:
@@ -253,7 +265,7 @@ def _check_header(file: str, line: int, names: Sequence[str], required: Sequence
         seen.add(name)
     for name in required:
         if name not in seen:
-            near = suggest_names(name, (other for other in names if other not in required))
-            hint = f"is {near[0]!r} misspelt?" if near else f"the header needs: {', '.join(required)}"
+            matches = suggest_names(name, (other for other in names if other not in required))
+            hint = f"is {matches[0]!r} misspelt?" if matches else f"the header needs: {', '.join(required)}"
             problems.append(Problem(file, line, 0, f"the column {name!r} is missing", hint))
     raise_problems(problems)

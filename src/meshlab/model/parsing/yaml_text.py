@@ -213,29 +213,29 @@ class _Composer:
         count = height = 0
         while not isinstance(event := next(self.events), self.event_types.SequenceEndEvent):
             container.places[len(container)] = _get_position(event)
-            value, values, child_height = self._compose_value(event, depth + 1)
+            value, child_count, child_height = self._compose_value(event, depth + 1)
             container.append(value)
-            count = count + values
+            count = count + child_count
             height = max(height, child_height)
         return count, height
 
     def _fill_map(self, container: YamlMap, depth: int) -> tuple[int, int]:
         count = height = 0
-        merged: list[tuple[Any, Any]] = []
+        pending_merges: list[tuple[Any, Any]] = []
         while not isinstance(event := next(self.events), self.event_types.MappingEndEvent):
             key = self._compose_key(event)
-            merging = key == "<<" and not event.style
-            if self.unique and not merging and key in container:
+            is_merge_key = key == "<<" and not event.style
+            if self.unique and not is_merge_key and key in container:
                 message = f'duplicate key "{key[:60]}"'
                 raise self._make_error(event, message, "keep one of them")
-            value, values, child_height = self._compose_value(next(self.events), depth + 1)
-            if merging:
-                merged.append((event, value))
+            value, child_count, child_height = self._compose_value(next(self.events), depth + 1)
+            if is_merge_key:
+                pending_merges.append((event, value))
             else:
                 container[key], container.places[key] = value, _get_position(event)
-            count = count + values
+            count = count + child_count
             height = max(height, child_height)
-        for event, value in merged:
+        for event, value in pending_merges:
             self._merge(container, event, value)
         return count, height
 
@@ -285,12 +285,12 @@ class _Composer:
         return _convert_scalar(event.value, resolved.removeprefix(_TAG))
 
     def _count_values(self, values: int, line: int) -> None:
-        before = self.count
+        previous_count = self.count
         self.count += values
         if self.count > self.limits.values:
             message = f"contains more than {self.limits.values} values after expanding aliases"
             raise make_limit_error(self.file, message, "values", line)
-        if before >> 8 != self.count >> 8:
+        if previous_count >> 8 != self.count >> 8:
             self.timer.check(line)
 
     def _make_error(self, event: Any, message: str, hint: str = "") -> InputError:

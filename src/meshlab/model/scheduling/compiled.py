@@ -1,6 +1,9 @@
-"""A topology compiled to arrays: everything about scheduling that does not depend on where pods run.
+"""Convert a topology to NumPy arrays for the pod scheduler.
 
-Throughout this package, `w`, `n` and `r` are the indices of a workload, a node and a resource.
+This precomputes everything that does not depend on where pods currently run. A mask is a boolean array with one
+entry per node. A domain is the set of nodes that share the value of a topology label, such as one zone. In
+short expressions throughout this package, `w`, `n` and `r` are the indices of a workload, a node and a
+resource.
 """
 
 from __future__ import annotations
@@ -59,7 +62,11 @@ _DAEMON_TOLERATIONS = tuple(
 
 
 class Domains(NamedTuple):
-    """The domain of each node under one topology key. Domain 0 holds the nodes that lack the label."""
+    """The domain of each node under one topology key. Domain 0 holds the nodes that lack the label.
+
+    `labelled` is the mask of nodes that have the label, `size` is the number of domains other than 0, and
+    `per_node` means that every node is a domain of its own.
+    """
 
     ids: Array
     labelled: Array
@@ -88,7 +95,13 @@ class SpreadConstraint(NamedTuple):
 
 @dataclass
 class PodTemplate:
-    """One workload's pod. A group is a set of workloads whose pods are counted together on each node."""
+    """The scheduling requirements that all pods of one workload share.
+
+    `selected_nodes` match the node selector and affinity. `tolerated_nodes` have no taint that excludes the
+    pod, and `avoided_nodes` have an untolerated PreferNoSchedule taint. `tier` is the rank of the pod's
+    priority in the cluster, 0 being the lowest. A group is a set of workloads whose pods are counted together
+    for affinity and spread rules.
+    """
 
     workload: Workload
     request: Array
@@ -120,15 +133,21 @@ class CompiledCluster:
         self.names = [machine.name for machine in machines]
         self.node_index = {name: n for n, name in enumerate(self.names)}
         self.workload_index = {workload.name: w for w, workload in enumerate(self.workloads)}
-        extended = sorted({name for w in self.workloads for name, _ in w.extended_resources})
-        self.resources = ("cores", "memory", "ephemeral-storage", "pods", *extended)
+        extended_resources = sorted({name for w in self.workloads for name, _ in w.extended_resources})
+        self.resources = ("cores", "memory", "ephemeral-storage", "pods", *extended_resources)
         self.units = np.array([1000.0 if name == "cores" else 1.0 for name in self.resources])
         self.allocatable = self._build_resource_matrix([allocatable(machine) for machine in machines])
         # An import that never saw the Node object cannot know the labels and devices that are added at run time.
         self._unobserved = np.array(
-            [bool(m.gaps) and m.reserved_cores is None and not m.ephemeral_storage for m in machines], bool
+            [
+                bool(machine.gaps) and machine.reserved_cores is None and not machine.ephemeral_storage
+                for machine in machines
+            ],
+            bool,
         )
-        for name in set(extended) - {name for m in machines for name, _ in m.extended_resources}:
+        for name in set(extended_resources) - {
+            name for machine in machines for name, _ in machine.extended_resources
+        }:
             self.allocatable[self.resources.index(name), self._unobserved] = np.inf
         self._control_plane = {machine.name for machine in topology.control_plane}
         self.system = self._build_resource_matrix(list(system_pods(topology).values()))
@@ -147,19 +166,21 @@ class CompiledCluster:
         self.assumptions += [text for key, text in UNREAD.items() if scope.reasons(key)]
         self.disk_space = np.array(
             [
-                sum(d.size for d in m.disks if not d.system) or sum(d.size for d in m.disks) or np.inf
-                for m in machines
+                sum(d.size for d in machine.disks if not d.system)
+                or sum(d.size for d in machine.disks)
+                or np.inf
+                for machine in machines
             ]
         )
         self.lowest_tier: list[int] = []
 
         self._labels = [node_labels(machine, topology) for machine in machines]
         self._taints = [node_taints(machine, topology) for machine in machines]
-        places = [
-            labels.get(TOPOLOGY_KEYS["zone"], m.site)
-            for labels, m in zip(self._labels, machines, strict=True)
+        zone_names = [
+            labels.get(TOPOLOGY_KEYS["zone"], machine.site)
+            for labels, machine in zip(self._labels, machines, strict=True)
         ]
-        self.zones = np.unique(places, return_inverse=True)[1]
+        self.zones = np.unique(zone_names, return_inverse=True)[1]
         self._domains: dict[str, Domains] = {}
         self._selections: dict[str, Array] = {}
         self._tolerations: dict[tuple[str, ...], tuple[Array, Array | None]] = {}
@@ -224,13 +245,13 @@ class CompiledCluster:
 
     def _tolerate(self, tolerations: tuple[str, ...]) -> tuple[Array, Array | None]:
         if tolerations not in self._tolerations:
-            soft = [
-                [t.endswith(":PreferNoSchedule") for t in taints if not tolerates(tolerations, t)]
+            taint_is_soft_by_node = [
+                [taint.endswith(":PreferNoSchedule") for taint in taints if not tolerates(tolerations, taint)]
                 for taints in self._taints
             ]
-            avoided = np.array([any(node) for node in soft], bool)
+            avoided = np.array([any(flags) for flags in taint_is_soft_by_node], bool)
             self._tolerations[tolerations] = (
-                np.array([all(node) for node in soft], bool),
+                np.array([all(flags) for flags in taint_is_soft_by_node], bool),
                 avoided if avoided.any() else None,
             )
         return self._tolerations[tolerations]
@@ -238,11 +259,16 @@ class CompiledCluster:
     def domains(self, topology: str) -> Domains:
         """Return the domains of a node label or a short topology name."""
         if topology not in self._domains:
-            literal = any(topology in labels for labels in self._labels)
-            key = topology if literal else TOPOLOGY_KEYS.get(topology, topology)
-            seen: dict[str | None, int] = {None: 0}
-            ids = np.array([seen.setdefault(labels.get(key), len(seen)) for labels in self._labels], np.intp)
-            self._domains[topology] = Domains(ids, ids > 0, len(seen) - 1, len(seen) - 1 == len(ids))
+            is_label_key = any(topology in labels for labels in self._labels)
+            key = topology if is_label_key else TOPOLOGY_KEYS.get(topology, topology)
+            ids_by_value: dict[str | None, int] = {None: 0}
+            ids = np.array(
+                [ids_by_value.setdefault(labels.get(key), len(ids_by_value)) for labels in self._labels],
+                np.intp,
+            )
+            self._domains[topology] = Domains(
+                ids, ids > 0, len(ids_by_value) - 1, len(ids_by_value) - 1 == len(ids)
+            )
         return self._domains[topology]
 
     def _register_group(self, members: frozenset[int]) -> int:
@@ -262,7 +288,7 @@ class CompiledCluster:
             self.workloads[w].namespace,
         )
         if (term.selector, namespaces) not in self._matches:
-            narrowed = [
+            candidate_lists = [
                 [
                     other
                     for value in requirement.values
@@ -273,7 +299,9 @@ class CompiledCluster:
             ]
             self._matches[term.selector, namespaces] = frozenset(
                 other
-                for other in (min(narrowed, key=len) if narrowed else range(len(self.workloads)))
+                for other in (
+                    min(candidate_lists, key=len) if candidate_lists else range(len(self.workloads))
+                )
                 if ("*" in namespaces or self.workloads[other].namespace in namespaces)
                 and matches_selector(term.selector, self._pod_labels[other])
             )
@@ -283,44 +311,51 @@ class CompiledCluster:
         self.templates[w].exclusions[cause, self._register_group(others), topology] = self.domains(topology)
 
     def _add_host_ports(self) -> None:
-        users: dict[str, list[tuple[int, str]]] = defaultdict(list)
-        for w, workload in enumerate(self.workloads):
+        listeners_by_port: dict[str, list[tuple[int, str]]] = defaultdict(list)
+        for workload_index, workload in enumerate(self.workloads):
             for text in workload.host_ports:
                 address, _, port = text.removesuffix("/tcp").rpartition(":")
-                users[port].append((w, "" if address == "0.0.0.0" else address))
-        for listeners in users.values():
-            for w, address in listeners:
-                others = frozenset(v for v, other in listeners if not address or other in ("", address))
-                self._exclude(w, "host-port", others, "metadata.name")
+                listeners_by_port[port].append((workload_index, "" if address == "0.0.0.0" else address))
+        for listeners in listeners_by_port.values():
+            for workload_index, address in listeners:
+                conflicting_workloads = frozenset(
+                    other_index
+                    for other_index, other_address in listeners
+                    if not address or other_address in ("", address)
+                )
+                self._exclude(workload_index, "host-port", conflicting_workloads, "metadata.name")
 
     def _add_anti_affinity(self) -> None:
         owners: dict[tuple[frozenset[int], str], set[int]] = defaultdict(set)
-        for w, template in enumerate(self.templates):
+        for workload_index, template in enumerate(self.templates):
             for term in template.workload.anti_affinity:
-                targets = self._find_matching_workloads(w, term)
+                targets = self._find_matching_workloads(workload_index, term)
                 if term.required:
-                    self._exclude(w, "anti-affinity", targets, term.topology)
-                    owners[targets, term.topology].add(w)
+                    self._exclude(workload_index, "anti-affinity", targets, term.topology)
+                    owners[targets, term.topology].add(workload_index)
                 else:
                     template.preferences.append(
                         (self._register_group(targets), self.domains(term.topology), 2.0)
                     )
         # Required anti-affinity is symmetric: a running pod also repels the pods that its terms select.
         for (targets, topology), members in owners.items():
-            repelling = frozenset(members)
-            for w in targets:
-                self._exclude(w, "anti-affinity", repelling, topology)
+            owner_workloads = frozenset(members)
+            for workload_index in targets:
+                self._exclude(workload_index, "anti-affinity", owner_workloads, topology)
 
     def _add_affinity(self, w: int) -> None:
         template = self.templates[w]
-        required = [
+        required_matches = [
             self._find_matching_workloads(w, term) for term in template.workload.affinity if term.required
         ]
         for term in template.workload.affinity:
             if term.required:
                 # kube-scheduler counts only the pods that match all required terms.
                 template.affinity.append(
-                    (self._register_group(frozenset.intersection(*required)), self.domains(term.topology))
+                    (
+                        self._register_group(frozenset.intersection(*required_matches)),
+                        self.domains(term.topology),
+                    )
                 )
             else:
                 template.preferences.append(
@@ -334,7 +369,7 @@ class CompiledCluster:
     def _add_spread(self, w: int) -> None:
         template = self.templates[w]
         workload = self.workloads[w]
-        keys = [self.domains(term.topology).labelled for term in workload.spread if term.required]
+        label_masks = [self.domains(term.topology).labelled for term in workload.spread if term.required]
         for term in workload.spread:
             # Unlike in affinity terms, a selector that matches everything counts no pods here.
             members = frozenset() if term.selector == "*" else self._find_matching_workloads(w, term)
@@ -343,16 +378,16 @@ class CompiledCluster:
             if not term.required:
                 template.preferences.append((group, domains, 2.0))
                 continue
-            counted = np.all(keys, axis=0)
+            counted_nodes = np.all(label_masks, axis=0)
             if term.honor_node_affinity:
-                counted &= template.selected
+                counted_nodes &= template.selected
             if term.honor_taints:
-                counted &= template.tolerated
+                counted_nodes &= template.tolerated
             template.spread.append(
                 SpreadConstraint(
                     group,
                     domains,
-                    counted,
+                    counted_nodes,
                     term.max_skew - (w in members),
                     term.min_domains,
                     term.honor_taints and not workload.tolerates_lost_node,

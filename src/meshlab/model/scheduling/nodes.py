@@ -26,23 +26,26 @@ def system_pods(topology: Topology) -> dict[str, dict[str, float]]:
 
     A machine with stated reservations describes a real node, whose DaemonSets are expected among the workloads.
     """
-    static = (w for w in topology.applications if w.controller == "static")
+    static_workloads = (workload for workload in topology.applications if workload.controller == "static")
     has_apiserver_workload = {
-        machine for w in static if "apiserver" in w.name + w.image for machine in w.machines
+        machine
+        for workload in static_workloads
+        if "apiserver" in workload.name + workload.image
+        for machine in workload.machines
     }
-    flannel = topology.versions.cni == "flannel" and not any(
-        "flannel" in w.name for w in topology.applications
+    has_unlisted_flannel = topology.versions.cni == "flannel" and not any(
+        "flannel" in workload.name for workload in topology.applications
     )
     requests = {}
     for machine in topology.machines:
-        parts = (
+        pod_groups = (
             [NETWORK_PODS]
-            if flannel and machine.reserved_cores is None and machine.reserved_memory is None
+            if has_unlisted_flannel and machine.reserved_cores is None and machine.reserved_memory is None
             else []
         )
         if machine.role == "control-plane" and machine.name not in has_apiserver_workload:
-            parts.append(STATIC_PODS)
-        requests[machine.name] = {key: float(sum(part[key] for part in parts)) for key in STATIC_PODS}
+            pod_groups.append(STATIC_PODS)
+        requests[machine.name] = {key: float(sum(group[key] for group in pod_groups)) for key in STATIC_PODS}
     return requests
 
 
@@ -71,7 +74,7 @@ def allocatable(machine: Machine) -> dict[str, float]:
 def node_labels(machine: Machine, topology: Topology) -> dict[str, str]:
     """Return the stated labels over those that follow from the spec. ``metadata.name`` serves `matchFields`."""
     region = next((site.region for site in topology.sites if site.name == machine.site), "")
-    implied = {
+    implied_labels = {
         "metadata.name": machine.name,
         "kubernetes.io/os": "linux",
         "node.kubernetes.io/instance-type": machine.instance_type,
@@ -80,8 +83,8 @@ def node_labels(machine: Machine, topology: Topology) -> dict[str, str]:
         TOPOLOGY_KEYS["zone"]: machine.zone,
         TOPOLOGY_KEYS["site"]: region or machine.site,
     }
-    role = {CONTROL_PLANE: ""} if machine.role == "control-plane" else {}
-    return {key: value for key, value in implied.items() if value} | role | dict(machine.labels)
+    role_labels = {CONTROL_PLANE: ""} if machine.role == "control-plane" else {}
+    return {key: value for key, value in implied_labels.items() if value} | role_labels | dict(machine.labels)
 
 
 def node_taints(machine: Machine, topology: Topology) -> tuple[str, ...]:

@@ -69,7 +69,7 @@ class Pending:
 
 
 class Placement:
-    """An immutable assignment of pods to machines; see `place`. `scheduler` returns a state that can be stepped."""
+    """An immutable assignment of pods to machines, as returned by `place`. Use `scheduler` for a mutable copy."""
 
     def __init__(
         self,
@@ -234,30 +234,30 @@ class Placement:
         """
         state = self._state.copy()
         names = [machines] if isinstance(machines, str) else machines
-        lost = sorted({_lookup_index(self._cluster.node_index, name) for name in names})
-        state.open[lost] = False
-        sources = {}
-        pinned = {}
-        for node in lost:
+        lost_nodes = sorted({_lookup_index(self._cluster.node_index, name) for name in names})
+        state.open[lost_nodes] = False
+        previous_nodes = {}
+        pinned_causes = {}
+        for node in lost_nodes:
             for pod in state.pods[node]:
                 state.remove(pod)
                 template = self._cluster.templates[pod[0]]
                 if template.workload.controller in ("daemonset", "static"):
                     continue
-                sources[pod] = node
+                previous_nodes[pod] = node
                 if template.mobility == "none":
-                    pinned[pod] = (
+                    pinned_causes[pod] = (
                         "no-controller" if template.workload.controller == "none" else "local-volume"
                     )
                 elif not drain and not template.workload.evictable:
-                    pinned[pod] = "not-evicted"
+                    pinned_causes[pod] = "not-evicted"
                 elif (
                     template.mobility == "zone"
                     and not state.open[self._cluster.zones == self._cluster.zones[node]].any()
                 ):
-                    pinned[pod] = "zonal-volume"
-        sources |= state.run(pod for pod in sources if pod not in pinned)
-        return Placement(state, sources, pinned, self.pending)
+                    pinned_causes[pod] = "zonal-volume"
+        previous_nodes |= state.run(pod for pod in previous_nodes if pod not in pinned_causes)
+        return Placement(state, previous_nodes, pinned_causes, self.pending)
 
 
 def _lookup_index(known: Mapping[str, int], name: str) -> int:
@@ -269,11 +269,11 @@ def _lookup_index(known: Mapping[str, int], name: str) -> int:
 def _describe_causes(causes: tuple[tuple[str, int], ...], nodes: int) -> str:
     if causes and causes[0][0] in _PINNED:
         return _PINNED[causes[0][0]]
-    parts = (
+    descriptions = (
         f"{count} {CAUSES.get(cause) or 'with ' + cause.replace('-', ' ', 1)}"
         for cause, count in reversed(causes)
     )
-    return f"0/{nodes} nodes are available: {', '.join(parts)}"
+    return f"0/{nodes} nodes are available: {', '.join(descriptions)}"
 
 
 # Keyed by identity, because hashing a large topology is slow.
@@ -322,24 +322,30 @@ def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: 
 
 
 def _place(cluster: CompiledCluster, reschedule: bool, closed: Iterable[str] = ()) -> Placement:
-    state = Scheduler(cluster)
+    scheduler = Scheduler(cluster)
     templates = cluster.templates
-    state.open[[cluster.node_index[name] for name in closed]] = False
-    for w in sorted(
-        range(len(templates)), key=lambda w: (templates[w].mobility != "none", state.get_queue_key(w))
+    scheduler.open[[cluster.node_index[name] for name in closed]] = False
+    for workload_index in sorted(
+        range(len(templates)),
+        key=lambda workload_index: (
+            templates[workload_index].mobility != "none",
+            scheduler.get_queue_key(workload_index),
+        ),
     ):
-        template = templates[w]
-        homes = [cluster.node_index.get(name, UNBOUND) for name in template.workload.bound]
-        for home in homes:
-            pod = state.add(w, home)
-            if home != UNBOUND and (
-                not reschedule or not state.open[home] or state.has_resources_for(w, home)
+        template = templates[workload_index]
+        specified_nodes = [cluster.node_index.get(name, UNBOUND) for name in template.workload.bound]
+        for specified_node in specified_nodes:
+            pod = scheduler.add(workload_index, specified_node)
+            if specified_node != UNBOUND and (
+                not reschedule
+                or not scheduler.open[specified_node]
+                or scheduler.has_resources_for(workload_index, specified_node)
             ):
-                state.bind(pod, home)
+                scheduler.bind(pod, specified_node)
         if template.workload.controller == "daemonset":
-            eligible = np.flatnonzero(template.selected & template.tolerated & state.open).tolist()
-            for node in sorted(set(eligible) - set(homes)):
-                pod = state.add(w, node)
-                if reschedule and state.feasible(pod)[node]:
-                    state.bind(pod, node)
-    return Placement(state, state.run(list(state.homes)), {})
+            eligible_nodes = np.flatnonzero(template.selected & template.tolerated & scheduler.open).tolist()
+            for node in sorted(set(eligible_nodes) - set(specified_nodes)):
+                pod = scheduler.add(workload_index, node)
+                if reschedule and scheduler.feasible(pod)[node]:
+                    scheduler.bind(pod, node)
+    return Placement(scheduler, scheduler.run(list(scheduler.homes)), {})

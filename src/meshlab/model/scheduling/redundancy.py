@@ -1,4 +1,4 @@
-"""The N+1 table: which pods stay Pending after the loss of each node, host or zone."""
+"""N+1 redundancy analysis: whether the cluster can reschedule its pods after losing any one node, host or zone."""
 
 from __future__ import annotations
 
@@ -68,8 +68,10 @@ class Loss:
     @property
     def has_capacity(self) -> bool | None:
         """Like `survives`, but ignoring quorum and the surplus replicas that placement rules alone keep Pending."""
-        short = any(pods.insufficient or pods.workload in self.below_minimum for pods in self.pending)
-        if short and self.all_nodes_known:
+        lacks_capacity = any(
+            pods.insufficient or pods.workload in self.below_minimum for pods in self.pending
+        )
+        if lacks_capacity and self.all_nodes_known:
             return False
         return None if self.unknown else True
 
@@ -112,38 +114,46 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
         for machine in topology.machines:
             if name := getattr(machine, _FIELDS[domain]):
                 members[domain, name].append(machine.name)
-    before = place_on_ready_nodes(topology, scale, reschedule=True)
+    initial_placement = place_on_ready_nodes(topology, scale, reschedule=True)
     dependents = defaultdict(list)
-    for name, needs in (
+    for name, dependencies in (
         *((s.name, s.needs) for s in topology.services),
         *((w.name, w.needs) for w in topology.all_workloads),
     ):
-        for need in needs:
-            dependents[need].append(name)
+        for dependency in dependencies:
+            dependents[dependency].append(name)
     workloads = {workload.name for workload in topology.all_workloads}
     unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not is_specified(m, "host"))
-    already_down = _too_few_pods(topology, before, {pods.workload for pods in before.pending})
+    already_down = _too_few_pods(
+        topology, initial_placement, {pods.workload for pods in initial_placement.pending}
+    )
     all_nodes_known = not compute_scope(topology).reasons(NODES)
     for (domain, name), machines in members.items():
-        failed = {*machines, *topology.not_ready}
-        after = before.after_loss(machines)
-        affected = {w for m in machines for w in before.pods_on(m)} | {move.workload for move in after.moves}
-        broken = [g for g in topology.raft_groups if sum(v not in failed for v in g.voters) < g.quorum]
-        etcd = {group.name for group in broken if group.engine == "etcd"}
-        too_few = already_down | _too_few_pods(topology, after, affected)
-        down = _with_dependents(too_few | etcd, dependents)
+        failed_machines = {*machines, *topology.not_ready}
+        placement = initial_placement.after_loss(machines)
+        affected_workloads = {w for m in machines for w in initial_placement.pods_on(m)} | {
+            move.workload for move in placement.moves
+        }
+        groups_without_quorum = [
+            group
+            for group in topology.raft_groups
+            if sum(voter not in failed_machines for voter in group.voters) < group.quorum
+        ]
+        failed_etcd_groups = {group.name for group in groups_without_quorum if group.engine == "etcd"}
+        below_minimum = already_down | _too_few_pods(topology, placement, affected_workloads)
+        unavailable_names = _with_dependents(below_minimum | failed_etcd_groups, dependents)
         yield Loss(
             domain,
             name,
             tuple(machines),
-            moved=sum(bool(move.target) for move in after.moves),
-            pending=tuple(pods for pods in after.pending if not pods.pinned),
-            pinned=tuple(pods for pods in after.pending if pods.pinned),
-            unavailable=tuple(sorted(down & workloads)),
-            below_minimum=tuple(sorted(too_few & workloads)),
-            quorum=not etcd,
-            unknown=after.unknown + (unknown_hosts if domain == "host" else ()),
-            may_rebind=after.may_rebind,
+            moved=sum(bool(move.target) for move in placement.moves),
+            pending=tuple(pods for pods in placement.pending if not pods.pinned),
+            pinned=tuple(pods for pods in placement.pending if pods.pinned),
+            unavailable=tuple(sorted(unavailable_names & workloads)),
+            below_minimum=tuple(sorted(below_minimum & workloads)),
+            quorum=not failed_etcd_groups,
+            unknown=placement.unknown + (unknown_hosts if domain == "host" else ()),
+            may_rebind=placement.may_rebind,
             all_nodes_known=all_nodes_known,
         )
 
@@ -161,9 +171,9 @@ def _with_dependents(names: set[str], dependents: dict[str, list[str]]) -> set[s
     affected = set(names)
     queue = list(names)
     while queue:
-        new = set(dependents.get(queue.pop(), ())) - affected
-        affected |= new
-        queue += new
+        new_dependents = set(dependents.get(queue.pop(), ())) - affected
+        affected |= new_dependents
+        queue += new_dependents
     return affected
 
 

@@ -24,18 +24,24 @@ def pod_requests(spec: Mapping[str, Any]) -> dict[str, float]:
     >>> pod_requests({"containers": [{"resources": {"limits": {"cpu": "500m"}}}], "overhead": {"cpu": "250m"}})
     {'cpu': 0.75}
     """
-    running: dict[str, float] = {}
-    peaks = []
+    container_total: dict[str, float] = {}
+    init_peaks = []
     for container in spec.get("initContainers") or ():
-        peaks.append(_add(running, _get_container_requests(container)))
+        init_peaks.append(_add(container_total, _get_container_requests(container)))
         if container.get("restartPolicy") == "Always":
-            running = peaks[-1]
+            container_total = init_peaks[-1]
     for container in spec.get("containers") or ():
-        running = _add(running, _get_container_requests(container))
-    for peak in peaks:
-        running = running | {name: max(amount, running.get(name, 0.0)) for name, amount in peak.items()}
-    pod = spec.get("resources") or {}
-    total = _parse_amounts(pod.get("limits")) | running | _parse_amounts(pod.get("requests"))
+        container_total = _add(container_total, _get_container_requests(container))
+    for peak in init_peaks:
+        container_total = container_total | {
+            name: max(amount, container_total.get(name, 0.0)) for name, amount in peak.items()
+        }
+    pod_resources = spec.get("resources") or {}
+    total = (
+        _parse_amounts(pod_resources.get("limits"))
+        | container_total
+        | _parse_amounts(pod_resources.get("requests"))
+    )
     return _add(total, _parse_amounts(spec.get("overhead")))
 
 

@@ -21,10 +21,11 @@ _COMPARE_VICTIMS_UP_TO = 20
 
 
 class Scheduler:
-    """Where every pod runs. Methods change the state in place; use `copy` to branch.
+    """The node assignment of every pod. Methods change the state in place; use `copy` to try an alternative.
 
-    `where[w][replica]` is a node index or `UNBOUND`. `homes` holds the last node of each unbound pod, which is where
-    its volumes are. A node that is not `open` accepts no pods but remains a topology domain, as a NotReady node does.
+    `where[workload_index][replica]` is a node index or `UNBOUND`. `homes` holds the previous node of each
+    unbound pod, which is where its volumes are. `open` marks the nodes that accept pods; the others still count
+    for topology spread, as NotReady nodes do. `used` and `free` hold amounts by resource and node.
     """
 
     def __init__(self, cluster: CompiledCluster) -> None:
@@ -80,11 +81,11 @@ class Scheduler:
     def _account(self, w: int, node: int, sign: int) -> None:
         self._unshare(w)
         template = self.cluster.templates[w]
-        for r, amount in template.amounts:
-            self.used[r, node] += sign * amount
-            self.free[r, node] -= sign * amount
+        for resource_index, amount in template.amounts:
+            self.used[resource_index, node] += sign * amount
+            self.free[resource_index, node] -= sign * amount
             if template.tier < len(self._tiers):
-                self._tiers[template.tier, r, node] += sign * amount
+                self._tiers[template.tier, resource_index, node] += sign * amount
         if template.local_storage:
             self._disk_space[node] -= sign * template.local_storage
         for group in template.groups:
@@ -92,7 +93,10 @@ class Scheduler:
 
     def has_resources_for(self, w: int, node: int) -> bool:
         """Return whether a node has the resources for one more pod of a workload."""
-        return all(self.free[r, node] >= amount for r, amount in self.cluster.templates[w].amounts)
+        return all(
+            self.free[resource_index, node] >= amount
+            for resource_index, amount in self.cluster.templates[w].amounts
+        )
 
     def filters(self, pod: Pod, preempting: bool = False) -> Iterator[tuple[str, Array]]:
         """Yield each filter's cause id and the nodes that pass it, resources last.
@@ -119,25 +123,26 @@ class Scheduler:
                 yield cause, domains.totals(self._counts[group]) == 0
         for spread in template.spread:
             if cluster.lowest_tier[spread.group] >= tier:
-                counted = spread.counted & self.open if spread.skips_lost_nodes else spread.counted
-                totals = spread.domains.totals(self._counts[spread.group] * counted)
-                present = totals[counted]
-                enough = len(present) and (
+                counted_nodes = spread.counted & self.open if spread.skips_lost_nodes else spread.counted
+                totals = spread.domains.totals(self._counts[spread.group] * counted_nodes)
+                domain_counts = totals[counted_nodes]
+                has_enough_domains = len(domain_counts) and (
                     spread.min_domains == 1
-                    or len(np.unique(spread.domains.ids[counted])) >= spread.min_domains
+                    or len(np.unique(spread.domains.ids[counted_nodes])) >= spread.min_domains
                 )
                 yield (
                     "topology-spread",
-                    spread.domains.labelled & (totals <= (present.min() if enough else 0) + spread.slack),
+                    spread.domains.labelled
+                    & (totals <= (domain_counts.min() if has_enough_domains else 0) + spread.slack),
                 )
         if template.affinity:
-            near = [domains.totals(self._counts[group]) > 0 for group, domains in template.affinity]
+            affinity_masks = [domains.totals(self._counts[group]) > 0 for group, domains in template.affinity]
             # The first pod of a group with affinity to itself may start anywhere.
-            if not np.any(near) and template.affinity[0][0] in template.groups:
-                near = [domains.labelled for _, domains in template.affinity]
-            yield "affinity", np.all(near, axis=0)
-        for r, amount in () if preempting else template.amounts:
-            yield f"insufficient-{cluster.resources[r]}", self.free[r] >= amount
+            if not np.any(affinity_masks) and template.affinity[0][0] in template.groups:
+                affinity_masks = [domains.labelled for _, domains in template.affinity]
+            yield "affinity", np.all(affinity_masks, axis=0)
+        for resource_index, amount in () if preempting else template.amounts:
+            yield f"insufficient-{cluster.resources[resource_index]}", self.free[resource_index] >= amount
 
     def feasible(self, pod: Pod, preempting: bool = False) -> Array:
         """Return the mask of nodes that an unbound pod can be scheduled on."""
@@ -191,9 +196,9 @@ class Scheduler:
         if template.local_storage:
             cost += 1e3 * (self._disk_space < template.local_storage)
         # A pod on a node of unknown size makes the verdict unknown, so use such nodes last.
-        for r, _ in template.amounts:
-            if cluster.any_unsized[r]:
-                cost += 1e6 * cluster.unsized[r]
+        for resource_index, _ in template.amounts:
+            if cluster.any_unsized[resource_index]:
+                cost += 1e6 * cluster.unsized[resource_index]
         return cost
 
     def preempt(self, pod: Pod) -> list[Pod]:
@@ -203,13 +208,13 @@ class Scheduler:
         if not template.tier or not template.workload.preempts:
             return []
         mask = self.feasible(pod, preempting=True)
-        freed = self._tiers[: template.tier].cumsum(axis=0)
-        enough = freed[:, 3] > 0
-        for r, amount in template.amounts:
-            enough &= self.free[r] + freed[:, r] >= amount
-        nodes = np.flatnonzero(mask & enough[-1])
+        freed_by_tier = self._tiers[: template.tier].cumsum(axis=0)
+        fits_by_tier = freed_by_tier[:, 3] > 0
+        for resource_index, amount in template.amounts:
+            fits_by_tier &= self.free[resource_index] + freed_by_tier[:, resource_index] >= amount
+        nodes = np.flatnonzero(mask & fits_by_tier[-1])
         options = []
-        for node in nodes[enough[:, nodes].argmax(axis=0).argsort(kind="stable")].tolist():
+        for node in nodes[fits_by_tier[:, nodes].argmax(axis=0).argsort(kind="stable")].tolist():
             if victims := self._select_victims(pod, node):
                 options.append((templates[victims[0][0]].tier, len(victims), node, victims))
                 if len(self.open) > _COMPARE_VICTIMS_UP_TO:
@@ -225,50 +230,52 @@ class Scheduler:
     def _select_victims(self, pod: Pod, node: int) -> list[Pod]:
         """Remove all pods of lower priority, then reprieve as many as possible, highest priority first."""
         templates = self.cluster.templates
-        lower = [
-            p
-            for p in self.pods[node]
-            if templates[p[0]].tier < templates[pod[0]].tier
-            and templates[p[0]].workload.controller != "static"
+        lower_priority_pods = [
+            candidate
+            for candidate in self.pods[node]
+            if templates[candidate[0]].tier < templates[pod[0]].tier
+            and templates[candidate[0]].workload.controller != "static"
         ]
-        lower.sort(key=lambda p: -templates[p[0]].tier)
-        for w, _ in lower:
-            self._account(w, node, -1)
-        possible = self.feasible(pod)[node]
+        lower_priority_pods.sort(key=lambda candidate: -templates[candidate[0]].tier)
+        for workload_index, _ in lower_priority_pods:
+            self._account(workload_index, node, -1)
+        fits_after_eviction = self.feasible(pod)[node]
         victims = []
-        for other in lower:
+        for other in lower_priority_pods:
             self._account(other[0], node, 1)
-            if possible and not (self.has_resources_for(pod[0], node) and self.feasible(pod)[node]):
+            if fits_after_eviction and not (
+                self.has_resources_for(pod[0], node) and self.feasible(pod)[node]
+            ):
                 self._account(other[0], node, -1)
                 victims.append(other)
-        for w, _ in victims:
-            self._account(w, node, 1)
+        for workload_index, _ in victims:
+            self._account(workload_index, node, 1)
         return victims
 
     def run(self, pods: Iterable[Pod]) -> dict[Pod, int]:
         """Schedule unbound pods until no more fit. Return the previous node of each, and of each preempted pod."""
-        sources = {pod: self.homes[pod] for pod in pods}
-        waiting = list(sources)
-        progress = True
-        while waiting and progress:
-            queue = [(self.get_queue_key(pod[0]), pod) for pod in waiting]
+        previous_nodes = {pod: self.homes[pod] for pod in pods}
+        pending_pods = list(previous_nodes)
+        made_progress = True
+        while pending_pods and made_progress:
+            queue = [(self.get_queue_key(pod[0]), pod) for pod in pending_pods]
             heapify(queue)
-            waiting = []
-            progress = False
-            failed = None
+            pending_pods = []
+            made_progress = False
+            last_failed_key = None
             while queue:
                 pod = heappop(queue)[1]
-                if self.get_equivalence_key(pod) != failed and self.schedule(pod) == UNBOUND:
+                if self.get_equivalence_key(pod) != last_failed_key and self.schedule(pod) == UNBOUND:
                     for victim in self.preempt(pod):
-                        sources.setdefault(victim, self.homes[victim])
+                        previous_nodes.setdefault(victim, self.homes[victim])
                         heappush(queue, (self.get_queue_key(victim[0]), victim))
                 if pod in self.homes:
-                    waiting.append(pod)
-                    failed = self.get_equivalence_key(pod)
+                    pending_pods.append(pod)
+                    last_failed_key = self.get_equivalence_key(pod)
                 else:
-                    progress = bool(waiting)
-                    failed = None
-        return sources
+                    made_progress = bool(pending_pods)
+                    last_failed_key = None
+        return previous_nodes
 
     def get_queue_key(self, w: int) -> tuple[float, ...]:
         """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""

@@ -1,4 +1,7 @@
-"""The outcome of reading one kind of object."""
+"""Record which kinds of object a cluster snapshot could read.
+
+This distinguishes an object that does not exist from one that was not read, for example because access was denied.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +21,12 @@ class Outcome(StrEnum):
     FAILED = "failed"
     """The request failed or timed out, or the file is damaged."""
     ABSENT = "absent"
-    """The files do not contain the kind, or its system is not bound."""
+    """The files do not contain this kind, or no connection to the system that reports it is configured."""
 
 
 @dataclass(frozen=True)
 class Coverage:
-    """One read.
+    """The result of one attempt to list a kind of object.
 
     Attributes
     ----------

@@ -87,13 +87,15 @@ def _reported_health(data: Object) -> Health:
 
 
 def _node_health(data: Object) -> Health:
-    ready = find_status_condition(data, "Ready")
-    if not ready:
+    ready_condition = find_status_condition(data, "Ready")
+    if not ready_condition:
         return _NO_STATUS
-    if _get_condition_status(ready) == "True":
-        return _health_from_condition(ready, "up", "Ready")
+    if _get_condition_status(ready_condition) == "True":
+        return _health_from_condition(ready_condition, "up", "Ready")
     return _health_from_condition(
-        ready, "down", "NotReady" if _get_condition_status(ready) == "False" else "Unknown"
+        ready_condition,
+        "down",
+        "NotReady" if _get_condition_status(ready_condition) == "False" else "Unknown",
     )
 
 
@@ -102,18 +104,22 @@ def _pod_health(data: Object) -> Health:
     phase = as_string(status.get("phase"))
     if not phase:
         return _NO_STATUS
-    ready = find_status_condition(data, "Ready")
+    ready_condition = find_status_condition(data, "Ready")
     if phase in ("Succeeded", "Failed"):
-        return _health_from_condition(ready, "finished", as_string(status.get("reason")) or phase)
+        return _health_from_condition(ready_condition, "finished", as_string(status.get("reason")) or phase)
     containers = as_mappings(status.get("containerStatuses"))
-    if phase == "Running" and not ready and not any("ready" in container for container in containers):
+    if (
+        phase == "Running"
+        and not ready_condition
+        and not any("ready" in container for container in containers)
+    ):
         return Health("unknown", "Running, readiness not reported")
     # On an unreachable node the container statuses are stale, but the Ready condition is not.
     containers_ready = all(container.get("ready", True) is True for container in containers)
-    if phase == "Running" and containers_ready and _get_condition_status(ready) in ("True", ""):
-        return _health_from_condition(ready, "up", phase)
+    if phase == "Running" and containers_ready and _get_condition_status(ready_condition) in ("True", ""):
+        return _health_from_condition(ready_condition, "up", phase)
     health = _health_from_condition(
-        ready or find_status_condition(data, "PodScheduled"), "down", _pod_failure(status)
+        ready_condition or find_status_condition(data, "PodScheduled"), "down", _pod_failure(status)
     )
     return health._replace(since=health.since or unix_time(dig(data, "metadata", "creationTimestamp")))
 
@@ -161,11 +167,11 @@ def _volume_health(data: Object) -> Health:
 
 
 def _generic_health(data: Object) -> Health:
-    ready = find_status_condition(data, "Ready")
-    if not ready:
+    ready_condition = find_status_condition(data, "Ready")
+    if not ready_condition:
         return Health("present")
-    state = {"True": "up", "False": "down"}.get(_get_condition_status(ready), "unknown")
-    return _health_from_condition(ready, state, as_string(ready.get("reason")))
+    state = {"True": "up", "False": "down"}.get(_get_condition_status(ready_condition), "unknown")
+    return _health_from_condition(ready_condition, state, as_string(ready_condition.get("reason")))
 
 
 _RULES: dict[str, Callable[[Object], Health]] = {

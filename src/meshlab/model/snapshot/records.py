@@ -1,4 +1,4 @@
-"""One object of a snapshot, with the place where it was read."""
+"""The record of one object in a cluster snapshot, with the file or live system that it was read from."""
 
 from __future__ import annotations
 
@@ -19,7 +19,11 @@ _ALTERNATIVE_GROUPS = ("", "extensions", "events.k8s.io")
 
 
 class Detail(IntEnum):
-    """How much of an object its source shows."""
+    """How much of an object its source shows.
+
+    From least to most: a `kubectl get` table row, a pod's requests in `kubectl describe node`, the object's own
+    `kubectl describe` output, and the full JSON or YAML.
+    """
 
     TABLE = 0
     REQUESTS = 1
@@ -93,10 +97,10 @@ class Record:
         """The keys of the owners, with the controller first."""
         references = as_mappings(self.get("metadata", "ownerReferences"))
         references.sort(key=lambda reference: not reference.get("controller"))
-        named = (
+        kinds_and_names = (
             (as_string(reference.get("kind")), as_string(reference.get("name"))) for reference in references
         )
-        return [(kind, resolve_namespace(kind, self.namespace), name) for kind, name in named]
+        return [(kind, resolve_namespace(kind, self.namespace), name) for kind, name in kinds_and_names]
 
     @property
     def owner(self) -> Key | None:

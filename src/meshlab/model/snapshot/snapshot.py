@@ -1,4 +1,7 @@
-"""The records of one cluster, indexed, with the coverage of the reads that produced them."""
+"""A snapshot of a running cluster: its objects, indexed by kind, namespace and name.
+
+The snapshot also stores its coverage, which is the kinds and namespaces that were read completely.
+"""
 
 from __future__ import annotations
 
@@ -51,11 +54,11 @@ class Snapshot:
         self.superseded: list[Record] = []
         self._records: dict[Key, Record] = {}
         for record in _with_namespaces(list(records)):
-            first = self._records.setdefault(record.key, record)
-            if record.detail > first.detail:
+            existing = self._records.setdefault(record.key, record)
+            if record.detail > existing.detail:
                 self._records[record.key] = record
-                self.superseded.append(first)
-            elif record is not first:
+                self.superseded.append(existing)
+            elif record is not existing:
                 self.superseded.append(record)
         self._by_kind: dict[tuple[str, str | None], list[Record]] = {}
         for record in self:
@@ -140,16 +143,16 @@ class Snapshot:
     def why_unread(self, kind: str, scope: str = "") -> str:
         """Return why `covers` is false; empty if it is true."""
         reads = self._reads_by_kind.get(kind, [])
-        cluster_wide = [read for read in reads if not read.scope]
-        in_scope = [read for read in reads if read.scope == scope] or cluster_wide
-        for read in in_scope if scope else reads:
+        cluster_wide_reads = [read for read in reads if not read.scope]
+        relevant_reads = [read for read in reads if read.scope == scope] or cluster_wide_reads
+        for read in relevant_reads if scope else reads:
             if not read.complete:
                 return read.detail or f"{kind} objects were not read ({read.outcome})"
-        if in_scope:
+        if relevant_reads:
             return ""
         if scopes := sorted({read.scope for read in reads if read.complete}):
-            more = f" and {len(scopes) - 5} more" if len(scopes) > 5 else ""
-            return f"{kind} objects were read only in {', '.join(scopes[:5])}{more}"
+            suffix = f" and {len(scopes) - 5} more" if len(scopes) > 5 else ""
+            return f"{kind} objects were read only in {', '.join(scopes[:5])}{suffix}"
         return f"{kind} objects were not read"
 
 

@@ -180,23 +180,23 @@ def read_records(stream: ByteStream, file: str) -> list[Record]:
 def _iter_lines(stream: ByteStream, file: str) -> Iterator[bytes]:
     limits = JSON_LIMITS.with_env_overrides()
     total_limit = TOTAL_SIZE_FACTOR * limits.size
-    pending = b""
-    count = 0
-    for part in stream.iter_chunks():
-        *lines, pending = (pending + part).split(b"\n")
-        count += len(lines)
+    partial_line = b""
+    line_count = 0
+    for chunk in stream.iter_chunks():
+        *lines, partial_line = (partial_line + chunk).split(b"\n")
+        line_count += len(lines)
         if stream.bytes_read > total_limit:
             raise make_limit_error(file, f"is larger than {format_size_limit(total_limit)}", "size")
-        if len(pending) > limits.size:
+        if len(partial_line) > limits.size:
             raise make_limit_error(
-                file, f"has a record larger than {format_size_limit(limits.size)}", "size", count + 1
+                file, f"has a record larger than {format_size_limit(limits.size)}", "size", line_count + 1
             )
-        if count > limits.values:
+        if line_count > limits.values:
             raise make_limit_error(file, f"has more than {limits.values} lines", "values")
         yield from lines
     if stream.damage:
         raise make_corruption_error(file, stream.damage)
-    yield pending
+    yield partial_line
 
 
 def _validate_fields(document: Any, types: dict[str, Any], file: str, line: int = 0) -> dict[str, Any]:

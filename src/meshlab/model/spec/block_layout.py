@@ -39,9 +39,9 @@ def _format_block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
         return
     for item in value:
         if isinstance(item, dict | list) and item:
-            first, *others = _format_block(item)
-            yield f"- {first}"
-            yield from (f"  {line}" for line in others)
+            first_line, *other_lines = _format_block(item)
+            yield f"- {first_line}"
+            yield from (f"  {line}" for line in other_lines)
         else:
             yield f"- {format_yaml_scalar(item)}"
 

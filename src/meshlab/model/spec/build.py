@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import fields
 from typing import Any
 
-from meshlab.model import components as c
+from meshlab.model import components
 from meshlab.model.constraints import DisruptionBudget, PodAffinity, TopologySpread, Volume
-from meshlab.model.spec import schema as s
+from meshlab.model.spec import schema
 from meshlab.model.topology import Topology
 
 # Default (heartbeat, election, lease) in seconds. Vault and OpenBao multiply hashicorp/raft's 1 s, 1 s and 0.5
@@ -16,72 +16,91 @@ from meshlab.model.topology import Topology
 _ENGINE_TIMES = {"etcd": (0.1, 1.0, 0.0), "hashicorp": (5.0, 5.0, 2.5)}
 
 
-def topology_from_spec(spec: s.Spec, origin: str = "") -> Topology:
+def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
     """Build the topology of a spec whose references have already been checked."""
     return Topology(
         name=spec.name,
         components=tuple(_build_components(spec)),
-        drawn=tuple(c.DrawnEdge(e.source, e.target, e.label, e.both) for e in spec.drawn),
+        drawn=tuple(
+            components.DrawnEdge(edge.source, edge.target, edge.label, edge.both) for edge in spec.drawn
+        ),
         versions=_build_versions(spec.versions),
-        networks=c.Networks(**spec.networks.model_dump()),
-        settings=c.ControlPlane(**spec.control_plane.model_dump()),
+        networks=components.Networks(**spec.networks.model_dump()),
+        settings=components.ControlPlane(**spec.control_plane.model_dump()),
         left_out=spec.left_out,
         origin=origin,
-        tables=c.Tables(spec.prices, spec.growth, spec.requirements),
+        tables=components.Tables(spec.prices, spec.growth, spec.requirements),
     )
 
 
-def _build_versions(spec: s.VersionsSpec) -> c.Versions:
+def _build_versions(spec: schema.VersionsSpec) -> components.Versions:
     """Return the versions with the ``v`` prefix that Talos and Kubernetes image tags use."""
     values = spec.model_dump()
-    return c.Versions(
+    return components.Versions(
         **values | {key: f"v{values[key].removeprefix('v')}" for key in ("talos", "kubernetes")}
     )
 
 
-def _build_components(spec: s.Spec) -> Iterator[c.Component]:
+def _build_components(spec: schema.Spec) -> Iterator[components.Component]:
     zone_site = {zone.name: site.name for site in spec.sites for zone in site.zones}
     for site in spec.sites:
-        yield _build_component(c.Site, site)
-        yield from (_build_component(c.Zone, zone, site=site.name) for zone in site.zones)
-    yield from (_build_component(c.Host, host) for host in spec.hosts)
+        yield _build_component(components.Site, site)
+        yield from (_build_component(components.Zone, zone, site=site.name) for zone in site.zones)
+    yield from (_build_component(components.Host, host) for host in spec.hosts)
     for machine in spec.machines:
         site_name = machine.site or zone_site[machine.zone or ""]
-        disks = tuple(c.Disk(**dict(disk)) for disk in machine.disks)
+        disks = tuple(components.Disk(**dict(disk)) for disk in machine.disks)
         yield _build_component(
-            c.Machine, machine, site=site_name, zone=machine.zone or "", host=machine.host or "", disks=disks
+            components.Machine,
+            machine,
+            site=site_name,
+            zone=machine.zone or "",
+            host=machine.host or "",
+            disks=disks,
         )
     for link in spec.links:
         a, b = link.between
-        yield _build_component(c.Link, link, name=link.name or default_link_name(a, b), a=a, b=b)
+        yield _build_component(components.Link, link, name=link.name or default_link_name(a, b), a=a, b=b)
     if spec.overlay:
-        yield _build_component(c.Overlay, spec.overlay, discovery=spec.overlay.discovery or "")
+        yield _build_component(components.Overlay, spec.overlay, discovery=spec.overlay.discovery or "")
     if spec.discovery:
-        yield _build_component(c.Discovery, spec.discovery, within=spec.discovery.within or "")
+        yield _build_component(components.Discovery, spec.discovery, within=spec.discovery.within or "")
     if spec.orchestrator:
-        yield _build_component(c.Orchestrator, spec.orchestrator)
+        yield _build_component(components.Orchestrator, spec.orchestrator)
     for group in spec.raft_groups:
         heartbeat, election, lease = _ENGINE_TIMES[group.engine]
         yield _build_component(
-            c.RaftGroup,
+            components.RaftGroup,
             group,
             heartbeat=heartbeat if group.heartbeat is None else group.heartbeat,
             election=election if group.election is None else group.election,
             lease=lease if group.lease is None else group.lease,
         )
-    yield from (_build_component(c.Service, service) for service in spec.services)
-    yield from (_build_workload(c.Workload, w, group=w.group or "") for w in spec.workloads if w.role)
-    ordinary = (*(w for w in spec.workloads if not w.role), *spec.applications)
-    yield from (_build_workload(c.Application, w, role="", group="") for w in ordinary)
-    yield from (_build_component(c.LoadBalancer, balancer) for balancer in spec.load_balancers)
-    yield from (_build_component(c.MachineGroup, group) for group in spec.groups)
+    yield from (_build_component(components.Service, service) for service in spec.services)
+    yield from (
+        _build_workload(components.Workload, workload, group=workload.group or "")
+        for workload in spec.workloads
+        if workload.role
+    )
+    application_specs = (*(workload for workload in spec.workloads if not workload.role), *spec.applications)
+    yield from (
+        _build_workload(components.Application, workload, role="", group="") for workload in application_specs
+    )
+    yield from (_build_component(components.LoadBalancer, balancer) for balancer in spec.load_balancers)
+    yield from (_build_component(components.MachineGroup, group) for group in spec.groups)
     for firewall in spec.firewalls:
-        rules = tuple(c.FirewallRule(r.protocol, r.ports, r.sources, r.reason) for r in firewall.rules)
-        egress = tuple(c.EgressRule(r.protocol, r.ports, r.destinations, r.reason) for r in firewall.egress)
-        yield _build_component(c.Firewall, firewall, rules=rules, egress=egress)
+        rules = tuple(
+            components.FirewallRule(rule.protocol, rule.ports, rule.sources, rule.reason)
+            for rule in firewall.rules
+        )
+        egress = tuple(
+            components.EgressRule(rule.protocol, rule.ports, rule.destinations, rule.reason)
+            for rule in firewall.egress
+        )
+        yield _build_component(components.Firewall, firewall, rules=rules, egress=egress)
 
 
-def _build_workload(cls: type[c.Workload], part: s.ApplicationSpec, **override: Any) -> Any:
+def _build_workload(cls: type[components.Workload], part: schema.ApplicationSpec, **override: Any) -> Any:
     budget = part.disruption_budget
     return _build_component(
         cls,
@@ -100,7 +119,7 @@ def default_link_name(a: str, b: str) -> str:
     return f"{a}--{b}"
 
 
-def _build_component(cls: type[Any], part: s.ComponentSpec, **override: Any) -> Any:
+def _build_component(cls: type[Any], part: schema.ComponentSpec, **override: Any) -> Any:
     field_names = {f.name for f in fields(cls)}
     values = {name: getattr(part, name) for name in type(part).model_fields if name in field_names}
     values["reliability"] = part.reliability()

@@ -52,14 +52,14 @@ def _iter_components(spec: Spec) -> Iterator[tuple[KeyPath, ComponentSpec, str]]
         yield ("machines", i), machine, "machine"
     for i, link in enumerate(spec.links):
         yield ("links", i), link, "link"
-    for key, part in (
+    for key, component in (
         ("overlay", spec.overlay),
         ("discovery", spec.discovery),
         ("orchestrator", spec.orchestrator),
     ):
-        if part:
-            yield (key,), part, key
-    for key, parts in (
+        if component:
+            yield (key,), component, key
+    for key, entries in (
         ("hosts", spec.hosts),
         ("raft-groups", spec.raft_groups),
         ("services", spec.services),
@@ -69,17 +69,17 @@ def _iter_components(spec: Spec) -> Iterator[tuple[KeyPath, ComponentSpec, str]]
         ("groups", spec.groups),
         ("firewalls", spec.firewalls),
     ):
-        for i, named in enumerate(parts):
-            yield (key, i), named, key[:-1]
+        for i, entry in enumerate(entries):
+            yield (key, i), entry, key[:-1]
 
 
 def _iter_names(spec: Spec) -> Iterator[tuple[KeyPath, str, str]]:
     """Yield the path of each component's name, the name and the component's kind."""
-    for path, part, kind in _iter_components(spec):
-        if isinstance(part, LinkSpec):
-            yield path, part.name or default_link_name(*part.between), kind
+    for path, component, kind in _iter_components(spec):
+        if isinstance(component, LinkSpec):
+            yield path, component.name or default_link_name(*component.between), kind
         else:
-            yield (*path, "name"), part.name, kind
+            yield (*path, "name"), component.name, kind
 
 
 _OPTIONAL_SECTIONS = {
@@ -99,23 +99,23 @@ _OPTIONAL_SECTIONS = {
 
 def check_unique_names(spec: Spec) -> Iterator[SpecViolation]:
     """Names must be unique across kinds, because scenarios and commands refer to components by name alone."""
-    seen: dict[str, str] = {}
+    kind_by_name: dict[str, str] = {}
     for path, name, kind in _iter_names(spec):
-        if name in seen:
+        if name in kind_by_name:
             yield SpecViolation(
                 path,
                 f"the name {name!r} is used twice, for "
-                + (f"two {kind}s" if seen[name] == kind else f"a {seen[name]} and a {kind}"),
+                + (f"two {kind}s" if kind_by_name[name] == kind else f"a {kind_by_name[name]} and a {kind}"),
                 "rename one of them",
             )
-        seen.setdefault(name, kind)
+        kind_by_name.setdefault(name, kind)
 
 
 def check_unique_disk_names(spec: Spec) -> Iterator[SpecViolation]:
     """Disk names must be unique within a machine."""
     for i, machine in enumerate(spec.machines):
         for j, disk in enumerate(machine.disks):
-            if any(disk.name == before.name for before in machine.disks[:j]):
+            if any(disk.name == earlier_disk.name for earlier_disk in machine.disks[:j]):
                 path: KeyPath = ("machines", i, "disks", j, "name")
                 yield SpecViolation(
                     path, f"{machine.name} has two disks called {disk.name!r}", "rename one of them"
@@ -124,11 +124,11 @@ def check_unique_disk_names(spec: Spec) -> Iterator[SpecViolation]:
 
 def check_references(spec: Spec) -> Iterator[SpecViolation]:
     """Every reference must name an existing component of an allowed kind."""
-    kinds: dict[str, list[str]] = {}
+    kinds_by_name: dict[str, list[str]] = {}
     for _, name, kind in _iter_names(spec):
-        kinds.setdefault(name, []).append(kind)
+        kinds_by_name.setdefault(name, []).append(kind)
     kinds_with_duplicates = {
-        kind for name_kinds in kinds.values() if len(name_kinds) > 1 for kind in name_kinds
+        kind for name_kinds in kinds_by_name.values() if len(name_kinds) > 1 for kind in name_kinds
     }
     name_paths: dict[str, list[KeyPath]] = {}
     for named_path, _, kind in _iter_names(spec):
@@ -140,21 +140,23 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
     def check_reference(path: KeyPath, name: str | None, *allowed_kinds: str) -> Iterator[SpecViolation]:
         if not name:
             return
-        if name not in kinds:
-            known = [n for n, name_kinds in kinds.items() if set(name_kinds) & set(allowed_kinds)]
+        if name not in kinds_by_name:
+            candidate_names = [
+                n for n, name_kinds in kinds_by_name.items() if set(name_kinds) & set(allowed_kinds)
+            ]
             if kinds_with_duplicates & set(allowed_kinds):
                 return  # A duplicate name, reported separately, may be a typo for this one.
-            suggestions = suggest_names(name, known or list(kinds))
+            suggestions = suggest_names(name, candidate_names or list(kinds_by_name))
             hint = (
                 f"did you mean {suggestions[0]!r}?"
                 if suggestions
-                else f"known: {', '.join(known[:20]) or 'none'}"
+                else f"known: {', '.join(candidate_names[:20]) or 'none'}"
             )
             related_paths = tuple(p for kind in allowed_kinds for p in paths_by_kind.get(kind, []))
             yield SpecViolation(path, f"unknown {' or '.join(allowed_kinds)} {name!r}", hint, related_paths)
-        elif not set(kinds[name]) & set(allowed_kinds):
+        elif not set(kinds_by_name[name]) & set(allowed_kinds):
             yield SpecViolation(
-                path, f"{name!r} is a {kinds[name][0]}; expected a {' or '.join(allowed_kinds)}", ""
+                path, f"{name!r} is a {kinds_by_name[name][0]}; expected a {' or '.join(allowed_kinds)}", ""
             )
 
     places = ("site", "zone", "machine")
@@ -177,10 +179,10 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
             yield from check_reference(
                 ("services", i, "members", j), member, "machine", "orchestrator", "overlay"
             )
-        for j, need in enumerate(service.needs):
+        for j, dependency in enumerate(service.needs):
             yield from check_reference(
                 ("services", i, "needs", j),
-                need,
+                dependency,
                 "service",
                 "raft-group",
                 "overlay",
@@ -188,10 +190,10 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
                 "orchestrator",
                 "workload",
             )
-    for path, pods in workload_checks.iter_workloads(spec):
-        for j, name in enumerate(pods.machines):
+    for path, workload_spec in workload_checks.iter_workloads(spec):
+        for j, name in enumerate(workload_spec.machines):
             yield from check_reference((*path, "machines", j), name, "machine")
-        for j, name in enumerate(pods.needs):
+        for j, name in enumerate(workload_spec.needs):
             yield from check_reference(
                 (*path, "needs", j), name, "workload", "application", "service", "raft-group"
             )
@@ -216,8 +218,8 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
                     yield from check_reference(("firewalls", i, *place, k), peer, "firewall", "site", "group")
     for i, edge in enumerate(spec.drawn):
         for key, name in (("source", edge.source), ("target", edge.target)):
-            if name not in kinds:
-                suggestions = suggest_names(name, list(kinds))
+            if name not in kinds_by_name:
+                suggestions = suggest_names(name, list(kinds_by_name))
                 yield SpecViolation(
                     ("drawn", i, key),
                     f"unknown component {name!r}",
@@ -229,7 +231,7 @@ def check_references(spec: Spec) -> Iterator[SpecViolation]:
 def check_machine_locations(spec: Spec) -> Iterator[SpecViolation]:
     """A machine must be in a zone, or in a site that has no zones."""
     zone_site = {zone.name: site.name for site in spec.sites for zone in site.zones}
-    zoned = {site.name for site in spec.sites if site.zones}
+    sites_with_zones = {site.name for site in spec.sites if site.zones}
     for i, machine in enumerate(spec.machines):
         path: KeyPath = ("machines", i)
         related_paths: tuple[KeyPath, ...] = ((*path, "site"), (*path, "zone"))
@@ -244,7 +246,7 @@ def check_machine_locations(spec: Spec) -> Iterator[SpecViolation]:
                 f"that zone is in site {zone_site[machine.zone]}",
                 related_paths,
             )
-        elif machine.site in zoned and not machine.zone:
+        elif machine.site in sites_with_zones and not machine.zone:
             yield SpecViolation(
                 (*path, "site"),
                 f"site {machine.site} has zones, so {machine.name} must be in one of them",
@@ -261,19 +263,19 @@ def check_addresses(spec: Spec) -> Iterator[SpecViolation]:
         for zone in site.zones
         if zone.subnet and (not site.network or _is_subnet(zone.subnet, site.network))
     }
-    seen: dict[str, str] = {}
+    machine_by_address: dict[str, str] = {}
     for i, machine in enumerate(spec.machines):
         if not machine.address:
             continue
         path: KeyPath = ("machines", i, "address")
-        is_first = machine.address not in seen
+        is_first = machine.address not in machine_by_address
         if not is_first:
             yield SpecViolation(
                 path,
-                f"{machine.name} has the same address as {seen[machine.address]}",
+                f"{machine.name} has the same address as {machine_by_address[machine.address]}",
                 "use unique addresses; KubeSpan drops the second peer",
             )
-        seen.setdefault(machine.address, machine.name)
+        machine_by_address.setdefault(machine.address, machine.name)
         subnet = ranges.get(machine.zone or machine.site or "", "")
         if is_first and subnet and ipaddress.ip_address(machine.address) not in ipaddress.ip_network(subnet):
             yield SpecViolation(
@@ -287,20 +289,20 @@ def check_addresses(spec: Spec) -> Iterator[SpecViolation]:
                     f"{zone.subnet} is not in {site.network} of {site.name}",
                     "",
                 )
-        for key, other in (("pods", spec.networks.pods), ("services", spec.networks.services)):
-            if site.network and _cidrs_overlap(site.network, other):
+        for key, cluster_cidr in (("pods", spec.networks.pods), ("services", spec.networks.services)):
+            if site.network and _cidrs_overlap(site.network, cluster_cidr):
                 yield SpecViolation(
                     ("sites", i, "network"),
-                    f"{site.network} overlaps the {key} network {other}",
+                    f"{site.network} overlaps the {key} network {cluster_cidr}",
                     "choose another range",
                     (("networks", key),),
                 )
 
 
 def _is_subnet(inner: str, outer: str) -> bool:
-    a = ipaddress.ip_network(inner)
-    b = ipaddress.ip_network(outer)
-    return a.version == b.version and a.subnet_of(b)  # type: ignore[arg-type]
+    inner_network = ipaddress.ip_network(inner)
+    outer_network = ipaddress.ip_network(outer)
+    return inner_network.version == outer_network.version and inner_network.subnet_of(outer_network)  # type: ignore[arg-type]
 
 
 def _cidrs_overlap(a: str, b: str) -> bool:
@@ -311,11 +313,11 @@ def _cidrs_overlap(a: str, b: str) -> bool:
 
 def check_raft_member_placement(spec: Spec) -> Iterator[SpecViolation]:
     """A node runs one etcd member. Voters that are pods may share a node; the design review reports that."""
-    pods = Counter((w.group, machine) for w in spec.workloads for machine in w.machines)
-    voters = Counter((g.name, machine) for g in spec.raft_groups for machine in g.voters)
+    pod_counts = Counter((w.group, machine) for w in spec.workloads for machine in w.machines)
+    voter_counts = Counter((g.name, machine) for g in spec.raft_groups for machine in g.voters)
     for i, group in enumerate(spec.raft_groups):
         for machine, count in Counter(group.voters).items():
-            if count > 1 and (group.engine == "etcd" or count != pods[group.name, machine]):
+            if count > 1 and (group.engine == "etcd" or count != pod_counts[group.name, machine]):
                 j = [k for k, voter in enumerate(group.voters) if voter == machine][1]
                 yield SpecViolation(
                     ("raft-groups", i, "voters", j),
@@ -323,16 +325,16 @@ def check_raft_member_placement(spec: Spec) -> Iterator[SpecViolation]:
                     "they would fail together; use separate machines",
                 )
     for i, workload in enumerate(spec.workloads):
-        repeated = [
-            m
-            for m, count in Counter(workload.machines).items()
-            if count > max(1, voters[workload.group or "", m])
+        repeated_machines = [
+            name
+            for name, count in Counter(workload.machines).items()
+            if count > max(1, voter_counts[workload.group or "", name])
         ]
-        if workload.group and repeated:
-            j = [k for k, m in enumerate(workload.machines) if m == repeated[0]][1]
+        if workload.group and repeated_machines:
+            j = [k for k, name in enumerate(workload.machines) if name == repeated_machines[0]][1]
             yield SpecViolation(
                 ("workloads", i, "machines", j),
-                f"two members of the raft group {workload.group!r} are on one machine, {repeated[0]}",
+                f"two members of the raft group {workload.group!r} are on one machine, {repeated_machines[0]}",
                 "they would fail together; use separate machines",
             )
 
@@ -385,17 +387,17 @@ def check_replica_machines(spec: Spec) -> Iterator[SpecViolation]:
 
 def check_dependency_cycles(spec: Spec) -> Iterator[SpecViolation]:
     """Dependencies must be acyclic, because the services in a cycle could never start."""
-    needs: dict[str, tuple[str, ...]] = {s.name: s.needs for s in spec.services}
+    dependencies: dict[str, tuple[str, ...]] = {s.name: s.needs for s in spec.services}
     paths: dict[str, KeyPath] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
-    for path, pods in workload_checks.iter_workloads(spec):
-        if pods.needs:
-            needs[pods.name] = pods.needs
-            paths[pods.name] = (*path, "needs")
-    reported: set[frozenset[str]] = set()
-    for start in needs:
-        cycle = _find_cycle(start, needs)
-        if cycle and frozenset(cycle) not in reported:
-            reported.add(frozenset(cycle))
+    for path, workload in workload_checks.iter_workloads(spec):
+        if workload.needs:
+            dependencies[workload.name] = workload.needs
+            paths[workload.name] = (*path, "needs")
+    reported_cycles: set[frozenset[str]] = set()
+    for start in dependencies:
+        cycle = _find_cycle(start, dependencies)
+        if cycle and frozenset(cycle) not in reported_cycles:
+            reported_cycles.add(frozenset(cycle))
             yield SpecViolation(
                 paths[start],
                 f"cyclic dependency: {' -> '.join([*cycle, cycle[0]])}",
@@ -408,44 +410,50 @@ def _find_cycle(start: str, needs: dict[str, tuple[str, ...]]) -> list[str] | No
     seen: set[str] = set()
     while stack:
         name, path = stack.pop()
-        for need in needs.get(name, ()):
-            if need == start:
+        for dependency in needs.get(name, ()):
+            if dependency == start:
                 return path
-            if need not in seen:
-                seen.add(need)
-                stack.append((need, [*path, need]))
+            if dependency not in seen:
+                seen.add(dependency)
+                stack.append((dependency, [*path, dependency]))
     return None
 
 
 def check_locations_linked(spec: Spec) -> Iterator[SpecViolation]:
     """Every pair of sites or zones with machines needs a link that describes the network between them."""
-    parent = {z.name: s.name for s in spec.sites for z in s.zones}
-    known = {s.name for s in spec.sites} | set(parent) | {m.name for m in spec.machines}
+    site_by_zone = {z.name: s.name for s in spec.sites for z in s.zones}
+    known_names = {s.name for s in spec.sites} | set(site_by_zone) | {m.name for m in spec.machines}
     linked_pairs = {frozenset(link.between) for link in spec.links}
-    if not all(set(link.between) <= known for link in spec.links):
+    if not all(set(link.between) <= known_names for link in spec.links):
         return
-    zoned = set(parent.values())
+    sites_with_zones = set(site_by_zone.values())
     places = (m.zone or m.site or "" for m in spec.machines)
-    used = sorted({place for place in places if place in known and place not in zoned})
+    occupied_places = sorted(
+        {place for place in places if place in known_names and place not in sites_with_zones}
+    )
     related_paths: tuple[KeyPath, ...] = tuple(("links", i, "between") for i in range(len(spec.links))) or (
         ("links",),
     )
-    for i, a in enumerate(used):
-        for b in used[i + 1 :]:
+    for i, place_a in enumerate(occupied_places):
+        for place_b in occupied_places[i + 1 :]:
             candidate_pairs = [
-                frozenset((x, y)) for x in (a, parent.get(a, a)) for y in (b, parent.get(b, b))
+                frozenset((x, y))
+                for x in (place_a, site_by_zone.get(place_a, place_a))
+                for y in (place_b, site_by_zone.get(place_b, place_b))
             ]
             if not any(pair in linked_pairs for pair in candidate_pairs):
-                hint = f"add `- {{between: [{a}, {b}], latency: …}}`"
-                yield SpecViolation(("links",), f"no link connects {a} and {b}", hint, related_paths)
+                hint = f"add `- {{between: [{place_a}, {place_b}], latency: …}}`"
+                yield SpecViolation(
+                    ("links",), f"no link connects {place_a} and {place_b}", hint, related_paths
+                )
 
 
 def check_failure_rates(spec: Spec) -> Iterator[SpecViolation]:
     """`repair` and `fails-between` require `fails`, which must lie within `fails-between`."""
-    for path, part, _ in _iter_components(spec):
-        name = part.name or "this link"
-        if part.fails is None:
-            for key, value in (("repair", part.repair), ("fails-between", part.fails_between)):
+    for path, component, _ in _iter_components(spec):
+        name = component.name or "this link"
+        if component.fails is None:
+            for key, value in (("repair", component.repair), ("fails-between", component.fails_between)):
                 if value is not None:
                     yield SpecViolation(
                         (*path, key),
@@ -453,9 +461,9 @@ def check_failure_rates(spec: Spec) -> Iterator[SpecViolation]:
                         "set `fails`, for example 0.1/y",
                         ((*path, "fails"),),
                     )
-        elif part.fails_between is not None:
-            low, high = part.fails_between
-            if not low <= part.fails <= high:
+        elif component.fails_between is not None:
+            low, high = component.fails_between
+            if not low <= component.fails <= high:
                 yield SpecViolation(
                     (*path, "fails-between"),
                     f"`fails` of {name} is outside its `fails-between` interval",

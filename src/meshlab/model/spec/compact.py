@@ -36,16 +36,16 @@ def compact_lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Itera
 
 
 def _format_entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str]:
-    start = f"{indent}{_format_key(key)}:"
-    inline = _format_inline(start, value, f"{indent}  ")
-    entries = isinstance(value, list) and any(isinstance(item, dict) for item in value)
-    if inline and not (entries and (len(inline) > 1 or not indent)):
-        yield from inline
+    prefix = f"{indent}{_format_key(key)}:"
+    inline_lines = _format_inline(prefix, value, f"{indent}  ")
+    is_list_of_mappings = isinstance(value, list) and any(isinstance(item, dict) for item in value)
+    if inline_lines and not (is_list_of_mappings and (len(inline_lines) > 1 or not indent)):
+        yield from inline_lines
         return
-    yield start
+    yield prefix
     if isinstance(value, dict):
-        for name, part in value.items():
-            yield from _format_entry(name, part, f"{indent}  ", anchors)
+        for name, child in value.items():
+            yield from _format_entry(name, child, f"{indent}  ", anchors)
     else:
         for anchor, item in _factor_into_merges(value, anchors):
             yield from _format_item(anchor, item, f"{indent}  ", anchors)
@@ -57,14 +57,14 @@ def _format_inline(start: str, value: Any, indent: str) -> list[str]:
     if len(line) <= _WIDTH or not value or not isinstance(value, dict | list):
         return [line]
     opening, closing = "{}" if isinstance(value, dict) else "[]"
-    first, *rest = _format_flow_items(value)
-    lines = [f"{start} {opening}{first}"]
-    for part in rest:
-        if len(f"{lines[-1]}, {part},") <= _WIDTH:
-            lines[-1] += f", {part}"
+    first_item, *other_items = _format_flow_items(value)
+    lines = [f"{start} {opening}{first_item}"]
+    for item in other_items:
+        if len(f"{lines[-1]}, {item},") <= _WIDTH:
+            lines[-1] += f", {item}"
         else:
             lines[-1] += ","
-            lines.append(indent + part)
+            lines.append(indent + item)
     lines[-1] += closing
     return lines if len(lines) <= _MAX_INLINE_LINES and max(map(len, lines)) <= _WIDTH else []
 
@@ -74,31 +74,33 @@ def _format_item(anchor: str, item: Any, indent: str, anchors: set[str]) -> Iter
     if inline := _format_inline(start, item, f"{indent}   "):
         yield from inline
         return
-    first, *rest = (
+    first_line, *other_lines = (
         text for key, value in item.items() for text in _format_entry(key, value, f"{indent}  ", anchors)
     )
-    yield from (start, first) if anchor else (f"{start} {first.lstrip()}",)
-    yield from rest
+    yield from (start, first_line) if anchor else (f"{start} {first_line.lstrip()}",)
+    yield from other_lines
 
 
 def _factor_into_merges(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
     """Return each item with its anchor, if it needs one, and reduced to how it differs from an earlier item."""
-    names: dict[int, str] = {}
+    anchor_by_index: dict[int, str] = {}
     bases: list[int] = []
-    reduced = list(items)
+    reduced_items = list(items)
     for index, item in enumerate(items):
         if not isinstance(item, dict):
             continue
-        shared = {base: _find_inherited_values(items[base], item) for base in bases[-_LOOKBACK:]}
-        saving, best = max(((len(_format_flow(part)), base) for base, part in shared.items()), default=(0, 0))
+        inherited_by_base = {base: _find_inherited_values(items[base], item) for base in bases[-_LOOKBACK:]}
+        saving, best_base = max(
+            ((len(_format_flow(values)), base) for base, values in inherited_by_base.items()), default=(0, 0)
+        )
         if saving < _MIN_SAVING:
             bases.append(index)
             continue
-        if best not in names:
-            names[best] = _new_anchor(items[best], anchors)
-        overrides = {key: value for key, value in item.items() if key not in shared[best]}
-        reduced[index] = {"<<": _Alias(f"*{names[best]}"), **overrides}
-    return [(names.get(index, ""), item) for index, item in enumerate(reduced)]
+        if best_base not in anchor_by_index:
+            anchor_by_index[best_base] = _new_anchor(items[best_base], anchors)
+        overrides = {key: value for key, value in item.items() if key not in inherited_by_base[best_base]}
+        reduced_items[index] = {"<<": _Alias(f"*{anchor_by_index[best_base]}"), **overrides}
+    return [(anchor_by_index.get(index, ""), item) for index, item in enumerate(reduced_items)]
 
 
 def _find_inherited_values(base: dict[str, Any], item: dict[str, Any]) -> dict[str, Any]:

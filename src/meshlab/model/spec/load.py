@@ -56,7 +56,8 @@ def parse(text: str, file: str = "<spec>") -> Topology:
 
 @cache
 def reference() -> Topology:
-    """Load the bundled reference cluster: Omni, KubeSpan, three EC2 control-plane nodes and three bare-metal
-    workers.
+    """Load the bundled reference cluster.
+
+    It has Omni, KubeSpan, three EC2 control-plane nodes and three bare-metal workers.
     """
     return load(data_file("reference.yaml"))

@@ -28,8 +28,8 @@ def _build_dumper() -> type[Any]:
     dumper: Any = type("Dumper", (CSafeDumper,), {})
 
     def represent_string(writer: Any, value: str) -> Any:
-        quoted = writer.default_style or (None if is_yaml_string(value) else "'")
-        return writer.represent_scalar("tag:yaml.org,2002:str", value, style=quoted)
+        quote_style = writer.default_style or (None if is_yaml_string(value) else "'")
+        return writer.represent_scalar("tag:yaml.org,2002:str", value, style=quote_style)
 
     dumper.add_representer(str, represent_string)
     return dumper  # type: ignore[no-any-return]

@@ -183,16 +183,16 @@ def explain_schema_error(detail: Any, path: KeyPath) -> tuple[str, str]:
     match detail["type"]:
         case "extra_forbidden":
             suggestion = _suggest_key(str(path[-1]), path[:-1])
-            known = ", ".join(_list_valid_keys(path[:-1]))
+            valid_keys = ", ".join(_list_valid_keys(path[:-1]))
             return (
                 f"unknown key {str(path[-1])!r}",
-                f"did you mean {suggestion!r}?" if suggestion else f"valid keys: {known}",
+                f"did you mean {suggestion!r}?" if suggestion else f"valid keys: {valid_keys}",
             )
         case "missing" if isinstance(path[-1], int):
             return f"{_format_path(path[:-1])}: too few items, got {path[-1]}", ""
         case "missing":
-            part = _format_path(path[:-1]) or "the spec"
-            return f"{str(path[-1])!r} is missing in {part}", "add it"
+            parent_label = _format_path(path[:-1]) or "the spec"
+            return f"{str(path[-1])!r} is missing in {parent_label}", "add it"
         case "literal_error":
             expected = str(detail["ctx"]["expected"])
             options = expected.replace("'", "").replace(" or ", ", ").split(", ")
@@ -278,14 +278,14 @@ def _list_valid_keys(path: KeyPath) -> list[str]:
 def _find_model(path: KeyPath) -> type[BaseModel] | None:
     """Return the pydantic model of the mapping at a path."""
     model: type[BaseModel] = Spec
-    for part in path:
-        if isinstance(part, int):
+    for key in path:
+        if isinstance(key, int):
             continue
         fields = {field.alias or name: field for name, field in model.model_fields.items()}
-        inner = list(_iter_models(fields[part].annotation)) if part in fields else []
-        if not inner:
+        nested_models = list(_iter_models(fields[key].annotation)) if key in fields else []
+        if not nested_models:
             return None
-        model = inner[0]
+        model = nested_models[0]
     return model
 
 

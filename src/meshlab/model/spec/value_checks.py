@@ -51,10 +51,10 @@ def check_cluster_cidrs(spec: Spec) -> Iterator[SpecViolation]:
     if addressed_machines and all(
         ipaddress.ip_address(m.address).version != pods.version for _, m in addressed_machines
     ):
-        first = addressed_machines[0][1]
+        first_machine = addressed_machines[0][1]
         yield SpecViolation(
             ("networks", "pods"),
-            f"pods use IPv{pods.version}, but {first.name} has the address {first.address}",
+            f"pods use IPv{pods.version}, but {first_machine.name} has the address {first_machine.address}",
             "use the same IP family for both",
             tuple(("machines", i, "address") for i, _ in addressed_machines),
         )
@@ -78,17 +78,19 @@ def check_cluster_cidr_sizes(spec: Spec) -> Iterator[SpecViolation]:
         )
     bits = services.max_prefixlen - services.prefixlen
     kubernetes = tuple(int(number) for number in re.findall(r"\d+", spec.versions.kubernetes)[:2])
-    narrow, wide = (services.max_prefixlen - n for n in (_MIN_SERVICE_BITS, _MAX_SERVICE_BITS))
+    longest_prefix, shortest_prefix = (
+        services.max_prefixlen - n for n in (_MIN_SERVICE_BITS, _MAX_SERVICE_BITS)
+    )
     if bits < _MIN_SERVICE_BITS:
         yield SpecViolation(
             ("networks", "services"),
-            f"the service CIDR {services} is smaller than a /{narrow}",
+            f"the service CIDR {services} is smaller than a /{longest_prefix}",
             "kube-apiserver will not start; use a larger range",
         )
     elif bits > _MAX_SERVICE_BITS and kubernetes < _LARGE_SERVICE_CIDR_SINCE:
         yield SpecViolation(
             ("networks", "services"),
-            f"the service CIDR {services} is larger than a /{wide}",
+            f"the service CIDR {services} is larger than a /{shortest_prefix}",
             f"kube-apiserver {spec.versions.kubernetes} will not start; a range this large needs v1.34 or later",
             (("versions", "kubernetes"),),
         )
@@ -97,31 +99,31 @@ def check_cluster_cidr_sizes(spec: Spec) -> Iterator[SpecViolation]:
 def check_distinct_locations(spec: Spec) -> Iterator[SpecViolation]:
     """The zones of a site need distinct IDs and subnets, and sites need disjoint networks."""
     for i, site in enumerate(spec.sites):
-        ids: dict[str, str] = {}
+        zone_by_id: dict[str, str] = {}
         for j, zone in enumerate(site.zones):
             path: KeyPath = ("sites", i, "zones", j)
-            if zone.zone_id and zone.zone_id in ids:
-                other = ids[zone.zone_id]
+            if zone.zone_id and zone.zone_id in zone_by_id:
+                other = zone_by_id[zone.zone_id]
                 yield SpecViolation(
                     (*path, "zone-id"), f"{zone.name} has the same zone-id as {other}", "use unique IDs"
                 )
-            ids.setdefault(zone.zone_id, zone.name)
-            for k, before in enumerate(site.zones[:j]):
-                if zone.subnet and before.subnet and _cidrs_overlap(zone.subnet, before.subnet):
+            zone_by_id.setdefault(zone.zone_id, zone.name)
+            for k, earlier_zone in enumerate(site.zones[:j]):
+                if zone.subnet and earlier_zone.subnet and _cidrs_overlap(zone.subnet, earlier_zone.subnet):
                     yield SpecViolation(
                         (*path, "subnet"),
-                        f"{zone.subnet} of {zone.name} overlaps {before.subnet} of {before.name}",
+                        f"{zone.subnet} of {zone.name} overlaps {earlier_zone.subnet} of {earlier_zone.name}",
                         "give each zone its own range",
                         (("sites", i, "zones", k, "subnet"),),
                     )
                     break
-        for h, other_site in enumerate(spec.sites[:i]):
+        for other_index, other_site in enumerate(spec.sites[:i]):
             if site.network and other_site.network and _cidrs_overlap(site.network, other_site.network):
                 yield SpecViolation(
                     ("sites", i, "network"),
                     f"{site.network} of {site.name} overlaps {other_site.network} of {other_site.name}",
                     "give each site its own range",
-                    (("sites", h, "network"),),
+                    (("sites", other_index, "network"),),
                 )
 
 

@@ -34,8 +34,10 @@ def _make_quantity_annotations(dimension: Dimension) -> tuple[BeforeValidator, W
         if not isinstance(value, (str, int, float)):
             raise UnitError(f"expected a {dimension}, for example {EXAMPLES[dimension]}")
         # Kubernetes writes 512Mi for 512MiB.
-        binary = dimension == "size" and str(value).endswith(("Ki", "Mi", "Gi", "Ti", "Pi"))
-        return _check_range(parse_with_unit(f"{value}B" if binary else value, dimension), value, dimension)
+        has_binary_suffix = dimension == "size" and str(value).endswith(("Ki", "Mi", "Gi", "Ti", "Pi"))
+        return _check_range(
+            parse_with_unit(f"{value}B" if has_binary_suffix else value, dimension), value, dimension
+        )
 
     schema = {
         "type": ["string", "number"],

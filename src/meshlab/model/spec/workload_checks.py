@@ -44,10 +44,12 @@ def check_disruption_budgets(spec: Spec) -> Iterator[SpecViolation]:
     """Kubernetes rejects a disruption budget with both limits, and one with neither has no effect."""
     for path, workload in iter_workloads(spec):
         budget = workload.disruption_budget
-        where = (*path, "disruption-budget")
+        budget_path = (*path, "disruption-budget")
         if budget and (budget.min_available is None) == (budget.max_unavailable is None):
             message = f"the disruption budget of {workload.name} needs exactly one limit"
-            yield SpecViolation(where, message, "set either `min-available` or `max-unavailable`", (where,))
+            yield SpecViolation(
+                budget_path, message, "set either `min-available` or `max-unavailable`", (budget_path,)
+            )
 
 
 def check_profile_settings(spec: Spec) -> Iterator[SpecViolation]:
@@ -65,7 +67,7 @@ def check_profile_settings(spec: Spec) -> Iterator[SpecViolation]:
 
 def check_topology_keys(spec: Spec) -> Iterator[SpecViolation]:
     """A misspelled short name would be taken for a label that no node has, which disables anti-affinity."""
-    known = {*TOPOLOGY_KEYS, *(key for machine in spec.machines for key, _ in machine.labels)}
+    known_keys = {*TOPOLOGY_KEYS, *(key for machine in spec.machines for key, _ in machine.labels)}
     for path, workload in iter_workloads(spec):
         for key, terms in (
             ("affinity", workload.affinity),
@@ -74,26 +76,26 @@ def check_topology_keys(spec: Spec) -> Iterator[SpecViolation]:
         ):
             for term in terms:
                 name = term.topology
-                if name in known or "/" in name:
+                if name in known_keys or "/" in name:
                     continue
-                near = ["node"] if name == "hostname" else suggest_names(name, list(TOPOLOGY_KEYS))
-                if near:
+                suggestions = ["node"] if name == "hostname" else suggest_names(name, list(TOPOLOGY_KEYS))
+                if suggestions:
                     yield SpecViolation(
                         (*path, key),
                         f"unknown topology {name!r}",
-                        f"did you mean {near[0]!r}?",
+                        f"did you mean {suggestions[0]!r}?",
                         ((*path, key),),
                     )
 
 
 def check_host_sites(spec: Spec) -> Iterator[SpecViolation]:
     """The machines of one hypervisor cannot be in different sites."""
-    sites = {zone.name: site.name for site in spec.sites for zone in site.zones}
-    seen: dict[str, str] = {}
+    site_by_zone = {zone.name: site.name for site in spec.sites for zone in site.zones}
+    site_by_host: dict[str, str] = {}
     for i, machine in enumerate(spec.machines):
-        site = machine.site or sites.get(machine.zone or "")
-        if machine.host and site and seen.setdefault(machine.host, site) != site:
-            message = f"host {machine.host} has machines in both {seen[machine.host]} and {site}"
+        site = machine.site or site_by_zone.get(machine.zone or "")
+        if machine.host and site and site_by_host.setdefault(machine.host, site) != site:
+            message = f"host {machine.host} has machines in both {site_by_host[machine.host]} and {site}"
             yield SpecViolation(("machines", i, "host"), message, "give each hypervisor its own name")
 
 

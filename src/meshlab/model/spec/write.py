@@ -7,28 +7,28 @@ from dataclasses import fields
 from functools import lru_cache
 from typing import Any
 
-from meshlab.model import components as c
+from meshlab.model import components
 from meshlab.model.distribution import Distribution
 from meshlab.model.spec.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.compact import compact_lines
 from meshlab.model.topology import Topology
 from meshlab.model.units import UNITS, Dimension
 
-_SECTIONS: dict[type[c.Component], str] = {
-    c.Site: "sites",
-    c.Host: "hosts",
-    c.Machine: "machines",
-    c.Link: "links",
-    c.Overlay: "overlay",
-    c.Discovery: "discovery",
-    c.Orchestrator: "orchestrator",
-    c.RaftGroup: "raft-groups",
-    c.Service: "services",
-    c.Workload: "workloads",
-    c.Application: "applications",
-    c.LoadBalancer: "load-balancers",
-    c.MachineGroup: "groups",
-    c.Firewall: "firewalls",
+_SECTIONS: dict[type[components.Component], str] = {
+    components.Site: "sites",
+    components.Host: "hosts",
+    components.Machine: "machines",
+    components.Link: "links",
+    components.Overlay: "overlay",
+    components.Discovery: "discovery",
+    components.Orchestrator: "orchestrator",
+    components.RaftGroup: "raft-groups",
+    components.Service: "services",
+    components.Workload: "workloads",
+    components.Application: "applications",
+    components.LoadBalancer: "load-balancers",
+    components.MachineGroup: "groups",
+    components.Firewall: "firewalls",
 }
 _SINGLETON_SECTIONS = {"overlay", "discovery", "orchestrator"}
 _UNITS: dict[Dimension, tuple[str, ...]] = {
@@ -63,13 +63,13 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
         ("networks", topology.networks),
         ("control-plane", topology.settings),
     ):
-        part = _dump_fields(value)
-        if part:
-            data[key] = part
+        settings = _dump_fields(value)
+        if settings:
+            data[key] = settings
     for cls, section in _SECTIONS.items():
-        parts = [_dump_component(topology, component) for component in topology.get_components(cls)]
-        if parts:
-            data[section] = parts[0] if section in _SINGLETON_SECTIONS else parts
+        entries = [_dump_component(topology, component) for component in topology.get_components(cls)]
+        if entries:
+            data[section] = entries[0] if section in _SINGLETON_SECTIONS else entries
     if topology.drawn:
         data["drawn"] = [_dump_fields(edge) for edge in topology.drawn]
     for key, table in vars(topology.tables).items():
@@ -101,9 +101,9 @@ def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compa
     """
     data = to_spec_dict(topology)
     if compact:
-        pinned = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
+        pinned_versions = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
         head = {key: data[key] for key in ("meshlab", "name")}
-        data = {**head, "versions": pinned | data.pop("versions", {}), **data}
+        data = {**head, "versions": pinned_versions | data.pop("versions", {}), **data}
     layout = compact_lines if compact else iter_block_lines
     return "".join(f"{line}\n" for line in layout(data, _with_hints(topology, comments or {})))
 
@@ -122,23 +122,23 @@ def _with_hints(topology: Topology, comments: Mapping[str, str]) -> dict[str, st
     return {**comments, "machines": "\n".join((comments.get("machines", ""), *hints)).strip()}
 
 
-def _dump_component(topology: Topology, component: c.Component) -> dict[str, Any]:
-    part = _dump_fields(component)
+def _dump_component(topology: Topology, component: components.Component) -> dict[str, Any]:
+    entry = _dump_fields(component)
     match component:
-        case c.Site():
+        case components.Site():
             zones = [_dump_fields(zone) for zone in topology.zones if zone.site == component.name]
             for zone in zones:
                 zone.pop("site")
             if zones:
-                part["zones"] = zones
-        case c.Machine() if component.zone:
-            part.pop("site")
-        case c.Link():
-            ends = [part.pop("a"), part.pop("b")]
-            named = {} if component.name == f"{ends[0]}--{ends[1]}" else {"name": component.name}
-            part.pop("name")
-            part = {**named, "between": ends, **part}
-    return part
+                entry["zones"] = zones
+        case components.Machine() if component.zone:
+            entry.pop("site")
+        case components.Link():
+            ends = [entry.pop("a"), entry.pop("b")]
+            name_field = {} if component.name == f"{ends[0]}--{ends[1]}" else {"name": component.name}
+            entry.pop("name")
+            entry = {**name_field, "between": ends, **entry}
+    return entry
 
 
 def _dump_fields(value: Any) -> dict[str, Any]:
@@ -153,7 +153,7 @@ def _dump_fields(value: Any) -> dict[str, Any]:
             field_value != field.default or _depends_on_engine(value, field.name)
         ):
             target = trailing if field.name in ("source", "gaps") and "name" in data else data
-            is_port_list = isinstance(value, c.LoadBalancer) and field.name == "ports"
+            is_port_list = isinstance(value, components.LoadBalancer) and field.name == "ports"
             target[field.name.replace("_", "-")] = (
                 list(field_value) if is_port_list else _dump_value(field.name, field_value)
             )
@@ -163,13 +163,13 @@ def _dump_fields(value: Any) -> dict[str, Any]:
 def _depends_on_engine(value: Any, name: str) -> bool:
     """Whether omitting a field would change it: the dataclass has etcd's timers, a spec defaults to the engine's."""
     return (
-        isinstance(value, c.RaftGroup)
+        isinstance(value, components.RaftGroup)
         and value.engine != "etcd"
         and name in ("heartbeat", "election", "lease")
     )
 
 
-def _dump_reliability(reliability: c.Reliability | None) -> dict[str, Any]:
+def _dump_reliability(reliability: components.Reliability | None) -> dict[str, Any]:
     if reliability is None:
         return {}
     data: dict[str, Any] = {"fails": _format_frequency(reliability.rate)}
@@ -196,8 +196,10 @@ def _format_quantity(value: float, dimension: Dimension) -> str:
             factor = UNITS[dimension][unit]
             text = f"{value / factor:.{digits}g}"
             number = float(text)
-            awkward = factor > 1 and (number < 1 or (dimension == "duration" and not number.is_integer()))
-            if number * factor == value and not awkward and "e" not in text:
+            is_unit_too_large = factor > 1 and (
+                number < 1 or (dimension == "duration" and not number.is_integer())
+            )
+            if number * factor == value and not is_unit_too_large and "e" not in text:
                 return f"{text}{unit}"
     return f"{float(value)!r}{units[-1]}"
 

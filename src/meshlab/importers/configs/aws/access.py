@@ -77,8 +77,10 @@ def _find_security_groups(resources: Resources, resource: Resource) -> list[Reso
 def _egress(resources: Resources, group: Resource, group_names: dict[str, str]) -> list[EgressRule]:
     """Return a group's egress rules, or an empty list if it allows all traffic."""
     rules = list(_rules(resources, group, group_names, "egress"))
-    everywhere = {rule.protocol for rule in rules if rule.ports == _ALL_PORTS and "0.0.0.0/0" in rule.sources}
-    if everywhere == {"tcp", "udp"}:
+    unrestricted_protocols = {
+        rule.protocol for rule in rules if rule.ports == _ALL_PORTS and "0.0.0.0/0" in rule.sources
+    }
+    if unrestricted_protocols == {"tcp", "udp"}:
         return []
     return [EgressRule(rule.protocol, rule.ports, rule.sources, rule.reason) for rule in rules]
 
@@ -88,13 +90,13 @@ def _rules(
 ) -> Iterator[FirewallRule]:
     """Yield a group's inline and standalone rules for one direction."""
     for block in group.blocks(direction):
-        named = (resources.by_id(resource) for resource in as_strings(block.get("security_groups")))
-        yield from _parse_rule(block, [*named, group if block.get("self") else None], group_names)
+        peer_groups = (resources.by_id(resource) for resource in as_strings(block.get("security_groups")))
+        yield from _parse_rule(block, [*peer_groups, group if block.get("self") else None], group_names)
     for resource in resources.find_referrers(group, "security_group_id", "aws_security_group_rule"):
         if resource.text("type") == direction:
-            others = resources.find_referenced(resource, "source_security_group_id")
+            source_groups = resources.find_referenced(resource, "source_security_group_id")
             yield from _parse_rule(
-                resource.values, [*others, group if resource.values.get("self") else None], group_names
+                resource.values, [*source_groups, group if resource.values.get("self") else None], group_names
             )
     for resource in resources.find_referrers(
         group, "security_group_id", f"aws_vpc_security_group_{direction}_rule"
@@ -118,8 +120,8 @@ def _parse_rule(
         for key in ("cidr_blocks", "ipv6_cidr_blocks")
         for item in as_strings(block.get(key))
     ]
-    known = [group_names[item.address] for item in groups if item and item.address in group_names]
-    sources = tuple(dict.fromkeys(filter(None, (*ranges, *known))))
+    peer_group_names = [group_names[item.address] for item in groups if item and item.address in group_names]
+    sources = tuple(dict.fromkeys(filter(None, (*ranges, *peer_group_names))))
     protocol = str(block.get("protocol")).lower()
     ports = max(1, int(as_number(block.get("from_port")))), int(as_number(block.get("to_port")))
     all_protocols = protocol in ("-1", "all")
@@ -148,10 +150,10 @@ def import_load_balancers(
             }.values()
         )
         targets = names(target for group in groups for target in _targets(resources, group))
-        network = resource.text("load_balancer_type") == "network"
+        is_nlb = resource.text("load_balancer_type") == "network"
         fields = {
-            "technology": "aws-nlb" if network else "other",
-            "keeps_client_address": network and any(_preserves_client_ip(group) for group in groups),
+            "technology": "aws-nlb" if is_nlb else "other",
+            "keeps_client_address": is_nlb and any(_preserves_client_ip(group) for group in groups),
         }
         components.append(
             _build_load_balancer(
@@ -176,9 +178,12 @@ def _build_load_balancer(
     resource: Resource, ports: list[float], targets: tuple[str, ...], fields: dict[str, Any], file: str
 ) -> PartialComponent:
     name = normalize_name(f"{resource.text('name') or resource.display_name}-lb")
-    known = tuple(sorted({int(port) for port in ports if port}))
-    gaps = () if known else ("ports: the file specifies no listener ports; assuming 6443",)
-    fields |= {"targets": tuple(dict.fromkeys(targets)), **({"ports": known} if known else {})}
+    listener_ports = tuple(sorted({int(port) for port in ports if port}))
+    gaps = () if listener_ports else ("ports: the file specifies no listener ports; assuming 6443",)
+    fields |= {
+        "targets": tuple(dict.fromkeys(targets)),
+        **({"ports": listener_ports} if listener_ports else {}),
+    }
     return PartialComponent(LoadBalancer, name, fields, f"{file}: {resource.address}", gaps)
 
 

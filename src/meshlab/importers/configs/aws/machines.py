@@ -72,26 +72,26 @@ def import_aws_resources(resources: Resources, file: str) -> PartialSpec:
             resources, resource, f"{file}: {resource.address}", machines, resource.address in api_targets
         )
     machine_parts = [part for parts in machines.parts.values() for part in parts]
-    lists = (
+    balancers_and_firewalls = (
         import_load_balancers(resources, machines.names, file),
         import_firewalls(resources, machines.names, file, machines.left_out),
     )
-    others = Counter(
+    unsupported_counts = Counter(
         resource.type
         for resource in resources.all
         if not resource.data and not _IMPORTED_TYPES.fullmatch(resource.type)
     )
     machines.left_out += [
         f"{file}: {count} of {kind}"
-        for kind, count in sorted(others.items())
+        for kind, count in sorted(unsupported_counts.items())
         if not _IGNORED_TYPES.fullmatch(kind)
     ]
     parts = (
         *_networks(resources, machines, machine_parts, file),
         *machine_parts,
         *groups,
-        *lists[0],
-        *lists[1],
+        *balancers_and_firewalls[0],
+        *balancers_and_firewalls[1],
     )
     machines.left_out += [
         f"{file}: {address}: {attribute} is {local}, which a Terraform plan does not resolve, so related resources "
@@ -154,16 +154,16 @@ def _import_instance(
     elastic_ips = [*resources.find_referrers(resource, "instance", "aws_eip")]
     for attachment in resources.find_referrers(resource, "instance_id", "aws_eip_association"):
         elastic_ips += resources.find_referenced(attachment, "allocation_id", "aws_eip")
-    public = resource.text("public_ip") or next((ip.text("public_ip") for ip in elastic_ips), "")
+    public_ip = resource.text("public_ip") or next((ip.text("public_ip") for ip in elastic_ips), "")
     if elastic_ips:
         fields["elastic_ip"] = True
-    if public or elastic_ips or resource.values.get("associate_public_ip_address") is True:
+    if public_ip or elastic_ips or resource.values.get("associate_public_ip_address") is True:
         fields["public_address"] = True
     elif resource.values.get("associate_public_ip_address") is False:
         fields["public_address"] = False
     elif "public_ip" not in resource.values and subnets:  # not created yet, so the subnet decides
         fields["public_address"] = subnets[0].values.get("map_public_ip_on_launch") is True
-    ids = {"instance": resource.text("id"), "address": public, "hostname": resource.text("private_dns")}
+    ids = {"instance": resource.text("id"), "address": public_ip, "hostname": resource.text("private_dns")}
     return PartialComponent(
         c.Machine,
         normalize_name(name),
@@ -221,39 +221,41 @@ def _import_scaling_group(
 
 def _find_launch_template(resources: Resources, resource: Resource) -> Resource | None:
     """Return the launch template, referenced directly or through a mixed instances policy."""
-    policy = [
-        b for p in resource.blocks("mixed_instances_policy") for b in as_mappings(p.get("launch_template"))
+    policy_templates = [
+        block
+        for policy_block in resource.blocks("mixed_instances_policy")
+        for block in as_mappings(policy_block.get("launch_template"))
     ]
-    ids = [b.get("id") for b in resource.blocks("launch_template")]
+    ids = [block.get("id") for block in resource.blocks("launch_template")]
     ids += [
-        s.get("launch_template_id")
-        for b in policy
-        for s in as_mappings(b.get("launch_template_specification"))
+        specification.get("launch_template_id")
+        for block in policy_templates
+        for specification in as_mappings(block.get("launch_template_specification"))
     ]
-    by_id = next((template for i in ids if (template := resources.by_id(i))), None)
+    by_id = next((template for template_id in ids if (template := resources.by_id(template_id))), None)
     keys = ("launch_template", "mixed_instances_policy")
-    named = (
+    by_reference = (
         template
         for key in keys
         for template in resources.find_referenced(resource, key, "aws_launch_template")
     )
     names = {
         resource.text("launch_configuration"),
-        *(as_string(b.get("name")) for b in resource.blocks("launch_template")),
+        *(as_string(block.get("name")) for block in resource.blocks("launch_template")),
     } - {""}
     by_name = (
-        t
-        for t in resources.find_by_type("aws_launch_template", "aws_launch_configuration")
-        if t.text("name") in names
+        candidate
+        for candidate in resources.find_by_type("aws_launch_template", "aws_launch_configuration")
+        if candidate.text("name") in names
     )
     legacy = resources.find_referenced(resource, "launch_configuration", "aws_launch_configuration")
-    return by_id or next(named, None) or next(by_name, None) or next(iter(legacy), None)
+    return by_id or next(by_reference, None) or next(by_name, None) or next(iter(legacy), None)
 
 
 def _template_disks(template: Resource | None) -> tuple[c.Disk, ...]:
     """Return the volumes of a launch template. The first is the system disk."""
-    mapped = template.blocks("block_device_mappings") if template else []
-    devices = [(b, e) for b in mapped for e in as_mappings(b.get("ebs"))]
+    mappings = template.blocks("block_device_mappings") if template else []
+    devices = [(b, e) for b in mappings for e in as_mappings(b.get("ebs"))]
     disks: list[c.Disk] = []
     for index, (device, ebs) in enumerate(devices):
         disks += _disk(ebs, str(device.get("device_name")), index == 0)
@@ -262,11 +264,13 @@ def _template_disks(template: Resource | None) -> tuple[c.Disk, ...]:
 
 def _instance_type_overrides(resource: Resource) -> tuple[str, ...]:
     """Return the instance types in a group's mixed instances policy."""
-    policy = [
-        b for p in resource.blocks("mixed_instances_policy") for b in as_mappings(p.get("launch_template"))
+    policy_templates = [
+        block
+        for policy_block in resource.blocks("mixed_instances_policy")
+        for block in as_mappings(policy_block.get("launch_template"))
     ]
-    overrides = [other for b in policy for other in as_mappings(b.get("override"))]
-    return tuple(dict.fromkeys(as_string(other.get("instance_type")) or _ANY for other in overrides))
+    overrides = [override for block in policy_templates for override in as_mappings(block.get("override"))]
+    return tuple(dict.fromkeys(as_string(override.get("instance_type")) or _ANY for override in overrides))
 
 
 def _infer_role(resource: Resource, serves_api: bool) -> tuple[dict[str, Any], tuple[str, ...]]:
@@ -330,7 +334,7 @@ def _networks(
     resources: Resources, machines: ImportedMachines, machine_parts: list[PartialComponent], file: str
 ) -> Iterator[PartialComponent]:
     """Yield sites with their VPC's CIDR, and zones with their subnet's CIDR if only one subnet is used."""
-    used = [
+    used_subnets = [
         subnet
         for resource in resources.find_by_type(*INSTANCES, "aws_autoscaling_group")
         if resource.address in machines.parts
@@ -339,7 +343,7 @@ def _networks(
     ]
     vpcs = [
         vpc
-        for subnet in used
+        for subnet in used_subnets
         for vpc in resources.find_referenced(subnet, "vpc_id", "aws_vpc", "aws_default_vpc")
     ]
     vpcs = list(
@@ -349,31 +353,33 @@ def _networks(
         machines.left_out.append(
             f"{file}: {vpc.address}: a second VPC in one region (only the first is imported)"
         )
-    for part in machines.places.values():
-        fields = dict(part.said)
-        if part.kind is c.Site and vpcs and (network := normalize_cidr(vpcs[0].text("cidr_block"))):
+    for place in machines.places.values():
+        fields = dict(place.said)
+        if place.kind is c.Site and vpcs and (network := normalize_cidr(vpcs[0].text("cidr_block"))):
             fields["network"] = network
         zone_cidrs = {
-            normalize_cidr(s.text("cidr_block"))
-            for s in used
-            if normalize_name(s.text("availability_zone")) == part.name
+            normalize_cidr(zone_subnet.text("cidr_block"))
+            for zone_subnet in used_subnets
+            if normalize_name(zone_subnet.text("availability_zone")) == place.name
         } - {""}
-        if part.kind is c.Zone and len(zone_cidrs) == 1:
+        if place.kind is c.Zone and len(zone_cidrs) == 1:
             fields["subnet"] = zone_cidrs.pop()
-        yield PartialComponent(part.kind, part.name, fields, part.where, part.doubts)
+        yield PartialComponent(place.kind, place.name, fields, place.where, place.doubts)
 
 
 def _disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:
     """Yield the inline and attached volumes of an instance."""
     for block in resource.blocks("root_block_device"):
         yield from _disk(block, str(block.get("device_name") or "root"), True)
-    known = {str(block.get("device_name")) for block in resource.blocks("ebs_block_device")}
+    inline_devices = {str(block.get("device_name")) for block in resource.blocks("ebs_block_device")}
     for block in resource.blocks("ebs_block_device"):
         yield from _disk(block, str(block.get("device_name")), False)
     for attachment in resources.find_referrers(resource, "instance_id", "aws_volume_attachment"):
         name = attachment.text("device_name")
         for volume in (
-            resources.find_referenced(attachment, "volume_id", "aws_ebs_volume") if name not in known else ()
+            resources.find_referenced(attachment, "volume_id", "aws_ebs_volume")
+            if name not in inline_devices
+            else ()
         ):
             yield from _disk({**volume.values, "volume_size": volume.values.get("size")}, name, False)
 

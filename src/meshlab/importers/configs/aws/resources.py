@@ -25,7 +25,7 @@ _KEY = re.compile(r"\[\"?([^\]\"]*)\"?\]$")
 
 @dataclass(frozen=True)
 class Resource:
-    """One instance of a Terraform resource or data source."""
+    """One instance of a Terraform resource, or of a data source if `data` is true."""
 
     type: str
     address: str
@@ -116,9 +116,9 @@ class Resources:
         key = attribute, types
         if key not in self._referrers:
             referrers: dict[str, list[Resource]] = {}
-            for other in self.find_by_type(*types):
-                for named in self.find_referenced(other, attribute):
-                    referrers.setdefault(named.address, []).append(other)
+            for referrer in self.find_by_type(*types):
+                for target in self.find_referenced(referrer, attribute):
+                    referrers.setdefault(target.address, []).append(referrer)
             self._referrers[key] = referrers
         return self._referrers[key].get(resource.address, [])
 
@@ -132,13 +132,13 @@ class Resources:
         for name in dict.fromkeys(names):
             if (local := _LOCAL.fullmatch(name)) and resource.values.get(attribute, "not known yet"):
                 self.unresolved_locals.setdefault((resource.base, attribute), local[1])
-            others = self._by_base.get(name, [])
-            if key is None or len(others) < 2:
-                yield from others
+            instances = self._by_base.get(name, [])
+            if key is None or len(instances) < 2:
+                yield from instances
             elif key.isdecimal():
-                yield others[int(key) % len(others)]
+                yield instances[int(key) % len(instances)]
             else:
-                yield from (other for other in others if other.key == key)
+                yield from (instance for instance in instances if instance.key == key)
 
     @cached_property
     def effective_region(self) -> str:

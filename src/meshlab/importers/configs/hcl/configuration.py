@@ -108,14 +108,16 @@ def apply_override(body: Body, other: Body) -> None:
     kinds = {block.kind for block in _effective_blocks(other)}
     retained = [
         block
-        for block, shown in zip(body.blocks, _effective_blocks(body), strict=True)
-        if shown.kind not in kinds
+        for block, effective_block in zip(body.blocks, _effective_blocks(body), strict=True)
+        if effective_block.kind not in kinds
     ]
     body.attributes |= other.attributes
     body.blocks = [*retained, *other.blocks]
 
 
 class _Module:
+    """One instance of a Terraform module, whose variables, locals, resources and outputs are evaluated on demand."""
+
     def __init__(
         self,
         body: Body,
@@ -179,16 +181,18 @@ class _Module:
                     }
                     if region := self._region(block) if "provider" in block.body.attributes else "":
                         values.setdefault("region", region)
-                    known = {
+                    resolved_values = {
                         name: self._drop_unknowns(value, f"{name} of {address}")
                         for name, value in values.items()
                     }
                     if "config_patches" in values:
-                        known["config_patches"] = _patches(values["config_patches"])
+                        resolved_values["config_patches"] = _patches(values["config_patches"])
                     if entry := instance[EACH] or self.entry:
-                        known[EACH] = entry
+                        resolved_values[EACH] = entry
                     kind = labels[0].removeprefix("data.")
-                    self.evaluation.resources.append(Resource(kind, address, known, data=kind != labels[0]))
+                    self.evaluation.resources.append(
+                        Resource(kind, address, resolved_values, data=kind != labels[0])
+                    )
         for name, software in _VERSIONS.items():
             namespace = "local" if name in self.locals else "var"
             if version := normalize_version(coercion.as_string(self.scope[namespace][name])):
@@ -216,14 +220,16 @@ class _Module:
     # -- name resolution
 
     def _variable(self, name: str) -> Any:
-        declared = self.variables[name].body.attributes if name in self.variables else {}
-        if "sensitive" in declared and declared["sensitive"].value({}) is True:
+        declaration = self.variables[name].body.attributes if name in self.variables else {}
+        if "sensitive" in declaration and declaration["sensitive"].value({}) is True:
             return Unknown(f"{self.prefix}var.{name}")
         value = self.inputs[name]() if name in self.inputs else None
-        never_null = "nullable" in declared and declared["nullable"].value({}) is False
+        never_null = "nullable" in declaration and declaration["nullable"].value({}) is False
         if name not in self.inputs or (value is None and never_null):
-            value = self._value(declared.get("default"), f"{self.prefix}var.{name}")
-        return convert_to_type(value, declared["type"].value(PLAIN_TYPES)) if "type" in declared else value
+            value = self._value(declaration.get("default"), f"{self.prefix}var.{name}")
+        return (
+            convert_to_type(value, declaration["type"].value(PLAIN_TYPES)) if "type" in declaration else value
+        )
 
     def _value(self, attribute: Attribute | None, name: str) -> Any:
         return attribute.value(self.scope) if attribute else Unknown(name)
@@ -299,8 +305,12 @@ class _Module:
         self.children[name] = []
         block = self.calls[name]
         source = coercion.as_string(self._value(block.body.attributes.get("source"), ""))
-        names = ".".join(_CALL.findall(f"{self.prefix}module.{name}"))
-        loaded = self.modules(self.folder, source, names) if names.count(".") < _MAX_MODULE_DEPTH else None
+        module_key = ".".join(_CALL.findall(f"{self.prefix}module.{name}"))
+        loaded = (
+            self.modules(self.folder, source, module_key)
+            if module_key.count(".") < _MAX_MODULE_DEPTH
+            else None
+        )
         if not loaded:
             self.evaluation.record_missing(
                 Unknown(f"module {name} ({source or 'no source'})"), "all that it makes"
@@ -310,9 +320,9 @@ class _Module:
         regions = self._inherited_regions(block)
         for key, scope in self._expand_block(block, f"{self.prefix}module.{name}"):
             inputs = {
-                word: lambda item=item, scope=scope: item.value(scope)
-                for word, item in block.body.attributes.items()
-                if word not in _META_ARGUMENTS
+                argument: lambda item=item, scope=scope: item.value(scope)
+                for argument, item in block.body.attributes.items()
+                if argument not in _META_ARGUMENTS
             }
             prefix = f"{self.prefix}module.{name}{_format_index(key)}."
             module = _Module(body, inputs, prefix, folder, regions, self.evaluation, self.modules)
@@ -324,14 +334,16 @@ class _Module:
     def _expand_block(self, block: Block, address: str) -> Iterator[tuple[Any, Scope]]:
         """Return the key and scope of each instance of a block."""
         attributes = block.body.attributes
-        switches = (life.body.attributes.get("enabled") for life in block.body.find_blocks("lifecycle"))
+        enabled_attributes = (
+            lifecycle.body.attributes.get("enabled") for lifecycle in block.body.find_blocks("lifecycle")
+        )
         instances: Any = [(None, {})]
         if "count" in attributes:
             instances = _expand_count(number(attributes["count"].value(self.scope)))
         elif "for_each" in attributes:
             instances = _expand_for_each(attributes["for_each"].value(self.scope))
-        elif switch := next(filter(None, switches), None):
-            enabled = to_bool(switch.value(self.scope))
+        elif enabled_attribute := next(filter(None, enabled_attributes), None):
+            enabled = to_bool(enabled_attribute.value(self.scope))
             instances = first_unknown([enabled]) or instances * enabled
         if isinstance(instances, Unknown):
             self.evaluation.unknown_counts[address] = instances.reason
@@ -361,10 +373,14 @@ class _Module:
 
     def _inherited_regions(self, block: Block) -> dict[str, str]:
         """Return a child module's provider regions, from its `providers` argument or from this module."""
-        named = block.body.attributes.get("providers")
-        plain = {name: region for name, region in self.regions.items() if "." not in name}
-        pairs = _PROVIDER.findall(named.source) if named else []
-        return plain | {inner: self.regions[outer] for inner, outer in pairs if outer in self.regions}
+        providers_argument = block.body.attributes.get("providers")
+        default_regions = {name: region for name, region in self.regions.items() if "." not in name}
+        pairs = _PROVIDER.findall(providers_argument.source) if providers_argument else []
+        return default_regions | {
+            child_alias: self.regions[parent_alias]
+            for child_alias, parent_alias in pairs
+            if parent_alias in self.regions
+        }
 
 
 def _expand_count(count: Any) -> Any:

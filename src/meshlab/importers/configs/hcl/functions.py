@@ -50,11 +50,11 @@ def call(name: str, arguments: list[Any]) -> Any:
             (element for element in arguments if not isinstance(element, ErrorValue)), ErrorValue("try()")
         )
         # An unknown value may turn out to be an error.
-        return missing if (missing := first_unknown(walk_values(chosen))) else chosen
+        return unknown if (unknown := first_unknown(walk_values(chosen))) else chosen
     if name == "can" and len(arguments) == 1:
         return False if first_error(arguments) else first_unknown(walk_values(arguments)) or True
-    if missing := first_unknown(arguments):
-        return missing
+    if unknown := first_unknown(arguments):
+        return unknown
     try:
         signature, function = _FUNCTIONS[name]
         kinds = signature.ljust(len(arguments), signature[-1])
@@ -109,21 +109,21 @@ _ARGUMENT_CONVERTERS: dict[str, Callable[[Any], Any]] = {
 
 
 def _flatten(values: list[Any]) -> list[Any]:
-    def each(items: list[Any]) -> Iterator[Any]:
+    def iter_leaves(items: list[Any]) -> Iterator[Any]:
         for element in items:
             if element is None:  # the result depends on whether the null has a list type
                 raise ValueError
-            yield from each(element) if isinstance(element, list) else (_require_known(element),)
+            yield from iter_leaves(element) if isinstance(element, list) else (_require_known(element),)
 
     _require_known(too_large(values))
-    return list(each(values))
+    return list(iter_leaves(values))
 
 
 def _distinct(values: list[Any]) -> list[Any]:
-    plain = [_require_known(element) for element in _require_known(unify_types(values))]
-    if any(element is None or isinstance(element, (list, dict, Lazy)) for element in plain):
+    elements = [_require_known(element) for element in _require_known(unify_types(values))]
+    if any(element is None or isinstance(element, (list, dict, Lazy)) for element in elements):
         raise TypeError
-    return list(dict.fromkeys(plain))
+    return list(dict.fromkeys(elements))
 
 
 def _sorted(values: list[Any]) -> list[Any]:
@@ -145,19 +145,19 @@ def _find_index(values: list[Any], wanted: Any) -> int | None:
 
 
 def _format(pattern: str, *arguments: Any) -> str:
-    """``%s``, ``%v``, ``%d`` and ``%02d``."""
+    """Implement Terraform's ``format`` for the specifiers ``%s``, ``%v``, ``%d`` and ``%02d``."""
     verbs = [verb for verb in _VERB.findall(pattern) if verb != "%%"]
     if "%" in verbs:
         raise ValueError
-    plain = []
+    converted_arguments = []
     for verb, element in zip(verbs, arguments, strict=True):
-        # To `%v` a number has an exponent from a million on.
+        # `%v` prints numbers of a million or more with an exponent, which is not supported here.
         if element is None or (
             verb == "%v" and not isinstance(element, str) and not 0 <= _require_type(int, element) < 1e6
         ):
             raise ValueError
-        plain.append(_ARGUMENT_CONVERTERS["i" if verb[-1] == "d" else "t"](element))
-    return _VERB.sub(lambda verb: verb[0].replace("v", "s"), pattern) % tuple(plain)
+        converted_arguments.append(_ARGUMENT_CONVERTERS["i" if verb[-1] == "d" else "t"](element))
+    return _VERB.sub(lambda verb: verb[0].replace("v", "s"), pattern) % tuple(converted_arguments)
 
 
 def _merge(*maps: Any) -> dict[str, Any]:
@@ -374,17 +374,22 @@ def convert_to_type(value: Any, wanted: Any) -> Any:
 def _convert(value: Any, wanted: Any) -> Any:
     if not isinstance(wanted, TypeConstraint) or isinstance(value, Unknown):
         return value
-    inner = wanted.arguments[0] if wanted.arguments else None
+    type_argument = wanted.arguments[0] if wanted.arguments else None
     if wanted.name == "optional":
-        return _convert(wanted.arguments[1] if value is None and len(wanted.arguments) > 1 else value, inner)
+        return _convert(
+            wanted.arguments[1] if value is None and len(wanted.arguments) > 1 else value, type_argument
+        )
     if wanted.name in PLAIN_TYPES:
         return call(f"to{wanted.name}", [value])
-    if isinstance(value, dict) and wanted.name == "object" and isinstance(inner, dict):
-        return {key: _convert(value.get(key), element) for key, element in inner.items()}
-    if isinstance(value, list) and wanted.name == "tuple" and isinstance(inner, list):
-        return [_convert(element, element_type) for element, element_type in zip(value, inner, strict=False)]
+    if isinstance(value, dict) and wanted.name == "object" and isinstance(type_argument, dict):
+        return {key: _convert(value.get(key), element) for key, element in type_argument.items()}
+    if isinstance(value, list) and wanted.name == "tuple" and isinstance(type_argument, list):
+        return [
+            _convert(element, element_type)
+            for element, element_type in zip(value, type_argument, strict=False)
+        ]
     if isinstance(value, dict) and wanted.name == "map":
-        return call("tomap", [{key: _convert(element, inner) for key, element in value.items()}])
+        return call("tomap", [{key: _convert(element, type_argument) for key, element in value.items()}])
     if isinstance(value, list) and wanted.name in ("list", "set"):
-        return call(f"to{wanted.name}", [[_convert(element, inner) for element in value]])
+        return call(f"to{wanted.name}", [[_convert(element, type_argument) for element in value]])
     return value

@@ -145,10 +145,10 @@ class _Parser:
                 labels.append(name)
             else:
                 raise self.syntax_error("`=` or `{`")
-        open_, self.open_brackets = self.open_brackets, 0
+        outer_brackets, self.open_brackets = self.open_brackets, 0
         body = self.parse_body()
         self.expect("}")
-        self.open_brackets = open_
+        self.open_brackets = outer_brackets
         return Block(kind, tuple(labels), line, body)
 
     # -- expressions
@@ -176,9 +176,9 @@ class _Parser:
         for symbol, operator in (("!", _not), ("-", _minus)):
             if self.accept(symbol):
                 self.go_deeper()
-                inner = self.parse_unary()
+                operand = self.parse_unary()
                 self.depth -= 1
-                return lambda scope: operator(inner(scope))
+                return lambda scope: operator(operand(scope))
         return self.parse_traversal(self.parse_term())
 
     def parse_term(self) -> Expression:
@@ -209,12 +209,12 @@ class _Parser:
         while self.text.startswith("::", self.position):  # provider::aws::arn_parse(…)
             self.position += 2
             name = f"{name}::{self.take(_NAME)}"
-        if opens := _CALL_START.match(self.text, self.position):
-            self.position = opens.end()
+        if call_start := _CALL_START.match(self.text, self.position):
+            self.position = call_start.end()
             return self.parse_call(name)
-        words = {"true": True, "false": False, "null": None}
-        if name in words:
-            return lambda _: words[name]
+        keywords = {"true": True, "false": False, "null": None}
+        if name in keywords:
+            return lambda _: keywords[name]
         return lambda scope: scope[name] if name in scope else Unknown(name)
 
     def parse_call(self, name: str) -> Expression:
@@ -229,7 +229,7 @@ class _Parser:
                 break
         self.open_brackets -= 1
 
-        def value(scope: Scope) -> Any:
+        def evaluate(scope: Scope) -> Any:
             values = [element(scope) for element in arguments]
             if spread and not isinstance(values[-1], list):
                 return first_unknown(values) or Unknown(f"{name}()")
@@ -240,7 +240,7 @@ class _Parser:
                 return result
             return _opaque(call(name, values))
 
-        return value
+        return evaluate
 
     def parse_traversal(self, value: Expression) -> Expression:
         """Parse the accessors after a value: ``.id``, ``[0]``, ``[*].id``."""
@@ -305,15 +305,15 @@ class _Parser:
             raise self.syntax_error("`in`")
         collection = self.parse_expression()
         self.expect(":")
-        first = self.parse_expression()
-        second = None
+        item_expression = self.parse_expression()
+        value_expression = None
         if between:
             self.expect(between)
-            second = self.parse_expression()
+            value_expression = self.parse_expression()
         grouped = self.accept("...")
         condition = self.parse_expression() if self.take(re.compile(r"if\b")) else None
 
-        def value(scope: Scope) -> Any:
+        def evaluate(scope: Scope) -> Any:
             items = iteration_pairs(collection(scope))
             if isinstance(items, Unknown):
                 return items
@@ -321,17 +321,22 @@ class _Parser:
             for pair in items:
                 if not self.steps.take():
                     return Unknown("an oversized loop")
-                inner = {**scope, **dict(zip(names, pair[-len(names) :], strict=True))}
-                wanted = to_bool(condition(inner)) if condition else True
-                if isinstance(wanted, Unknown):
-                    return wanted
-                if wanted:
-                    result.append((first(inner), second(inner) if second else None))
-            if not second:
+                loop_scope = {**scope, **dict(zip(names, pair[-len(names) :], strict=True))}
+                is_included = to_bool(condition(loop_scope)) if condition else True
+                if isinstance(is_included, Unknown):
+                    return is_included
+                if is_included:
+                    result.append(
+                        (
+                            item_expression(loop_scope),
+                            value_expression(loop_scope) if value_expression else None,
+                        )
+                    )
+            if not value_expression:
                 return _list([element for element, _ in result])
             return _group_by_key(result) if grouped else _map(result, once=True)
 
-        return value
+        return evaluate
 
     # -- strings
 
@@ -343,20 +348,22 @@ class _Parser:
 
     def parse_heredoc(self, begin: re.Match[str]) -> Expression:
         """Parse a heredoc as a template, using a nested parser."""
-        end = re.compile(rf"^[ \t]*{re.escape(begin[2])}[ \t\r]*$", re.MULTILINE).search(
+        terminator = re.compile(rf"^[ \t]*{re.escape(begin[2])}[ \t\r]*$", re.MULTILINE).search(
             self.text, begin.end()
         )
-        if not end:
+        if not terminator:
             raise self.syntax_error(f"the heredoc terminator {begin[2]}")
-        lines = self.text[begin.end() : end.start()]
-        inner = _Parser(_dedent(lines) if begin[1] else lines, self.file)
-        inner.depth, inner.steps = self.depth, self.steps
+        lines = self.text[begin.end() : terminator.start()]
+        heredoc_parser = _Parser(_dedent(lines) if begin[1] else lines, self.file)
+        heredoc_parser.depth, heredoc_parser.steps = self.depth, self.steps
         try:
-            parts = inner.parse_template(_PLAIN_LINES, lambda: inner.position >= len(inner.text))
+            parts = heredoc_parser.parse_template(
+                _PLAIN_LINES, lambda: heredoc_parser.position >= len(heredoc_parser.text)
+            )
         except InputError:
             # Templates with directives add nothing that the design needs.
             parts = [lambda _: Unknown("a multi-line string")]
-        self.position = end.end()
+        self.position = terminator.end()
         return _template(
             [_ESCAPED_INTERPOLATION.sub(r"\1{", part) if isinstance(part, str) else part for part in parts]
         )
@@ -370,10 +377,10 @@ class _Parser:
             elif self.text.startswith("${", self.position):
                 self.position += 2
                 self.open_brackets += 1
-                strips = self.accept("~")
+                has_strip_marker = self.accept("~")
                 value = self.parse_expression()
-                strips |= self.accept("~")
-                parts.append((lambda _: Unknown("a template directive")) if strips else value)
+                has_strip_marker |= self.accept("~")
+                parts.append((lambda _: Unknown("a template directive")) if has_strip_marker else value)
                 self.expect("}")
                 self.open_brackets -= 1
             elif self.text.startswith("%{", self.position):
@@ -420,9 +427,9 @@ class _Parser:
             raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
 
     def line(self) -> int:
-        at, line = self._line_cache
-        if self.position >= at:
-            self._line_cache = self.position, line + self.text.count("\n", at, self.position)
+        cached_position, line = self._line_cache
+        if self.position >= cached_position:
+            self._line_cache = self.position, line + self.text.count("\n", cached_position, self.position)
         return self._line_cache[1]
 
     def syntax_error(self, wanted: str) -> InputError:
@@ -433,16 +440,16 @@ class _Parser:
 def _conditional(
     condition: Expression, if_true: Expression, if_false: Expression, steps: _StepBudget
 ) -> Expression:
-    def value(scope: Scope) -> Any:
-        met = to_bool(condition(scope))
-        if isinstance(met, Unknown):
-            return met
-        both = [if_true(scope), if_false(scope)][:: 1 if met else -1]
-        steps.charge_for(both)
-        unified = first_unknown(both[:1]) or unify_types(both)
+    def evaluate(scope: Scope) -> Any:
+        condition_value = to_bool(condition(scope))
+        if isinstance(condition_value, Unknown):
+            return condition_value
+        branch_values = [if_true(scope), if_false(scope)][:: 1 if condition_value else -1]
+        steps.charge_for(branch_values)
+        unified = first_unknown(branch_values[:1]) or unify_types(branch_values)
         return unified if isinstance(unified, Unknown) else unified[0]
 
-    return value
+    return evaluate
 
 
 def _operation(operator: Callable[[Any, Any], Any], left: Expression, right: Expression) -> Expression:
@@ -464,14 +471,14 @@ def _item(value: Expression, key: Expression) -> Expression:
 
 
 def _splat(value: Expression, path: Expression) -> Expression:
-    def each(scope: Scope) -> Any:
+    def evaluate(scope: Scope) -> Any:
         collection = value(scope)
         if isinstance(collection, Unknown):
             return collection
         items = collection if isinstance(collection, list) else [] if collection is None else [collection]
         return _list([path({**scope, "": element}) for element in items])
 
-    return each
+    return evaluate
 
 
 def iteration_pairs(value: Any) -> Any:
@@ -492,8 +499,8 @@ def _list(values: list[Any]) -> Any:
 def _map(pairs: list[tuple[Any, Any]], *, once: bool = False) -> Any:
     keys = [text(key) for key, _ in pairs]
     values = [value for _, value in pairs]
-    if missing := first_error(values) or first_unknown(keys):
-        return missing
+    if unknown := first_error(values) or first_unknown(keys):
+        return unknown
     result = dict(zip(keys, values, strict=True))
     return ErrorValue("a duplicate key") if once and len(result) < len(keys) else limit_size(result)
 
@@ -509,15 +516,15 @@ def _template(parts: list[str | Expression]) -> Expression:
     if len(parts) == 1 and not isinstance(parts[0], str):
         return parts[0]
 
-    def value(scope: Scope) -> Any:
+    def evaluate(scope: Scope) -> Any:
         values = [part if isinstance(part, str) else text(part(scope)) for part in parts]
         return _opaque(first_unknown(values)) or limit_size("".join(values)[: MAX_VALUE_LENGTH + 1])
 
-    return value
+    return evaluate
 
 
 def _opaque(value: Any) -> Any:
-    """An operation on partial text invalidates that text."""
+    """Convert `PartialText` to a plain `Unknown`, because its text is no longer valid after an operation."""
     return Unknown(value.reason) if isinstance(value, PartialText) else value
 
 

@@ -15,7 +15,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.parsing import Limits, parse_yaml, read_text, strip_positions
 
 _SUFFIXES = {".yaml", ".yml", ".json", ".tftpl", ".tpl", ".tmpl"}
-"""Other files, such as keys and tokens, are never opened."""
+"""The file types that may be read. Other files, such as keys and tokens, are never opened."""
 _LIMITS = Limits(size=2.0**18, values=20_000)
 _TAG = re.compile(r"(?<![$%])([$%])\{(~?)((?>[^{}~]|\{[^{}]*+\})*+)(~?)\}")
 _LOOP = re.compile(r"for\s+(?:([\w-]+)\s*,\s*)?([\w-]+)\s+in\b(.*)", re.DOTALL)
@@ -66,9 +66,9 @@ class Functions:
         for kind, source in remaining:
             if kind == "$":
                 value = text(self._expression(source)(scope))
-                written = value if isinstance(value, str) else getattr(value, "text", HOLE)
-                self._spend(len(written))
-                yield written
+                rendered_text = value if isinstance(value, str) else getattr(value, "text", HOLE)
+                self._spend(len(rendered_text))
+                yield rendered_text
             elif not kind:
                 yield source.replace("$${", "${").replace("%%{", "%{")
             elif loop := _LOOP.fullmatch(source):
@@ -76,9 +76,9 @@ class Functions:
                 for key, item in _require_known(iteration_pairs(self._expression(loop[3])(scope))):
                     yield from self._render(body, {**scope, loop[1] or "": key, loop[2]: item})
             else:
-                then, otherwise = _branches(remaining)
-                met = _require_known(to_bool(self._expression(source.removeprefix("if"))(scope)))
-                yield from self._render(then if met else otherwise, scope)
+                then_tokens, else_tokens = _branches(remaining)
+                condition_value = _require_known(to_bool(self._expression(source.removeprefix("if"))(scope)))
+                yield from self._render(then_tokens if condition_value else else_tokens, scope)
 
     def _spend(self, characters: int) -> None:
         self._budget -= characters
@@ -108,14 +108,14 @@ def _tokens(template: str) -> list[Token]:
 def _branches(tokens: Iterator[Token]) -> tuple[list[Token], list[Token]]:
     """Consume a directive's body; return the tokens before and after its ``else``."""
     branches: tuple[list[Token], list[Token]] = [], []
-    depth = side = 0
+    depth = branch_index = 0
     for kind, source in tokens:
         if kind == "%" and source != "else":
             depth += -1 if source.startswith("end") else 1
         if depth < 0:
             return branches
         if (kind, source, depth) == ("%", "else", 0):
-            side = 1
+            branch_index = 1
         else:
-            branches[side].append((kind, source))
+            branches[branch_index].append((kind, source))
     raise ValueError

@@ -1,4 +1,7 @@
-"""HCL values, including unknown ones, with their conversions and operators."""
+"""The values of HCL, Terraform's language, with their conversions and operators.
+
+A value that cannot be computed from the files is an `Unknown`, which propagates through operations.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,9 @@ HOLE = "${unknown}"
 
 @dataclass(frozen=True)
 class PartialText(Unknown):
-    """A string whose exact value is unknown. `text` has the same meaning as YAML, with `HOLE` for unknown parts."""
+    """A string whose exact value is unknown. `text` is equivalent YAML, with `UNKNOWN_PLACEHOLDER` for unknown
+    parts.
+    """
 
     text: str = field(default="", repr=False)
 
@@ -75,13 +80,13 @@ def first_error(values: Iterable[Any]) -> ErrorValue | None:
 def walk_values(value: Any) -> list[Any]:
     """Return a value and all nested values. An oversized result is truncated and ends with `Unknown`."""
 
-    def each(element: Any) -> Iterator[Any]:
+    def walk(element: Any) -> Iterator[Any]:
         yield element
         if isinstance(element, (dict, list)):
             for inner in element.values() if isinstance(element, dict) else element:
-                yield from each(inner)
+                yield from walk(inner)
 
-    result = list(itertools.islice(each(value), MAX_VALUE_LENGTH + 1))
+    result = list(itertools.islice(walk(value), MAX_VALUE_LENGTH + 1))
     return result if len(result) <= MAX_VALUE_LENGTH else [*result, _TOO_LARGE]
 
 
@@ -97,8 +102,8 @@ def limit_size(value: Any) -> Any:
 
 def item(value: Any, key: Any) -> Any:
     """Look up a map attribute by name or a list item by index."""
-    if missing := first_unknown((value, name := text(key))):
-        return missing
+    if unknown := first_unknown((value, name := text(key))):
+        return unknown
     if isinstance(value, Lazy) or (isinstance(value, dict) and name in value):
         return value[name]
     if isinstance(value, list) and not re.fullmatch(r"[^\W\d][\w-]*", name):
@@ -148,10 +153,10 @@ def unify_types(values: list[Any]) -> Any:
 
 
 def _unify(values: list[Any]) -> Any:
-    known = [
+    known_values = [
         element for element in values if element is not None and not isinstance(element, (Unknown, Lazy))
     ]
-    kinds = {type(element) for element in known}
+    kinds = {type(element) for element in known_values}
     if kinds <= {int, float} or kinds == {bool} or kinds <= {str, PlaceholderId}:
         return values
     if kinds & {str, PlaceholderId} and not kinds & {list, Set, dict}:
@@ -159,15 +164,19 @@ def _unify(values: list[Any]) -> Any:
     if (
         kinds != {dict}
         and kinds != {list}
-        and (kinds - {list, Set} or any(type(element) is list and element for element in known))
+        and (kinds - {list, Set} or any(type(element) is list and element for element in known_values))
     ):
         return Unknown("values of several types")
     # Collections of the same shape are unified key by key; otherwise all items are unified together.
-    key_lists = [list(element) if isinstance(element, dict) else range(len(element)) for element in known]
-    same = Set not in kinds and all(set(keys) == set(key_lists[0]) for keys in key_lists)
-    copies = [type(element)(element) for element in known]
+    key_lists = [
+        list(element) if isinstance(element, dict) else range(len(element)) for element in known_values
+    ]
+    have_same_shape = Set not in kinds and all(set(keys) == set(key_lists[0]) for keys in key_lists)
+    copies = [type(element)(element) for element in known_values]
     slots = [(element, key) for element, keys in zip(copies, key_lists, strict=True) for key in keys]
-    for group in ([(element, key) for element in copies] for key in key_lists[0]) if same else (slots,):
+    for group in (
+        ([(element, key) for element in copies] for key in key_lists[0]) if have_same_shape else (slots,)
+    ):
         if isinstance(result := _unify([element[key] for element, key in group]), Unknown):
             return result
         for (element, key), value in zip(group, result, strict=True):
@@ -178,8 +187,8 @@ def _unify(values: list[Any]) -> Any:
 
 def equal(left: Any, right: Any) -> Any:
     """Compare two values. Collections may yield `Unknown`: Terraform compares their types, which are not tracked."""
-    if missing := first_unknown((left, right)):
-        return missing
+    if unknown := first_unknown((left, right)):
+        return unknown
     if left is None or right is None:
         return left is right
     if isinstance(left, (list, dict, Lazy)) and isinstance(right, (list, dict, Lazy)):
@@ -194,8 +203,8 @@ def _numeric_operator(
 ) -> Callable[[Any, Any], Any]:
     def apply(left: Any, right: Any) -> Any:
         numbers = number(left), number(right)
-        if missing := first_unknown(numbers):
-            return missing
+        if unknown := first_unknown(numbers):
+            return unknown
         # Terraform uses 512-bit floats, so 30 * 0.1 may round differently there.
         if exactly and any(side * 1024 % 1 for side in numbers):
             return Unknown("a high-precision number")
@@ -215,7 +224,7 @@ def _logical_operator(short_circuit: bool) -> Callable[[Any, Any], Any]:
         sides = to_bool(left), to_bool(right)
         if any(side is short_circuit for side in sides) and Unknown("a boolean") not in sides:
             return short_circuit
-        return Unknown(missing.reason) if (missing := first_unknown(sides)) else not short_circuit
+        return Unknown(unknown.reason) if (unknown := first_unknown(sides)) else not short_circuit
 
     return apply
 
@@ -223,7 +232,7 @@ def _logical_operator(short_circuit: bool) -> Callable[[Any, Any], Any]:
 OPERATORS: tuple[Mapping[str, Callable[[Any, Any], Any]], ...] = (
     {"||": _logical_operator(True)},
     {"&&": _logical_operator(False)},
-    {"==": equal, "!=": lambda a, b: first_unknown((same := equal(a, b),)) or not same},
+    {"==": equal, "!=": lambda a, b: first_unknown((have_same_shape := equal(a, b),)) or not have_same_shape},
     {
         "<=": _numeric_operator(operator.le, exactly=False),
         ">=": _numeric_operator(operator.ge, exactly=False),

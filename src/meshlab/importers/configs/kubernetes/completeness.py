@@ -1,4 +1,8 @@
-"""Find what a snapshot lacks, from its coverage and from contradictions between its objects."""
+"""Find the nodes, pods and volumes that a cluster snapshot is missing.
+
+The evidence is the record of which reads succeeded, and contradictions between objects. Each finding is a gap:
+a "key: reason" note that limits what analyses can conclude.
+"""
 
 from __future__ import annotations
 
@@ -31,16 +35,16 @@ def is_running_cluster(snapshot: Snapshot) -> bool:
 def coverage_gaps(index: Index, groups: list[PodSet]) -> tuple[str, ...]:
     """Return a gap for each part of a running cluster that the snapshot lacks; see `meshlab.model.scope`."""
     snapshot = index.snapshot
-    scheduled = [pod for group in groups for pod in group.pods if pod.live and pod.node]
-    workloads = (
+    scheduled_pods = [pod for group in groups for pod in group.pods if pod.live and pod.node]
+    workload_reasons = (
         *_unread_workloads(snapshot),
         *_unmounted_volumes(snapshot),
         *_missing_pods(groups),
-        *_unread_volumes(index, scheduled),
+        *_unread_volumes(index, scheduled_pods),
     )
     gaps = (
-        *_node_gaps(snapshot, scheduled),
-        *(f"{WORKLOADS}: {reason}" for reason in workloads),
+        *_node_gaps(snapshot, scheduled_pods),
+        *(f"{WORKLOADS}: {reason}" for reason in workload_reasons),
         *(f"{ASSUMED}: {reason}" for reason in _assumptions(snapshot, groups)),
     )
     return tuple(dict.fromkeys(gaps))
@@ -80,19 +84,21 @@ def _unread_workloads(snapshot: Snapshot) -> Iterator[str]:
 
 def _unmounted_volumes(snapshot: Snapshot) -> Iterator[str]:
     """Compare counts, because volume handles can be matched to pods only if the PersistentVolumes were read."""
-    mounted: Counter[str] = Counter()
+    mount_counts: Counter[str] = Counter()
     for pod in snapshot.get_records("Pod"):
         if pod.detail < Detail.FULL:
             return
         for volume in as_mappings(pod.get("spec", "volumes")):
-            mounted[pod.node] += any(source for key, source in volume.items() if key not in _NEVER_ATTACHED)
-    unexplained = sum(
-        max(0, len(as_strings(node.status.get("volumesInUse"))) - mounted[node.name])
+            mount_counts[pod.node] += any(
+                source for key, source in volume.items() if key not in _NEVER_ATTACHED
+            )
+    unexplained_count = sum(
+        max(0, len(as_strings(node.status.get("volumesInUse"))) - mount_counts[node.name])
         for node in snapshot.get_records("Node")
         if not is_not_ready(node)  # its status is stale
     )
-    if unexplained:
-        yield f"the nodes have volumes in use that no imported pod mounts ({unexplained:,})"
+    if unexplained_count:
+        yield f"the nodes have volumes in use that no imported pod mounts ({unexplained_count:,})"
 
 
 def _existing_pods(controller: Record) -> float:
@@ -112,25 +118,25 @@ def _missing_pods(groups: list[PodSet]) -> Iterator[str]:
 
 def _unread_volumes(index: Index, pods: list[Record]) -> Iterator[str]:
     """A volume decides where its pod can move, and only a claim or a PersistentVolume describes it."""
-    described = {
+    claims_with_volume = {
         (
             as_string(volume.get("spec", "claimRef", "namespace")),
             as_string(volume.get("spec", "claimRef", "name")),
         )
         for volume in index.of("PersistentVolume")
     }
-    unread = set()
+    unread_claims = set()
     for pod in pods:
         for volume in as_mappings(pod.get("spec", "volumes")):
             name = as_string(dig(volume, "persistentVolumeClaim", "claimName"))
-            if not name or (pod.namespace, name) in described:
+            if not name or (pod.namespace, name) in claims_with_volume:
                 continue
             claim = index.find("PersistentVolumeClaim", pod.namespace, name)
-            bound = as_string(claim.get("spec", "volumeName")) if claim else ""
-            if claim is None or (bound and not index.find("PersistentVolume", "", bound)):
-                unread.add(f"{normalize_name(pod.namespace)}/{normalize_name(name)}")
-    if unread:
-        yield f"mounted claims or their volumes were not read ({join_truncated(sorted(unread), 3)})"
+            volume_name = as_string(claim.get("spec", "volumeName")) if claim else ""
+            if claim is None or (volume_name and not index.find("PersistentVolume", "", volume_name)):
+                unread_claims.add(f"{normalize_name(pod.namespace)}/{normalize_name(name)}")
+    if unread_claims:
+        yield f"mounted claims or their volumes were not read ({join_truncated(sorted(unread_claims), 3)})"
 
 
 def _assumptions(snapshot: Snapshot, groups: list[PodSet]) -> Iterator[str]:

@@ -77,22 +77,24 @@ class PodSet:
 
 def pod_sets(index: Index) -> list[PodSet]:
     """Return one set for each top-level controller, static pod and unmanaged pod."""
-    sets: dict[Key, PodSet] = {}
+    sets_by_key: dict[Key, PodSet] = {}
     finished: Counter[Key] = Counter()
     for pod in index.of("Pod"):
         key = _pod_owner(pod, index)
-        replaced = pod.get("metadata", "deletionTimestamp") and CONTROLLERS.get(key[0]) == "deployment"
-        if replaced or pod.get("status", "phase") in ("Succeeded", "Failed"):
+        is_being_replaced = (
+            pod.get("metadata", "deletionTimestamp") and CONTROLLERS.get(key[0]) == "deployment"
+        )
+        if is_being_replaced or pod.get("status", "phase") in ("Succeeded", "Failed"):
             finished[key] += 1
         elif not _skip_hook(pod, index):
-            if key not in sets:
-                sets[key] = PodSet(*key)
-            sets[key].pods.append(pod)
+            if key not in sets_by_key:
+                sets_by_key[key] = PodSet(*key)
+            sets_by_key[key].pods.append(pod)
     if finished:
         index.notes.append(f"finished or terminating pods: {finished.total()}")
-    running: dict[tuple[str, str], list[Key]] = {}
-    for key in sets:
-        running.setdefault((key[0], key[2]), []).append(key)
+    keys_by_kind_and_name: dict[tuple[str, str], list[Key]] = {}
+    for key in sets_by_key:
+        keys_by_kind_and_name.setdefault((key[0], key[2]), []).append(key)
     # Operators come last, so that a controller they have already created takes precedence.
     controllers = index.of_kinds({*CONTROLLERS, *(kind for _, kind in OPERATORS)})
     for record in sorted(controllers, key=lambda record: record.kind not in CONTROLLERS):
@@ -100,23 +102,26 @@ def pod_sets(index: Index) -> list[PodSet]:
         if not supported or _skip_hook(record, index):
             continue
         key, spec = _template(record)
-        if not record.get("metadata", "namespace") and len(same := running.get((key[0], key[2]), [])) == 1:
-            key = same[0]
+        if (
+            not record.get("metadata", "namespace")
+            and len(matching_keys := keys_by_kind_and_name.get((key[0], key[2]), [])) == 1
+        ):
+            key = matching_keys[0]
         if _top_level_owner(key, index) != key:
             continue
         if not as_mappings(dig(spec, "template", "spec", "containers")):
             index.notes.append(
                 f"{location_of(record)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
             )
-        elif key not in sets and _is_idle_job(record):
+        elif key not in sets_by_key and _is_idle_job(record):
             if record.kind == "CronJob":
                 index.notes.append(f"{location_of(record)}: suspended or not running now")
-        elif (pod_set := sets.setdefault(key, PodSet(*key))).owner is None:
+        elif (pod_set := sets_by_key.setdefault(key, PodSet(*key))).owner is None:
             pod_set.owner = record
             pod_set.spec = spec
-    for key, pod_set in sets.items():
+    for key, pod_set in sets_by_key.items():
         pod_set.ended = finished[key]
-    return list(sets.values())
+    return list(sets_by_key.values())
 
 
 def _skip_hook(record: Record, index: Index) -> bool:
@@ -142,30 +147,34 @@ def _pod_owner(pod: Record, index: Index) -> Key:
     namespace = pod.namespace
     suffix = f"-{as_string(pod.get('spec', 'nodeName'))}"
     kind, _, name = pod.owner or pod.key
-    guess = pod.detail < Detail.DESCRIBED
+    must_infer_owner = pod.detail < Detail.DESCRIBED
     mirror = pod.get("metadata", "annotations", "kubernetes.io/config.mirror")
-    if kind == "Node" or mirror or (guess and pod.name.endswith(suffix)):
+    if kind == "Node" or mirror or (must_infer_owner and pod.name.endswith(suffix)):
         return "Node", namespace, pod.name.removesuffix(suffix)
-    if guess:
-        prefixes = (name.rsplit("-", cut)[0] for cut in (1, 2))
-        known = (
-            (k, namespace, prefix)
+    if must_infer_owner:
+        prefixes = (name.rsplit("-", segment_count)[0] for segment_count in (1, 2))
+        existing_owners = (
+            (owner_kind, namespace, prefix)
             for prefix in prefixes
-            for k in CONTROLLERS
-            if index.find(k, namespace, prefix)
+            for owner_kind in CONTROLLERS
+            if index.find(owner_kind, namespace, prefix)
         )
-        by_name = (
-            (k, namespace, m[1]) for k, pattern in _POD_NAMES if (m := re.fullmatch(pattern, name[:253]))
+        inferred_owners = (
+            (owner_kind, namespace, match[1])
+            for owner_kind, pattern in _POD_NAMES
+            if (match := re.fullmatch(pattern, name[:253]))
         )
-        return _top_level_owner(next(known, None) or next(by_name, pod.key), index)
+        return _top_level_owner(next(existing_owners, None) or next(inferred_owners, pod.key), index)
     if index.find(kind, namespace, name):
         return _top_level_owner((kind, namespace, name), index)
-    stem, _, last = name.rpartition("-")
+    stem, _, last_segment = name.rpartition("-")
     if kind == "ReplicaSet":
         for label, parent in (("pod-template-hash", "Deployment"), ("rollouts-pod-template-hash", "Rollout")):
-            if str(pod.get("metadata", "labels", label)) == last or index.find(parent, namespace, stem):
+            if str(pod.get("metadata", "labels", label)) == last_segment or index.find(
+                parent, namespace, stem
+            ):
                 return parent, namespace, stem
-    if kind == "Job" and re.fullmatch(r"\d{8,10}", last):
+    if kind == "Job" and re.fullmatch(r"\d{8,10}", last_segment):
         return "CronJob", namespace, stem
     return kind, namespace, name
 
@@ -174,11 +183,11 @@ def _template(record: Record) -> tuple[Key, dict[str, Any]]:
     spec = as_mapping(record.get("spec"))
     if record.kind in ("Job", "CronJob"):
         job = as_mapping(dig(spec, "jobTemplate", "spec")) or spec
-        parallel = job.get("parallelism")
-        total = job.get("completions")
-        both = isinstance(parallel, int) and isinstance(total, int)
+        parallelism = job.get("parallelism")
+        completions = job.get("completions")
+        has_both_counts = isinstance(parallelism, int) and isinstance(completions, int)
         return record.key, job | {
-            "replicas": min(job["parallelism"], job["completions"]) if both else parallel
+            "replicas": min(job["parallelism"], job["completions"]) if has_both_counts else parallelism
         }
     if record.kind == "Cluster":
         return record.key, _cloudnative_pg(record.name, spec)

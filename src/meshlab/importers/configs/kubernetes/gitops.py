@@ -58,12 +58,14 @@ def kustomization_record(content: str, file: str, folder: str) -> Record:
 def resolve_tree(records: Sequence[Record]) -> dict[Record, Record | None]:
     """Map each manifest to itself in its namespace, or to None if it is a patch or a fully resolved kustomization."""
     tree = _Tree(records)
-    placed = {record: tree.apply_namespace(record) for record in records if not tree.is_consumed(record)}
-    by_folder = _folder_namespaces(placed.values())
-    for original, record in placed.items():
+    namespaced_records = {
+        record: tree.apply_namespace(record) for record in records if not tree.is_consumed(record)
+    }
+    by_folder = _folder_namespaces(namespaced_records.values())
+    for original, record in namespaced_records.items():
         if _lacks_namespace(record) and (namespace := by_folder.get(_path(record.file).parent)):
-            placed[original] = _in_namespace(record, namespace)
-    return {record: placed.get(record) for record in records}
+            namespaced_records[original] = _in_namespace(record, namespace)
+    return {record: namespaced_records.get(record) for record in records}
 
 
 class _Tree:
@@ -139,9 +141,13 @@ class _Tree:
             inclusions = self._included_by(path)
             if len(inclusions) != 1:
                 break
-            path, wanted, overrides = inclusions[0]
-            if wanted and wanted == normalize_name(wanted) and (overrides or not namespace):
-                namespace = wanted
+            path, target_namespace, overrides = inclusions[0]
+            if (
+                target_namespace
+                and target_namespace == normalize_name(target_namespace)
+                and (overrides or not namespace)
+            ):
+                namespace = target_namespace
         return _in_namespace(record, namespace) if namespace else record
 
     def _included_by(self, path: Path) -> list[_Inclusion]:

@@ -16,7 +16,7 @@ from meshlab.importers.configs.kubernetes.objects import (
 from meshlab.importers.configs.normalize import labels_of, normalize_address, normalize_name
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
-from meshlab.model import components as c
+from meshlab.model import components
 from meshlab.model.observed import build_observed_markers
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.snapshot import Detail, Record
@@ -45,29 +45,35 @@ def import_nodes(index: Index) -> PartialSpec:
     control_plane = [
         node for node in nodes if node.detail > Detail.TABLE and _ROLES & node_labels(node).keys()
     ]
-    dedicated = all(_TAINT in node_taints(node) for node in control_plane)
-    parts: list[PartialComponent] = []
-    seen: dict[str, dict[str, None]] = {}
-    other_os = []
+    is_control_plane_tainted = all(_TAINT in node_taints(node) for node in control_plane)
+    machines_and_places: list[PartialComponent] = []
+    versions_by_software: dict[str, dict[str, None]] = {}
+    non_talos_notes = []
     for node in nodes:
         with report_malformed(node):
-            parts += _import_node(node, {_CORDON, _TAINT} if dedicated else {_CORDON})
+            machines_and_places += _import_node(
+                node, {_CORDON, _TAINT} if is_control_plane_tainted else {_CORDON}
+            )
         image = as_string(node.get("status", "nodeInfo", "osImage"))
         if kubelet := _VERSION.match(as_string(node.get("status", "nodeInfo", "kubeletVersion"))):
-            seen.setdefault("kubernetes", {})[kubelet[0]] = None
+            versions_by_software.setdefault("kubernetes", {})[kubelet[0]] = None
         if talos := _TALOS.search(image):
-            seen.setdefault("talos", {})[talos[1]] = None
+            versions_by_software.setdefault("talos", {})[talos[1]] = None
         elif image:
-            other_os.append(f"{location_of(node)}: the OS is not Talos; modelled as a Talos node")
+            non_talos_notes.append(f"{location_of(node)}: the OS is not Talos; modelled as a Talos node")
     return PartialSpec(
-        tuple(parts),
-        {key: next(iter(versions)) for key, versions in seen.items()},
-        settings={"allow_scheduling": not dedicated} if control_plane else {},
-        absent=frozenset({c.Overlay, c.Discovery}) if len(other_os) == len(nodes) else frozenset(),
-        left_out=tuple(other_os),
-        places=dict.fromkeys((*seen, "allow_scheduling", "overlay", "discovery"), file),
+        tuple(machines_and_places),
+        {key: next(iter(versions)) for key, versions in versions_by_software.items()},
+        settings={"allow_scheduling": not is_control_plane_tainted} if control_plane else {},
+        absent=frozenset({components.Overlay, components.Discovery})
+        if len(non_talos_notes) == len(nodes)
+        else frozenset(),
+        left_out=tuple(non_talos_notes),
+        places=dict.fromkeys((*versions_by_software, "allow_scheduling", "overlay", "discovery"), file),
         doubts=tuple(
-            f"{key}: the nodes run {', '.join(v)}; using the first" for key, v in seen.items() if len(v) > 1
+            f"{key}: the nodes run {', '.join(v)}; using the first"
+            for key, v in versions_by_software.items()
+            if len(v) > 1
         ),
     )
 
@@ -105,7 +111,7 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
     addresses: dict[str, list[str]] = {}
     for entry in as_mappings(node.get("status", "addresses")):
         addresses.setdefault(as_string(entry.get("type")), []).append(as_string(entry.get("address")))
-    internal, external = (
+    internal_ips, external_ips = (
         list(filter(None, map(normalize_address, addresses.get(kind, []))))
         for kind in ("InternalIP", "ExternalIP")
     )
@@ -119,9 +125,9 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
     sorted_labels = tuple(sorted(raw_labels.items()))
     fields = {
         "role": "control-plane" if _ROLES & labels.keys() else "worker",
-        "address": next(iter(internal), ""),
-        "other_addresses": tuple(internal[1:]),
-        "public_address": bool(external),
+        "address": next(iter(internal_ips), ""),
+        "other_addresses": tuple(internal_ips[1:]),
+        "public_address": bool(external_ips),
         "instance_type": "" if provider in ("k3s", "rke2", "proxmox") else labels.get(_INSTANCE_TYPE),
         # The Proxmox cloud controller manager reports the hypervisor as the zone.
         "host": labels.get(ZONE)
@@ -131,22 +137,24 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
         "taints": taints,
         "observed": build_observed_markers(sorted_labels, taints),
         "unschedulable": node.get("spec", "unschedulable") is True,
-        "disks": (c.Disk("system", disk, "unknown", system=True),) if disk else (),
+        "disks": (components.Disk("system", disk, "unknown", system=True),) if disk else (),
     }
     ids = {
         "uuid": as_string(node.get("status", "nodeInfo", "systemUUID")),
         "instance": instance.rpartition("/")[2] if provider == "aws" else "",
         "hostname": next(iter(addresses.get("InternalDNS", addresses.get("Hostname", []))), ""),
-        "address": next(iter(external), ""),
+        "address": next(iter(external_ips), ""),
     }
     values = {key: value for key, value in fields.items() if value} | location | _resources(node)
     if (not_ready := is_not_ready(node)) is not None:
         values["not_ready"] = not_ready
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
-    known = {key: value for key, value in ids.items() if value}
+    known_ids = {key: value for key, value in ids.items() if value}
     return [
         *places,
-        PartialComponent(c.Machine, normalize_name(node.name), values, location_of(node), gaps, known),
+        PartialComponent(
+            components.Machine, normalize_name(node.name), values, location_of(node), gaps, known_ids
+        ),
     ]
 
 

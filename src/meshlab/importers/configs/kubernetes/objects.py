@@ -1,4 +1,4 @@
-"""Look up the records of a snapshot by the rules for manifests, and parse their values."""
+"""Helpers for importing Kubernetes objects: look them up in a snapshot and parse their quantities and counts."""
 
 from __future__ import annotations
 
@@ -75,8 +75,8 @@ class Index:
 
 def _in_import_order(records: Iterable[Record]) -> list[Record]:
     """Sort running objects, so that all exports of a cluster import alike. Manifests keep their order."""
-    named = (record for record in records if has_name(record))
-    return sorted(named, key=lambda record: record.key if record.live else ())
+    named_records = (record for record in records if has_name(record))
+    return sorted(named_records, key=lambda record: record.key if record.live else ())
 
 
 def has_name(record: Record) -> bool:

@@ -61,17 +61,21 @@ def apply_admission_defaults(spec: Spec, namespace: str, index: Index) -> Spec:
 
 
 def _amounts(holder: Spec) -> dict[str, Any]:
-    both = (
+    limits_and_requests = (
         *as_mapping(dig(holder, "resources", "limits")).items(),
         *as_mapping(dig(holder, "resources", "requests")).items(),
     )
-    return {name: value for name, value in both if value is not None}
+    return {name: value for name, value in limits_and_requests if value is not None}
 
 
 def requests(spec: Spec) -> dict[str, Any]:
     """Return the effective requests of one pod as workload fields; raise ValueError for an invalid quantity."""
-    for holder in (spec, *as_mappings(spec.get("containers")), *as_mappings(spec.get("initContainers"))):
-        for value in _amounts(holder).values():
+    for pod_or_container in (
+        spec,
+        *as_mappings(spec.get("containers")),
+        *as_mappings(spec.get("initContainers")),
+    ):
+        for value in _amounts(pod_or_container).values():
             quantity(value)
     total = dict(pod_requests(spec))
     return {
@@ -130,24 +134,24 @@ def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
             continue
         namespaces = as_strings(term.get("namespaces"))
         if term.get("namespaceSelector") is not None:
-            wanted = parse_selector(selector(term["namespaceSelector"]))
-            named = [
+            requirements = parse_selector(selector(term["namespaceSelector"]))
+            selected_namespaces = [
                 name
-                for entry in wanted
+                for entry in requirements
                 if entry[:2] == ("kubernetes.io/metadata.name", "In")
                 for name in entry.values
             ]
-            namespaces = [*namespaces, *named] if named else ["*"]
+            namespaces = [*namespaces, *selected_namespaces] if selected_namespaces else ["*"]
         yield PodAffinity(_topology(term), selector(term["labelSelector"]), tuple(namespaces), required)
 
 
 def _spread(spec: Spec) -> Iterator[TopologySpread]:
     for term in as_mappings(spec.get("topologySpreadConstraints")):
         if term.get("labelSelector") is not None:
-            pods = selector(term["labelSelector"])
+            pod_selector = selector(term["labelSelector"])
             yield TopologySpread(
                 _topology(term),
-                "" if pods == "*" and term.get("matchLabelKeys") else pods,
+                "" if pod_selector == "*" and term.get("matchLabelKeys") else pod_selector,
                 max_skew=count(term.get("maxSkew"), 1),
                 min_domains=count(term.get("minDomains"), 1),
                 required=term.get("whenUnsatisfiable") != "ScheduleAnyway",
@@ -174,7 +178,7 @@ def _host_ports(spec: Spec) -> Iterator[str]:
 
 
 def _tolerations(spec: Spec) -> dict[str, Any]:
-    permanent: list[str] = []
+    permanent_tolerations: list[str] = []
     delays = []
     for entry in as_mappings(spec.get("tolerations")):
         key, value, effect = (
@@ -182,9 +186,12 @@ def _tolerations(spec: Spec) -> dict[str, Any]:
         )
         formatted = f"{key}={value}" if key and entry.get("operator") != "Exists" else key or "*"
         formatted += f":{effect}" if effect else ""
-        unreachable = tolerates([formatted], _UNREACHABLE)
+        tolerates_unreachable = tolerates([formatted], _UNREACHABLE)
         if entry.get("tolerationSeconds") is None:
-            permanent.append(formatted)
-        elif unreachable:
+            permanent_tolerations.append(formatted)
+        elif tolerates_unreachable:
             delays.append(max(0.0, float(require_resolved(entry["tolerationSeconds"]))))
-    return {"tolerations": tuple(dict.fromkeys(permanent)), "eviction_delay": next(iter(delays), 300.0)}
+    return {
+        "tolerations": tuple(dict.fromkeys(permanent_tolerations)),
+        "eviction_delay": next(iter(delays), 300.0),
+    }

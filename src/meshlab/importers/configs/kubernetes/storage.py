@@ -61,9 +61,9 @@ class Storage:
             if entry.get("status", "phase") != "Released"
         }
         defaults = (
-            c
-            for c in index.of("StorageClass")
-            if c.get("metadata", "annotations", _DEFAULT_CLASS) in ("true", True)
+            storage_class
+            for storage_class in index.of("StorageClass")
+            if storage_class.get("metadata", "annotations", _DEFAULT_CLASS) in ("true", True)
         )
         self._default = next((entry.name for entry in defaults), "")
 
@@ -71,23 +71,27 @@ class Storage:
         self, spec: Mapping[str, Any], namespace: str, templates: list[dict[str, Any]]
     ) -> Iterator[PodVolume]:
         """Yield the persistent volumes of a pod spec and of its controller's claim templates."""
-        unused = {as_string(dig(entry, "metadata", "name")): entry for entry in templates}
+        unused_templates = {as_string(dig(entry, "metadata", "name")): entry for entry in templates}
         for volume in as_mappings(spec.get("volumes")):
             name = as_string(volume.get("name"))
             if claim := as_string(dig(volume, "persistentVolumeClaim", "claimName")):
                 record = self.index.find("PersistentVolumeClaim", namespace, claim)
-                template = unused.pop(name, {})
+                template = unused_templates.pop(name, {})
                 yield self._claim(
                     name, claim, record.data if record else template, self._bound.get((namespace, claim))
                 )
             elif ephemeral := dig(volume, "ephemeral", "volumeClaimTemplate"):
-                scratch = self._claim(name, "", ephemeral, None)
+                ephemeral_volume = self._claim(name, "", ephemeral, None)
                 # The volume is deleted with its pod, so it never restricts where the replacement runs.
-                gap = f"ephemeral-volume: {scratch.name} is not counted against any node's disks"
+                gap = f"ephemeral-volume: {ephemeral_volume.name} is not counted against any node's disks"
                 yield PodVolume(
-                    scratch.name, "", scratch.size, "network", gaps=(gap,) * (scratch.type == "local")
+                    ephemeral_volume.name,
+                    "",
+                    ephemeral_volume.size,
+                    "network",
+                    gaps=(gap,) * (ephemeral_volume.type == "local"),
                 )
-        for name, template in unused.items():
+        for name, template in unused_templates.items():
             yield self._claim(name, "", template, None)
 
     def _claim(self, name: str, claim: str, data: Any, volume: Record | None) -> PodVolume:
@@ -107,8 +111,10 @@ class Storage:
             gaps = [] if size else [f"storage: the size of volume {name} is not in the imported objects"]
         except UnresolvedVariableError:
             gaps = [f"storage: volume {name} uses a variable that another tool substitutes"]
-        named = source.get("storageClassName", dig(data, "spec", "storageClassName"))
-        class_name = self._default if named is None and data and not volume else as_string(named)
+        explicit_class = source.get("storageClassName", dig(data, "spec", "storageClassName"))
+        class_name = (
+            self._default if explicit_class is None and data and not volume else as_string(explicit_class)
+        )
         record = self.index.find("StorageClass", "", class_name)
         storage_class = record.data if record else {}
         driver = as_string(dig(source, "csi", "driver") or storage_class.get("provisioner"))
@@ -133,16 +139,16 @@ def _infer_volume_type(
     parameters = parameters | as_mapping(dig(source, "csi", "volumeAttributes"))
     if parameters.get("dataLocality") == "strict-local":
         return "local"
-    allowed: dict[str, set[str]] = {}
+    allowed_values: dict[str, set[str]] = {}
     for term in terms:
         for expression in (*as_mappings(term.get("matchExpressions")), *as_mappings(term.get("matchFields"))):
-            allowed.setdefault(as_string(expression.get("key")), set()).update(
+            allowed_values.setdefault(as_string(expression.get("key")), set()).update(
                 as_strings(expression.get("values"))
             )
-    pinned = [key for key, values in allowed.items() if len(values) == 1]
-    if any(re.search(r"(?:name|node|nodeid)$", key) for key in pinned):
+    single_value_keys = [key for key, values in allowed_values.items() if len(values) == 1]
+    if any(re.search(r"(?:name|node|nodeid)$", key) for key in single_value_keys):
         return "local"
-    if any(key.endswith("zone") for key in pinned):
+    if any(key.endswith("zone") for key in single_value_keys):
         return "zonal"
     kind: VolumeType | None = next(
         (volume_type for name in (*source, driver) if (volume_type := _volume_type_by_driver(name))), None

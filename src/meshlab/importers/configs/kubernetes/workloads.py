@@ -1,4 +1,7 @@
-"""Convert controllers and pods to workloads, with their volumes, autoscalers and disruption budgets."""
+"""Convert Kubernetes controllers and pods to workloads, with their volumes, autoscalers and disruption budgets.
+
+Each workload is assembled in a mutable draft. Its gaps are "field: reason" notes on values that had to be assumed.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,7 @@ class _WorkloadDraft:
 
 
 def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponent]:
-    """Return a part for each workload. Environment variables, arguments and annotations are never copied."""
+    """Return a component for each workload. Environment variables, arguments and annotations are never copied."""
     converter = _Converter(index)
     drafts: list[_WorkloadDraft] = []
     for group in groups:
@@ -66,10 +69,10 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
         for key in ("affinity", "anti_affinity", "spread")
         for term in draft.fields.get(key, ())
     )
-    selected = {requirement.key for term in terms for requirement in parse_selector(term.selector)}
-    parts = []
+    selector_keys = {requirement.key for term in terms for requirement in parse_selector(term.selector)}
+    components = []
     for draft, name in zip(drafts, _names(drafts), strict=True):
-        labels = {k: v for k, v in draft.labels.items() if k in selected or not _BOOKKEEPING.search(k)}
+        labels = {k: v for k, v in draft.labels.items() if k in selector_keys or not _BOOKKEEPING.search(k)}
         fields = draft.fields | {"labels": labels_of(labels)}
         always_kept = ("replicas", *(_PROFILE_SIZES if "role" in fields else ()))
         values = {
@@ -79,17 +82,17 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
         }
         kind = Workload if "role" in fields else Application
         ids = {"controller": normalize_name(draft.group.name), "profile": draft.profile}
-        parts.append(
+        components.append(
             PartialComponent(
                 kind, name, values, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids
             )
         )
-    return parts
+    return components
 
 
 def _names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
     namespaces = Counter(name for _, name in {(draft.group.namespace, draft.group.name) for draft in drafts})
-    taken: set[str] = set()
+    used_names: set[str] = set()
     for draft in drafts:
         group = draft.group
         name = (
@@ -98,9 +101,9 @@ def _names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
         )
         if draft.fields.get("role") == "vault":
             name = "vault-server"
-        if name in taken:
-            name = next(free for n in numbers(2) if (free := f"{name[:56]}-{n}") not in taken)
-        taken.add(name)
+        if name in used_names:
+            name = next(candidate for n in numbers(2) if (candidate := f"{name[:56]}-{n}") not in used_names)
+        used_names.add(name)
         yield name
 
 
@@ -131,8 +134,8 @@ class _Converter:
         from_template = self._prefers_template(group)
         if from_template:
             labels = dict(labels_of(dig(group.spec, "template", "metadata", "labels")))
-            described = group.pods and group.source.detail == Detail.DESCRIBED
-            spec = self._as_reported(template, group.pods[0]) if described else template
+            is_from_describe = group.pods and group.source.detail == Detail.DESCRIBED
+            spec = self._as_reported(template, group.pods[0]) if is_from_describe else template
             drafts = [_WorkloadDraft(group, group.pods, spec, labels)]
         else:
             drafts = self._by_requests(group)
@@ -149,11 +152,13 @@ class _Converter:
             _read_spec(draft, group.source.detail if from_template else draft.pods[0].detail)
         self._scale(drafts[0], from_template)
         if group.owner and group.pods and group.owner.detail == Detail.FULL and not group.owner.live:
-            running = group.pods[0]
-            if running.detail > Detail.TABLE and _size(template) != _size(as_mapping(running.get("spec"))):
-                used = "manifest" if from_template else "pods"
+            running_pod = group.pods[0]
+            if running_pod.detail > Detail.TABLE and _size(template) != _size(
+                as_mapping(running_pod.get("spec"))
+            ):
+                chosen_source = "manifest" if from_template else "pods"
                 drafts[0].gaps.append(
-                    f"conflict: the manifest and the pods have different requests; using the {used}"
+                    f"conflict: the manifest and the pods have different requests; using the {chosen_source}"
                 )
         for draft in drafts:
             if group.controller == "daemonset" and draft.pods and not from_template:
@@ -173,8 +178,12 @@ class _Converter:
         owner = group.owner
         pod = group.pods[0]
         position = self.index.position
-        earlier = not owner.live and owner.file != pod.file and position[owner.key] < position[pod.key]
-        return owner.detail > pod.detail or (earlier and owner.detail == pod.detail == Detail.FULL)
+        manifest_came_first = (
+            not owner.live and owner.file != pod.file and position[owner.key] < position[pod.key]
+        )
+        return owner.detail > pod.detail or (
+            manifest_came_first and owner.detail == pod.detail == Detail.FULL
+        )
 
     def _as_reported(self, spec: dict[str, Any], pod: Record) -> dict[str, Any]:
         """A pod's description omits overhead and restart policies; its node's description includes their effect."""
@@ -225,11 +234,11 @@ class _Converter:
     def _scale(self, draft: _WorkloadDraft, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
         group = draft.group
-        running = len(draft.group.pods)
-        if group.controller == "daemonset" or (group.controller == "job" and running):
+        running_count = len(draft.group.pods)
+        if group.controller == "daemonset" or (group.controller == "job" and running_count):
             draft.fields["replicas"] = len(draft.pods) or 1
             return
-        desired = running or 1
+        desired = running_count or 1
         try:
             desired = count(group.spec.get("replicas"), desired)
             if desired and (scaler := self.autoscalers.get((group.kind, group.namespace, group.name))):
@@ -238,15 +247,15 @@ class _Converter:
                     spec.get("minReplicas", spec.get("minReplicaCount")), int(scaler.kind != "ScaledObject")
                 )
                 high = count(spec.get("maxReplicas", spec.get("maxReplicaCount")), 100)
-                desired = min(max(desired, running, low), high)
-                draft.fields["max_replicas"] = max(0, high - (running - len(draft.pods)))
+                desired = min(max(desired, running_count, low), high)
+                draft.fields["max_replicas"] = max(0, high - (running_count - len(draft.pods)))
                 draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
         except UnresolvedVariableError:
             draft.gaps.append(f"replicas: {_VARIABLE}; assuming {desired}")
         if from_template:
             draft.fields |= {"replicas": desired, "machines": draft.fields["machines"][:desired]}
         else:
-            draft.fields["replicas"] += max(0, desired - running)
+            draft.fields["replicas"] += max(0, desired - running_count)
         if group.controller == "job":
             draft.gaps.append("schedule: a job runs only at times; counted as running")
 
@@ -318,16 +327,18 @@ class _Converter:
             if "audit" in volumes:
                 fields["audit_storage"] = volumes.pop("audit").size
             if (
-                (every := snapshot_interval(draft.spec))
+                (interval_s := snapshot_interval(draft.spec))
                 and "snapshots" in volumes
                 and volumes["snapshots"].size
             ):
-                fields |= {"snapshot_storage": volumes.pop("snapshots").size, "snapshot_every": every}
-        unshared = [
+                fields |= {"snapshot_storage": volumes.pop("snapshots").size, "snapshot_every": interval_s}
+        per_pod_volumes = [
             volume for volume in volumes.values() if (volume.size or "role" in fields) and not volume.shared
         ]
-        if main := max(unshared, key=lambda volume: (volume.name == "data", volume.size), default=None):
-            fields |= {"storage": main.size, "volume": volumes.pop(main.name).type}
+        if data_volume := max(
+            per_pod_volumes, key=lambda volume: (volume.name == "data", volume.size), default=None
+        ):
+            fields |= {"storage": data_volume.size, "volume": volumes.pop(data_volume.name).type}
         fields["extra_volumes"] = tuple(volumes.values())
 
     def _volume(self, draft: _WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
@@ -340,10 +351,14 @@ class _Converter:
             draft.gaps.append(
                 f"storage: volume {largest.name} differs in size between pods; using the largest"
             )
-        same = bool(largest.claim) and all(claim.claim == largest.claim for claim in claims)
+        is_single_claim = bool(largest.claim) and all(claim.claim == largest.claim for claim in claims)
         per_pod = len(claims) == 1 and not from_template and draft.group.controller == "statefulset"
-        shared = same and not per_pod and (fields["replicas"] > 1 or draft.group.controller == "daemonset")
-        if same and key in self.counted_claims:
+        shared = (
+            is_single_claim
+            and not per_pod
+            and (fields["replicas"] > 1 or draft.group.controller == "daemonset")
+        )
+        if is_single_claim and key in self.counted_claims:
             size = 0.0
             shared = True
             draft.gaps.append(
@@ -351,9 +366,13 @@ class _Converter:
             )
         elif fields["replicas"]:
             self.counted_claims.add(key)
-        if largest.nodes and same and not fields["machines"]:
+        if largest.nodes and is_single_claim and not fields["machines"]:
             terms = fields.get("node_affinity") or ("",)
-            fields["node_affinity"] = tuple(f"{a}, {b}".lstrip(", ") for a in terms for b in largest.nodes)
+            fields["node_affinity"] = tuple(
+                f"{pod_term}, {volume_term}".lstrip(", ")
+                for pod_term in terms
+                for volume_term in largest.nodes
+            )
         return Volume(largest.name, size, largest.type, shared)
 
 
@@ -365,13 +384,15 @@ def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
 
 
 def _read_spec(draft: _WorkloadDraft, detail: Detail) -> None:
-    unknown = "a kubectl table shows no requests; export with `-o json`" if detail == Detail.TABLE else ""
+    unknown_reason = (
+        "a kubectl table shows no requests; export with `-o json`" if detail == Detail.TABLE else ""
+    )
     try:
         draft.fields |= pod_spec.requests(draft.spec)
     except UnresolvedVariableError:
         draft.fields |= pod_spec.requests({})
-        unknown = f"{_VARIABLE}; the request is unknown"
-    draft.gaps += [f"{name}: {unknown}" for name in ("cores", "memory") if unknown]
+        unknown_reason = f"{_VARIABLE}; the request is unknown"
+    draft.gaps += [f"{name}: {unknown_reason}" for name in ("cores", "memory") if unknown_reason]
     try:
         draft.fields |= pod_spec.constraints(draft.spec)
     except UnresolvedVariableError:

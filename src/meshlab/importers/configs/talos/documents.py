@@ -65,9 +65,10 @@ _ETCD = (
 class TalosSettings:
     """The merged settings of Talos documents. Later documents override earlier ones.
 
-    `kubespan` is None if unspecified. `whole` means that a complete machine config was read, so omitted
-    features are disabled. `apart` means that the Kubernetes settings are in separate documents. `blocks` means
-    that ingress is denied by default. `places` has the source location of each cluster-wide setting.
+    `kubespan` is None if unspecified. `whole` means that a full machine config was read, so omitted features
+    are disabled. `apart` means that the Kubernetes settings are in separate documents. `blocks` means that
+    ingress is denied by default. `places` has the source location of each cluster-wide setting, and `left_out`
+    lists the settings that were not imported.
     """
 
     role: str = ""
@@ -161,8 +162,8 @@ def _read_machine_section(config: TalosSettings, document: Document) -> None:
         config.disk = "a disk matched by a selector", document.locate("machine", "install", "diskSelector")
     for i in range(document.count("machine", "network", "interfaces")):
         read_interface(config, document, "machine", "network", "interfaces", i)
-    nodes = document.texts("machine", "kubelet", "nodeIP", "validSubnets")
-    config.node_ranges = nodes or config.node_ranges
+    node_subnets = document.texts("machine", "kubelet", "nodeIP", "validSubnets")
+    config.node_ranges = node_subnets or config.node_ranges
     read_node_labels(config, document, "machine", "nodeLabels")
     read_node_taints(config, document, "machine", "nodeTaints")
     _read_kubelet(
@@ -539,8 +540,8 @@ def _read_cidr(config: TalosSettings, document: Document, *keys: str, field_name
 
 def _read_cert_sans(config: TalosSettings, document: Document, *keys: str) -> None:
     if names := document.texts(*keys):
-        known = config.settings.get("cert_sans", ())
-        _update_settings(config, document, *keys, cert_sans=tuple(dict.fromkeys((*known, *names))))
+        existing_sans = config.settings.get("cert_sans", ())
+        _update_settings(config, document, *keys, cert_sans=tuple(dict.fromkeys((*existing_sans, *names))))
 
 
 def _update_settings(config: TalosSettings, document: Document, *keys: str, **fields: Any) -> None:

@@ -1,4 +1,4 @@
-"""Convert nodes and their Talos settings to a partial spec."""
+"""Convert nodes and their Talos settings to a partial spec, which holds only the values that the files specify."""
 
 from __future__ import annotations
 
@@ -72,7 +72,9 @@ def build_partial_spec(
     kubespan_disabled = kubespan_known and not kubespan_configs
     return PartialSpec(
         tuple(
-            part for part in components if not (kubespan_disabled and part.kind in (c.Overlay, c.Discovery))
+            component
+            for component in components
+            if not (kubespan_disabled and component.kind in (c.Overlay, c.Discovery))
         ),
         _merge_first_wins(config.versions for config in configs),
         _merge_first_wins(config.networks for config in configs),
@@ -98,11 +100,11 @@ def _merge_first_wins(mappings: Any) -> dict[str, Any]:
 def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
     config = node.config
     fields: dict[str, Any] = {"role": config.role} if config.role else {}
-    known = _rank_addresses(config)
-    if known:
-        fields["address"] = known[0]
-    if known[1:]:
-        fields["other_addresses"] = tuple(known[1:])
+    addresses = _rank_addresses(config)
+    if addresses:
+        fields["address"] = addresses[0]
+    if addresses[1:]:
+        fields["other_addresses"] = tuple(addresses[1:])
     if config.reachable:
         fields["nat"] = False
     if config.sysctls:
@@ -111,8 +113,8 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
         config.labels, node.where, PLATFORMS.get(config.platform, config.platform)
     )
     gaps = list(node.gaps)
-    named = bool(node.name or config.hostname)
-    if not named:
+    has_name = bool(node.name or config.hostname)
+    if not has_name:
         gaps.append(f"name: {node.unnamed_reason}")
     disk, place = config.disk
     if disk:
@@ -132,7 +134,7 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
             node.where,
             tuple(gaps),
             node.ids,
-            named,
+            has_name,
         ),
     ]
 
@@ -140,8 +142,8 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
 def _scheduling(config: TalosSettings) -> dict[str, Any]:
     """Return the machine's labels, taints, pod limit and reserved resources, where they are set."""
     taints = []
-    for key, written in config.node_taints.items():
-        value, _, effect = written.rpartition(":")
+    for key, taint_text in config.node_taints.items():
+        value, _, effect = taint_text.rpartition(":")
         if effect in EFFECTS and key != CONTROL_PLANE and labels_of({key: value}):
             taints.append(f"{key}={value}".removesuffix("=") + f":{effect}")
     amounts = {
@@ -154,18 +156,18 @@ def _scheduling(config: TalosSettings) -> dict[str, Any]:
         "taints": tuple(taints),
         "max_pods": int(amounts.get("max-pods", 0)),
     }
-    default = c.Machine(
+    default_machine = c.Machine(
         name="", site="", role="control-plane" if config.role == "control-plane" else "worker"
     )
     if amounts.keys() & {"system-reserved.cpu", "kube-reserved.cpu"}:
-        system = amounts.get("system-reserved.cpu", get_reserved_amount(default, "cores"))
-        fields["reserved_cores"] = round(system + amounts.get("kube-reserved.cpu", 0.0), 3)
+        system_reserved = amounts.get("system-reserved.cpu", get_reserved_amount(default_machine, "cores"))
+        fields["reserved_cores"] = round(system_reserved + amounts.get("kube-reserved.cpu", 0.0), 3)
     if any(".memory" in key for key in amounts):
-        system = amounts.get(
-            "system-reserved.memory", get_reserved_amount(default, "memory") - _DEFAULT_EVICTION
+        system_reserved = amounts.get(
+            "system-reserved.memory", get_reserved_amount(default_machine, "memory") - _DEFAULT_EVICTION
         )
         eviction = amounts.get("eviction-hard.memory.available", _DEFAULT_EVICTION)
-        fields["reserved_memory"] = system + amounts.get("kube-reserved.memory", 0.0) + eviction
+        fields["reserved_memory"] = system_reserved + amounts.get("kube-reserved.memory", 0.0) + eviction
     return {key: value for key, value in fields.items() if value}
 
 
@@ -182,14 +184,14 @@ def _rank_addresses(config: TalosSettings) -> list[str]:
 
 def _matches_valid_subnets(address: Any, ranges: Sequence[str]) -> bool:
     """Return whether `validSubnets` selects an address. A ``!`` prefix excludes a range."""
-    inside = not ranges or all(text.startswith("!") for text in ranges)
+    is_selected = not ranges or all(text.startswith("!") for text in ranges)
     for text in ranges:
         try:
             if address in ipaddress.ip_network(text.removeprefix("!"), strict=False):
-                inside = not text.startswith("!")
+                is_selected = not text.startswith("!")
         except ValueError:
             continue
-    return inside
+    return is_selected
 
 
 def _vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:

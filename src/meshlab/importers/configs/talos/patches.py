@@ -30,22 +30,23 @@ class TalosPatchLoader:
         self._known: dict[str, list[Document]] = {}
         self._read: dict[tuple[str, int, str], list[Document]] = {}
         self._below: dict[Path, list[Path]] = {}
-        self._clock = YAML_LIMITS.with_env_overrides().start_timer(
-            file
-        )  # a short file can apply many patches to many machines
+        # A short file can apply many patches to many machines.
+        self._clock = YAML_LIMITS.with_env_overrides().start_timer(file)
 
     def apply_inline(self, config: TalosSettings, value: Any, line: int) -> TalosSettings:
         """Apply an inline patch: a mapping, a list of mappings or YAML text."""
         if isinstance(value, str):
             return self.apply_text(config, value, self.file, line)
         self._clock.check()
-        parsed = []
+        documents = []
         for i, patch in enumerate(value if isinstance(value, YamlList) else [value]):
-            at = value.places[i][0] if isinstance(value, YamlList) else line
+            patch_line = value.places[i][0] if isinstance(value, YamlList) else line
             if not isinstance(patch, YamlMap):
-                return self.record_unreadable(config, f"{self.file}:{at}", "a patch in an unsupported format")
-            parsed.append(Document(_as_map(patch), self.file))
-        return config.with_documents(parsed)
+                return self.record_unreadable(
+                    config, f"{self.file}:{patch_line}", "a patch in an unsupported format"
+                )
+            documents.append(Document(_as_map(patch), self.file))
+        return config.with_documents(documents)
 
     def apply_file(self, config: TalosSettings, name: str, where: str) -> TalosSettings:
         """Apply a patch file, named relative to the template's folder."""
@@ -81,17 +82,17 @@ class TalosPatchLoader:
     def apply_text(self, config: TalosSettings, text: str, file: str, line_offset: int) -> TalosSettings:
         """Apply a patch given as YAML text that starts after `line_offset` lines of its file."""
         self._clock.check()
-        parsed = self._read.get((file, line_offset, text), [])
+        documents = self._read.get((file, line_offset, text), [])
         try:
-            parsed = parsed or list(_parse_patch(text, file, line_offset))
+            documents = documents or list(_parse_patch(text, file, line_offset))
         except InputError:
             return self.record_unreadable(
                 config, f"{Path(file).name}:{line_offset + 1}", "a patch that is not valid YAML"
             )
-        self._read[file, line_offset, text] = parsed
+        self._read[file, line_offset, text] = documents
         if not line_offset:
-            self._known[file] = parsed
-        return config.with_documents(parsed)
+            self._known[file] = documents
+        return config.with_documents(documents)
 
     def record_unreadable(self, config: TalosSettings, where: str, description: str) -> TalosSettings:
         """Return a copy of the config that lists a patch as skipped."""
@@ -117,20 +118,20 @@ def _as_map(patch: Any) -> Any:
     if not (isinstance(patch, YamlMap) and isinstance(patch.get("path"), str)):
         return patch
     if patch.get("op") not in ("add", "replace"):
-        other = YamlMap()
-        words = f"{patch.get('op')} {patch['path']}"
-        other[words], other.places[words] = True, patch.places["path"]
-        return other
+        marker = YamlMap()
+        operation_text = f"{patch.get('op')} {patch['path']}"
+        marker[operation_text], marker.places[operation_text] = True, patch.places["path"]
+        return marker
     place = patch.places.get("value", (1, 1))
     value = patch.get("value")
     for key in reversed([key for key in patch["path"].split("/") if key]):
-        holder: YamlMap | YamlList = YamlList() if key == "-" or key.isdecimal() else YamlMap()
-        if isinstance(holder, YamlMap):
+        container: YamlMap | YamlList = YamlList() if key == "-" or key.isdecimal() else YamlMap()
+        if isinstance(container, YamlMap):
             name = key.replace("~1", "/").replace("~0", "~")
-            holder[name] = value
-            holder.places[name] = place
+            container[name] = value
+            container.places[name] = place
         else:
-            holder.append(value)
-            holder.places[0] = place
-        value = holder
+            container.append(value)
+            container.places[0] = place
+        value = container
     return value

@@ -43,15 +43,17 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
             by_key.setdefault(key, []).append(target)
     nodes = []
     matched = set()
-    for part in machines.find_all(Machine):
-        keys = _machine_keys(part, by_address.get(part.where.partition(": ")[2]))
+    for component in machines.find_all(Machine):
+        keys = _machine_keys(component, by_address.get(component.where.partition(": ")[2]))
         if exact_target := next((by_key[key][-1] for key in keys if key in by_key), None):
             matched.add(exact_target.resource.address)
             config: TalosSettings | None = exact_target.config
         else:
-            config = _common_config([target for target in targets if target.config.role == part.get("role")])
+            config = _common_config(
+                [target for target in targets if target.config.role == component.get("role")]
+            )
         if config:
-            nodes.append(ConfiguredNode(config, part.where, part.name))
+            nodes.append(ConfiguredNode(config, component.where, component.name))
     for target in targets:
         resource = target.resource
         if (
@@ -71,16 +73,16 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
                     "no hostname is set",
                 )
             )
-    shared = min(targets, key=lambda target: target.config.role != "control-plane").config.copy()
-    talos = build_partial_spec(shared, nodes)
-    if known := {part.name: part for part in machines.find_all(Machine)}:
+    cluster_settings = min(targets, key=lambda target: target.config.role != "control-plane").config.copy()
+    talos = build_partial_spec(cluster_settings, nodes)
+    if machines_by_name := {component.name: component for component in machines.find_all(Machine)}:
         # The infrastructure resources already give the location; topology labels stay labels.
-        parts = (
-            _without_placement(part, known.get(part.name))
-            for part in talos.parts
-            if part.kind not in (Site, Zone)
+        components = (
+            _without_placement(component, machines_by_name.get(component.name))
+            for component in talos.parts
+            if component.kind not in (Site, Zone)
         )
-        talos = replace(talos, parts=tuple(parts))
+        talos = replace(talos, parts=tuple(components))
         return merge([replace(machines, parts=(*machines.parts, *talos.parts)), replace(talos, parts=())])
     return merge([machines, talos])
 
@@ -116,24 +118,30 @@ def _common_config(targets: list[_Target]) -> TalosSettings | None:
 
 def _targets(resources: Resources, patches: TalosPatchLoader, file: str) -> Iterator[_Target]:
     images = resources.find_by_type("talos_image_factory_urls", "talos_image_factory_extensions_versions")
-    installed = {normalize_version(resource.text("talos_version")) for resource in images} - {""}
-    generated: dict[str, TalosSettings] = {}
+    image_versions = {normalize_version(resource.text("talos_version")) for resource in images} - {""}
+    generated_configs: dict[str, TalosSettings] = {}
     for resource in resources.find_by_type("talos_machine_configuration"):
         config = TalosSettings(
             role=parse_role(resource.text("machine_type")), name=resource.text("cluster_name")
         )
         # `talos_version` selects the configuration format, which may be older than the image.
-        talos = min(installed) if len(installed) == 1 else normalize_version(resource.text("talos_version"))
+        talos = (
+            min(image_versions)
+            if len(image_versions) == 1
+            else normalize_version(resource.text("talos_version"))
+        )
         versions = {"talos": talos, "kubernetes": normalize_version(resource.text("kubernetes_version"))}
         config.versions = {key: value for key, value in versions.items() if value}
         if endpoint := sanitize_url(resource.text("cluster_endpoint")):
             config.networks["endpoint"] = endpoint
         config.places = dict.fromkeys((*config.versions, *config.networks), f"{file}: {resource.address}")
         target = _target(config, resource, patches)
-        generated |= dict.fromkeys(target.keys, target.config)
+        generated_configs |= dict.fromkeys(target.keys, target.config)
         yield target
     for resource in resources.find_by_type("talos_machine_configuration_apply"):
-        base = generated.get(resource.text("machine_configuration_input")) or generated.get(resource.key)
+        base = generated_configs.get(resource.text("machine_configuration_input")) or generated_configs.get(
+            resource.key
+        )
         config = base.copy() if base else TalosSettings()
         if address := normalize_address(resource.text("node")):
             config.addresses.setdefault(address, resource.address)
@@ -141,9 +149,9 @@ def _targets(resources: Resources, patches: TalosPatchLoader, file: str) -> Iter
 
 
 def _target(config: TalosSettings, resource: Resource, patches: TalosPatchLoader) -> _Target:
-    listed = resource.values.get("config_patches")
+    patch_texts = resource.values.get("config_patches")
     where = f"{resource.base}.config_patches"
-    for patch in listed if isinstance(listed, list) else ():
+    for patch in patch_texts if isinstance(patch_texts, list) else ():
         if isinstance(patch, str):
             config = patches.apply_text(config, patch, where, 0)
         else:

@@ -21,21 +21,21 @@ _ROW = re.compile(
 def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
     """Return the nodes of every listing in the prose. Later rows replace earlier ones."""
     versions: dict[str, None] = {}
-    parts: dict[str, PartialComponent] = {}
-    for number, row in _rows(prose):
+    machines: dict[str, PartialComponent] = {}
+    for line_number, row in _rows(prose):
         role: Role = "control-plane" if role_of(row["roles"]) == "control-plane" else "worker"
         address = {"address": find_addresses(row["wide"])[0]} if find_addresses(row["wide"]) else {}
-        parts[row["name"]] = PartialComponent(
-            Machine, row["name"], {"role": role, **address}, f"{file}:{number}"
+        machines[row["name"]] = PartialComponent(
+            Machine, row["name"], {"role": role, **address}, f"{file}:{line_number}"
         )
         versions[normalize_version(row["version"])] = None
-    first = next(filter(None, versions), "")
+    first_version = next(filter(None, versions), "")
     version_gap = (
-        f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
+        f"kubernetes: the nodes run {', '.join(versions)}; using {first_version}" if len(versions) > 1 else ""
     )
-    software = {"kubernetes": first} if first else {}
+    software = {"kubernetes": first_version} if first_version else {}
     return PartialSpec(
-        tuple(parts.values()),
+        tuple(machines.values()),
         software,
         places=dict.fromkeys(software, file),
         doubts=(version_gap,) if version_gap else (),
@@ -43,11 +43,11 @@ def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
 
 
 def _rows(prose: str) -> Iterator[tuple[int, re.Match[str]]]:
-    inside = False
-    for number, line in enumerate(prose.split("\n"), 1):
+    in_table = False
+    for line_number, line in enumerate(prose.split("\n"), 1):
         if _HEAD.fullmatch(line):
-            inside = True
-        elif inside and (row := _ROW.fullmatch(line)):
-            yield number, row
+            in_table = True
+        elif in_table and (row := _ROW.fullmatch(line)):
+            yield line_number, row
         else:
-            inside = False
+            in_table = False

@@ -45,66 +45,72 @@ _NON_CLUSTER_HEADING = re.compile(
 def parse_host_lists(prose: str, file: str) -> tuple[PartialComponent, ...]:
     """Return the machines of all lists. Unnamed ones are kept only for roles without a named machine."""
     machines = assume_worker_roles(list(_scan_lists(prose, file)))
-    named_roles = {part.get("role") for part in machines if part.named and part.get("role")}
-    unnamed = [part for part in machines if not part.named]
+    named_roles = {machine.get("role") for machine in machines if machine.named and machine.get("role")}
+    unnamed = [machine for machine in machines if not machine.named]
     if named_roles:
-        unnamed = [part for part in unnamed if part.get("role") not in named_roles]
-    elif all(re.search(r"[a-z]$", part.name) for part in unnamed):
+        unnamed = [machine for machine in unnamed if machine.get("role") not in named_roles]
+    elif all(re.search(r"[a-z]$", machine.name) for machine in unnamed):
         unnamed = []  # "Master node: it runs the API server" explains Kubernetes, and lists no machine
-    return merge_duplicates(part for part in machines if part.named or part in unnamed)
+    return merge_duplicates(machine for machine in machines if machine.named or machine in unnamed)
 
 
 def _scan_lists(prose: str, file: str) -> Iterator[PartialComponent]:
     heading = ""
-    above = [(-1, "")]
-    for number, line in enumerate(prose.split("\n"), 1):
+    parent_items = [(-1, "")]
+    for line_number, line in enumerate(prose.split("\n"), 1):
         item = _ITEM.fullmatch(line) or _HOSTS.fullmatch(line)
         if not item:
             if match := _HEADING.fullmatch(line.strip()):
                 heading = next(filter(None, match.groups()), "")
-                above = [(-1, "")]
+                parent_items = [(-1, "")]
             continue
         indent = len(item["indent"]) if "indent" in item.re.groupindex else 0
         text = _MARKS.sub("", item["text"]).strip()
-        above = [entry for entry in above if entry[0] < indent] or [(-1, "")]
-        context = [entry for _, entry in reversed(above)] + [heading]
-        above.append((indent, text))
+        parent_items = [entry for entry in parent_items if entry[0] < indent] or [(-1, "")]
+        context = [entry for _, entry in reversed(parent_items)] + [heading]
+        parent_items.append((indent, text))
         if not any(_REQUIREMENTS.search(entry) for entry in (text, *context)):
-            yield from _parse_item(text, context, f"{file}:{number}")
+            yield from _parse_item(text, context, f"{file}:{line_number}")
 
 
 def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialComponent]:
-    first = _LEADING_ADDRESS.fullmatch(text)
-    head, rest = _split_item(first[2] if first else text)
-    facts = parse_machine_fields(text)
-    named = _parse_subject(head, addressed="address" in facts)
-    if named is None and _COUNT_PREFIX.match(head):  # "5 servers (3 masters, 2 workers)"
+    address_match = _LEADING_ADDRESS.fullmatch(text)
+    subject, description = _split_item(address_match[2] if address_match else text)
+    machine_fields = parse_machine_fields(text)
+    machine_names = _parse_subject(subject, addressed="address" in machine_fields)
+    if machine_names is None and _COUNT_PREFIX.match(subject):  # "5 servers (3 masters, 2 workers)"
         for entry in filter(
-            None, (_parse_subject(piece.strip(), addressed=False) for piece in _PIECES.split(text))
+            None, (_parse_subject(clause.strip(), addressed=False) for clause in _PIECES.split(text))
         ):
             yield from (
                 PartialComponent(Machine, name, {"role": entry.role}, where, named=False)
                 for name in entry.names
             )
     nearest_context = next((entry for entry in context if entry), "")
-    if named is None or (_NON_CLUSTER_HEADING.search(f"{head} {nearest_context}") and not named.role):
+    if machine_names is None or (
+        _NON_CLUSTER_HEADING.search(f"{subject} {nearest_context}") and not machine_names.role
+    ):
         return
-    roles = (primary_role(entry) for entry in (rest, *(entry for entry in context if entry)))
-    role: Role = named.role or next(filter(None, roles), "")
-    if not role and not facts:
+    roles = (primary_role(entry) for entry in (description, *(entry for entry in context if entry)))
+    role: Role = machine_names.role or next(filter(None, roles), "")
+    if not role and not machine_fields:
         return
-    known = find_addresses(text)
-    if named.several and len(known) > 1:  # "nodes: 10.0.0.7 10.0.0.8"
-        stem = named.names[0].removesuffix("s")
-        for i, address in enumerate(known, 1):
+    addresses = find_addresses(text)
+    if machine_names.several and len(addresses) > 1:  # "nodes: 10.0.0.7 10.0.0.8"
+        stem = machine_names.names[0].removesuffix("s")
+        for i, address in enumerate(addresses, 1):
             fields = {"address": address, **({"role": role} if role else {})}
             yield PartialComponent(Machine, f"{stem}-{i}", fields, where, named=False)
         return
-    if len(named.names) > 1 or len(known) > 1:
-        facts.pop("address", None)
-    for name in named.names:
+    if len(machine_names.names) > 1 or len(addresses) > 1:
+        machine_fields.pop("address", None)
+    for name in machine_names.names:
         yield PartialComponent(
-            Machine, name, {**({"role": role} if role else {}), **facts}, where, named=not named.counted
+            Machine,
+            name,
+            {**({"role": role} if role else {}), **machine_fields},
+            where,
+            named=not machine_names.counted,
         )
 
 
@@ -122,13 +128,21 @@ def _parse_subject(head: str, *, addressed: bool) -> MachineNames | None:
         return None
     if count := _COUNT_PREFIX.match(head):
         count_word = count[0].strip().lower()
-        named = parse_machine_names(f"{_NUMBER_WORDS.get(count_word, count_word)} {head[count.end() :]}")
-        return named if named and named.counted and named.role else None
-    named = parse_machine_names(head)
-    if named:
-        return None if named.counted and not named.role else named
-    plain = parse_unnumbered_name(re.sub(r"^(?:kubernetes|k[38]s)\s+", "", head, flags=re.IGNORECASE))
-    if plain and not _NON_CLUSTER_HEADING.search(head) and (addressed or (plain.role and not plain.several)):
-        return plain if addressed else replace(plain, counted=True)
+        machine_names = parse_machine_names(
+            f"{_NUMBER_WORDS.get(count_word, count_word)} {head[count.end() :]}"
+        )
+        return machine_names if machine_names and machine_names.counted and machine_names.role else None
+    machine_names = parse_machine_names(head)
+    if machine_names:
+        return None if machine_names.counted and not machine_names.role else machine_names
+    unnumbered_name = parse_unnumbered_name(
+        re.sub(r"^(?:kubernetes|k[38]s)\s+", "", head, flags=re.IGNORECASE)
+    )
+    if (
+        unnumbered_name
+        and not _NON_CLUSTER_HEADING.search(head)
+        and (addressed or (unnumbered_name.role and not unnumbered_name.several))
+    ):
+        return unnumbered_name if addressed else replace(unnumbered_name, counted=True)
     word = re.fullmatch(r"[A-Za-z][\w.-]*", head.split(" ")[0]) if addressed or parse_hostname(head) else None
     return MachineNames((parse_hostname(word[0]) or word[0].lower(),), role_of(word[0])) if word else None

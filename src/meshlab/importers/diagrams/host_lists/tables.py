@@ -67,14 +67,18 @@ def parse_host_tables(prose: str, file: str) -> tuple[PartialComponent, ...]:
                 columns["name"] = columns["role"]
             if "name" in columns and (role or columns.keys() & {"role", "address"}):
                 tables.append(assume_worker_roles(list(_rows(lines, i + 1, columns, file, role))))
-    named_tables = [table for table in tables if any(part.named and part.get("role") for part in table)]
+    named_tables = [
+        table for table in tables if any(component.named and component.get("role") for component in table)
+    ]
     selected = [
         table
         for table in tables
-        if table in named_tables or not named_tables or all(part.named for part in table)
+        if table in named_tables or not named_tables or all(component.named for component in table)
     ]
-    parts = [part for table in selected for part in table]
-    return tuple({(part.kind, part.name): part for part in reversed(parts)}.values())[::-1]
+    components = [component for table in selected for component in table]
+    return tuple(
+        {(component.kind, component.name): component for component in reversed(components)}.values()
+    )[::-1]
 
 
 def match_rows_to_diagram(rows: Sequence[PartialComponent], drawn: Sequence[PartialComponent]) -> PartialSpec:
@@ -83,30 +87,30 @@ def match_rows_to_diagram(rows: Sequence[PartialComponent], drawn: Sequence[Part
     An unmatched row becomes a machine if nothing is drawn, or if its role is drawn without names. Otherwise it
     is skipped, because tables often list machines outside the cluster.
     """
-    parts = []
+    components = []
     left_out = []
     rows = [row for row in rows if row.named or not drawn]
-    nameless = {part.get("role") for part in drawn if not part.named}
+    unnamed_roles = {component.get("role") for component in drawn if not component.named}
     for row in rows:
         if row.kind is Site:
-            parts += [] if drawn else [row]
+            components += [] if drawn else [row]
             continue
-        same = next((part for part in drawn if is_same_machine(part, row)), None)
-        if same:
+        matching_machine = next((component for component in drawn if is_same_machine(component, row)), None)
+        if matching_machine:
             values = {key: value for key, value in row.said.items() if key != "site"}
-            parts.append(PartialComponent(Machine, same.name, values, row.where))
+            components.append(PartialComponent(Machine, matching_machine.name, values, row.where))
         elif row.get("role") and not drawn:
-            parts.append(row)
-        elif row.get("role") in nameless:
+            components.append(row)
+        elif row.get("role") in unnamed_roles:
             values = {key: value for key, value in row.said.items() if key != "site"}
-            parts.append(replace(row, said=values))
+            components.append(replace(row, said=values))
         elif row.get("role"):
             left_out.append(f"{row.where}: {row.name} is in a table but not in any diagram")
         elif not drawn:
             left_out.append(f"{row.where}: {row.name} is in a table or list, but its role is unclear")
     etcd = [row for row in rows if not row.get("role") and ETCD_HOST.fullmatch(row.name)]
     gaps = () if drawn or not etcd else (describe_external_etcd([row.name for row in etcd], etcd[0].where),)
-    return PartialSpec(tuple(parts), left_out=tuple(left_out), doubts=gaps)
+    return PartialSpec(tuple(components), left_out=tuple(left_out), doubts=gaps)
 
 
 def is_same_machine(drawn: PartialComponent, row: PartialComponent) -> bool:
@@ -114,11 +118,11 @@ def is_same_machine(drawn: PartialComponent, row: PartialComponent) -> bool:
     if drawn.get("address") and row.get("address"):
         return bool(drawn.get("address") == row.get("address"))
     shorter, longer = sorted((drawn.name.lower(), row.name.lower()), key=len)
-    plain = re.sub(r"[^a-z0-9]", "", shorter)
+    normalized = re.sub(r"[^a-z0-9]", "", shorter)
     return drawn.named and (
         shorter == longer
         or longer.endswith(f"-{shorter}")
-        or (re.sub(r"[^a-z0-9]", "", longer).endswith(plain) and len(plain) > _MAX_AMBIGUOUS_LENGTH)
+        or (re.sub(r"[^a-z0-9]", "", longer).endswith(normalized) and len(normalized) > _MAX_AMBIGUOUS_LENGTH)
     )
 
 
@@ -129,16 +133,20 @@ def _cells(line: str) -> list[str]:
 
 def _heading(lines: Sequence[str]) -> str:
     """Return the heading or caption that ends these lines, if any."""
-    above = next((line.strip() for line in reversed(lines) if line.strip()), "")
-    return above if above.startswith("#") or re.fullmatch(r"\*\*.+\*\*:?|.{1,60}:", above) else ""
+    previous_line = next((line.strip() for line in reversed(lines) if line.strip()), "")
+    return (
+        previous_line
+        if previous_line.startswith("#") or re.fullmatch(r"\*\*.+\*\*:?|.{1,60}:", previous_line)
+        else ""
+    )
 
 
 def _columns(headers: Sequence[str]) -> dict[str, list[int]]:
     """Map each field to its column indexes. Only the first name and role columns count."""
     columns: dict[str, list[int]] = {}
     for i, header in enumerate(headers):
-        plain = re.sub(r"\([^)]*\)|[^a-z0-9 ]", "", header.lower()).strip()
-        key = next((key for key, pattern in _COLUMNS.items() if re.fullmatch(pattern, plain)), "")
+        normalized = re.sub(r"\([^)]*\)|[^a-z0-9 ]", "", header.lower()).strip()
+        key = next((key for key, pattern in _COLUMNS.items() if re.fullmatch(pattern, normalized)), "")
         if key and (key not in columns or key not in ("name", "role")):
             columns.setdefault(key, []).append(i)
     return columns
@@ -170,54 +178,62 @@ def assume_worker_roles(rows: list[PartialComponent]) -> list[PartialComponent]:
 def _rows(
     lines: Sequence[str], begin: int, columns: dict[str, list[int]], file: str, default_role: Role
 ) -> Iterator[PartialComponent]:
-    taken: list[str] = []
+    used_names: list[str] = []
     headers = _cells(lines[begin - 2])
     role_only = columns["name"] == columns.get("role")
-    for number in range(begin, len(lines)):
-        if "|" not in lines[number]:
+    for line_index in range(begin, len(lines)):
+        if "|" not in lines[line_index]:
             return
         cells = [
-            _with_unit(cell, header) for cell, header in zip(_cells(lines[number]), headers, strict=False)
+            _with_unit(cell, header) for cell, header in zip(_cells(lines[line_index]), headers, strict=False)
         ]
-        values = {key: "; ".join(cells[i] for i in at if i < len(cells)) for key, at in columns.items()}
-        named = parse_machine_names(values.get("name", ""))
+        values = {
+            key: "; ".join(cells[i] for i in indexes if i < len(cells)) for key, indexes in columns.items()
+        }
+        machine_names = parse_machine_names(values.get("name", ""))
         word = re.fullmatch(r"[A-Za-z][\w.-]*", values.get("name", ""))
-        if named:
-            names = named.names
+        if machine_names:
+            names = machine_names.names
         elif word:
             names = (parse_hostname(word[0]) or word[0].lower(),)
         else:
             names = ()
-        role = primary_role(values.get("role", "")) or (named.role if named else "") or default_role
+        role = (
+            primary_role(values.get("role", ""))
+            or (machine_names.role if machine_names else "")
+            or default_role
+        )
         if not role and not values.get("role"):
             role = role_of(" ".join(names))  # unlike the desktop "control", whose role is "kubectl client"
         generated = (
-            bool(role) and not named and (role_only or not names or bool(values.get("count", "").strip()))
+            bool(role)
+            and not machine_names
+            and (role_only or not names or bool(values.get("count", "").strip()))
         )
         if generated:
-            names = _generate_names(values, role, taken, role_only=role_only)
-        elif role_only and not named:
+            names = _generate_names(values, role, used_names, role_only=role_only)
+        elif role_only and not machine_names:
             continue
-        taken += names
-        facts = _parse_row_fields(values)
-        site = _site(values.get("place", ""), f"{file}:{number + 1}")
+        used_names += names
+        machine_fields = _parse_row_fields(values)
+        site = _site(values.get("place", ""), f"{file}:{line_index + 1}")
         if disks := _disks([(headers[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]):
-            facts["disks"] = disks
+            machine_fields["disks"] = disks
         if host := slug(values.get("host", "")):
-            facts["host"] = host
+            machine_fields["host"] = host
         if site:
-            facts["site"] = site.name
+            machine_fields["site"] = site.name
             yield site
         if len(names) > 1:
-            facts.pop("address", None)
+            machine_fields.pop("address", None)
         for name in names:
-            fields = {**({"role": role} if role else {}), **facts}
+            fields = {**({"role": role} if role else {}), **machine_fields}
             yield PartialComponent(
                 Machine,
                 name,
                 fields,
-                f"{file}:{number + 1}",
-                named=not generated and not (named and named.counted),
+                f"{file}:{line_index + 1}",
+                named=not generated and not (machine_names and machine_names.counted),
             )
 
 
@@ -233,8 +249,8 @@ def _generate_names(
         if role_only or count
         else slug(values["name"])[:_MAX_NAME_LENGTH].strip("-")
     )
-    free = (name for i in itertools.count(1) if (name := f"{stem}-{i}") not in taken)
-    return tuple(itertools.islice(free, int(count[1]) if count else 1)) if stem else ()
+    unused_names = (name for i in itertools.count(1) if (name := f"{stem}-{i}") not in taken)
+    return tuple(itertools.islice(unused_names, int(count[1]) if count else 1)) if stem else ()
 
 
 def _site(text: str, at: str) -> PartialComponent | None:
@@ -273,13 +289,15 @@ def _disks(cells: Sequence[tuple[str, str]]) -> tuple[Disk, ...]:
     all_disks: list[Disk] = []
     for header, cell in cells:
         medium = re.search(r"nvme|ssd|hdd", header, re.IGNORECASE)
-        typed = re.search(r"nvme|ssd|hdd|disk|\bsd\b|emmc", cell, re.IGNORECASE)
+        cell_names_medium = re.search(r"nvme|ssd|hdd|disk|\bsd\b|emmc", cell, re.IGNORECASE)
         labelled = _SIZE.sub(rf"\g<0> {medium[0] if medium else 'storage'} ", cell)
-        disks = (typed and parse_machine_fields(cell).get("disks")) or parse_machine_fields(labelled).get(
-            "disks", ()
-        )
-        boots = bool(re.match(r"os\b|boot|root|system|install", header, re.IGNORECASE))
+        disks = (cell_names_medium and parse_machine_fields(cell).get("disks")) or parse_machine_fields(
+            labelled
+        ).get("disks", ())
+        is_boot_column = bool(re.match(r"os\b|boot|root|system|install", header, re.IGNORECASE))
         for i, disk in enumerate(disks):
-            system = i == 0 if boots else disk.system and len(cells) == 1 and "data" not in header.lower()
+            system = (
+                i == 0 if is_boot_column else disk.system and len(cells) == 1 and "data" not in header.lower()
+            )
             all_disks.append(replace(disk, name=f"disk{len(all_disks)}", system=system))
     return tuple(all_disks)

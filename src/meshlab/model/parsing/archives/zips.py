@@ -127,17 +127,19 @@ def _scan_local_headers(
             continue
         if name.endswith("/") and not compressed_size and not has_data_descriptor:
             continue
-        inner = source if has_data_descriptor else ByteStream(source.iter_exactly(compressed_size))
-        stream = wrap_stream(ByteStream(ZIP_DECOMPRESSORS[method](inner)))
+        compressed_stream = (
+            source if has_data_descriptor else ByteStream(source.iter_exactly(compressed_size))
+        )
+        stream = wrap_stream(ByteStream(ZIP_DECOMPRESSORS[method](compressed_stream)))
         yield ArchiveMember(name, stream)
         for _ in stream.iter_chunks():
             pass
         if stream.damage:
             return
         if has_data_descriptor:  # 12 to 24 bytes: signature, CRC and two sizes.
-            after = source.peek(28)
-            positions = [after.find(signature) for signature in _HEADER_SIGNATURES]
-            end = min((position for position in positions if position >= 0), default=len(after))
+            lookahead = source.peek(28)
+            positions = [lookahead.find(signature) for signature in _HEADER_SIGNATURES]
+            end = min((position for position in positions if position >= 0), default=len(lookahead))
             source.take(end)
 
 

@@ -45,7 +45,7 @@ _READ_TYPES = {
     "members",
     "nodenames",
 }
-"""Other resources are never opened. Some of them hold keys."""
+"""The resource types that are parsed. Other files are never opened, because some contain keys."""
 _UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _RESOURCE_TYPE = re.compile(rb'\n +type: "?[\w.]+\.(?:talos|sidero)\.dev')
 
@@ -105,14 +105,14 @@ class Bundle:
         return True
 
     def needs(self, file: str) -> bool:
-        """Return whether the content of a claimed file is used."""
-        _, part = self._locate(file)
-        return part in _READ_TYPES or part == "summary"
+        """Return whether the content of a registered file is used."""
+        _, content_type = self._locate(file)
+        return content_type in _READ_TYPES or content_type == "summary"
 
     def add(self, file: str, content: str) -> None:
         """Parse a needed file. Raise `InputError` if it is damaged."""
-        folder, part = self._locate(file)
-        if part == "summary":
+        folder, content_type = self._locate(file)
+        if content_type == "summary":
             version = re.search(r"Tag:\s+v?(\S+)", content.partition("Server:")[2])
             folder.version = version[1] if version else ""
         elif file.endswith(".state"):
@@ -121,12 +121,12 @@ class Bundle:
                 raise InputError.single(file, "is not the state of a Talos service")
             folder.service_states[file] = fields
         else:
-            folder.resources.setdefault(part, []).extend(_parse_resources(content, file))
+            folder.resources.setdefault(content_type, []).extend(_parse_resources(content, file))
 
     def add_error(self, file: str, error: InputError) -> None:
         """Record that a needed file is damaged."""
-        folder, part = self._locate(file)
-        folder.errors[part] = error
+        folder, content_type = self._locate(file)
+        folder.errors[content_type] = error
 
     def add_archive_error(self, archive: str, error: InputError) -> None:
         """Record that an archive ends early. Lists with one file per item may then be incomplete."""
@@ -235,25 +235,25 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
 def _omni_export(folder: _Folder, names: dict[str, str]) -> Export:
     export = Export(folder.path, errors=list(folder.errors.values()))
     machines = folder.get_resources("machinestatuses")
-    connected = {machine.identity: machine.spec("connected") for machine in machines}
+    is_connected_by_id = {machine.identity: machine.spec("connected") for machine in machines}
     for resource in (*machines, *folder.get_resources("clustermachinestatuses")):
         record = resource.record(names.get(resource.identity, ""))
-        if record and record.health.state == "up" and connected.get(resource.identity) is False:
+        if record and record.health.state == "up" and is_connected_by_id.get(resource.identity) is False:
             # The stage is the last one that the machine reported.
             record = _with_status(record, state="unknown", reason="disconnected from Omni")
         if record:
             export.records.append(record)
-    expected = {
+    expected_ids = {
         machine.identity
         for machine in (
             *folder.get_resources("clustermachines"),
             *folder.get_resources("clustermachinestatuses"),
         )
     }
-    if expected - connected.keys() or "machinestatuses" in folder.errors:
+    if expected_ids - is_connected_by_id.keys() or "machinestatuses" in folder.errors:
         detail = f"{folder.path}: the status of some machines is missing"
         export.reads.append(Coverage("OmniMachine", Outcome.FAILED, source=folder.path, detail=detail))
-    elif expected:
+    elif expected_ids:
         export.reads.append(Coverage("OmniMachine", source=folder.path))
     return export
 

@@ -47,25 +47,25 @@ def read_descriptions(content: str, export: Export, offset: int = 0) -> None:
     """Add every description in a text that starts after line `offset`."""
     starts = [match.start() for match in DESCRIPTION_START.finditer(content)]
     records: list[Record] = []
-    unsupported = []
-    clock = JSON_LIMITS.with_env_overrides().start_timer(export.file)
+    unsupported_lines = []
+    timer = JSON_LIMITS.with_env_overrides().start_timer(export.file)
     line = offset + 1
     position = 0
     for start, end in pairwise([*starts, len(content)]):
         line += content.count("\n", position, start)
         position = start
         try:
-            clock.check(line)
+            timer.check(line)
         except InputError as error:
             export.add_error(error, (record.kind for record in records))
             break
-        described = records_from_description(content[start:end], export.file, line)
-        records += described
-        if not described:
-            unsupported.append(line)
-    if unsupported:
-        note = f"unsupported descriptions ({len(unsupported)}); export with `-o json`"
-        export.notes.append(f"{export.file}:{unsupported[0]}: {note}")
+        block_records = records_from_description(content[start:end], export.file, line)
+        records += block_records
+        if not block_records:
+            unsupported_lines.append(line)
+    if unsupported_lines:
+        note = f"unsupported descriptions ({len(unsupported_lines)}); export with `-o json`"
+        export.notes.append(f"{export.file}:{unsupported_lines[0]}: {note}")
     export.add_unlisted(records)
 
 
@@ -78,12 +78,12 @@ def records_from_description(block: str, file: str, line: int = 1) -> list[Recor
     records = [subject]
     heading = ""
     message_column = None
-    for number, row in enumerate(block.split("\n"), line):
+    for line_number, row in enumerate(block.split("\n"), line):
         if row[:1].strip() and heading != "Events":  # Events come last, and their messages can span lines.
             heading = row.partition(":")[0]
         elif heading == "Non-terminated Pods" and (requests := _POD_REQUESTS.match(row)):
             pod = _pod_on_node(requests, subject.name)
-            records.append(kubernetes_record("Pod", pod, file, number, Detail.REQUESTS))
+            records.append(kubernetes_record("Pod", pod, file, line_number, Detail.REQUESTS))
         elif heading == "Events" and row.split()[:2] == ["Type", "Reason"]:
             message_column = row.find("Message")
         elif heading == "Events" and (match := _EVENT.match(row)):
@@ -94,7 +94,7 @@ def records_from_description(block: str, file: str, line: int = 1) -> list[Recor
                 cells.update(SOURCE="", MESSAGE=row[message_column:])
             cells["OBJECT"] = f"{subject.kind}/{subject.name}"
             cells["NAMESPACE"] = subject.namespace or "default"
-            if event := row_record(cells, file, number):
+            if event := row_record(cells, file, line_number):
                 records.append(event)
     return records
 
@@ -130,9 +130,9 @@ def _parse_fields(block: str) -> Row:
     """Split ``Key: value`` lines. Indented lines belong to the key above them."""
     fields: Row = {}
     for entry in re.split(r"\n(?=\S)", block):
-        first, _, rest = entry.partition("\n")
-        key, _, value = first.partition(":")
-        fields.setdefault(key, printed_value(f"{value.strip()}\n{textwrap.dedent(rest)}".strip()))
+        first_line, _, continuation = entry.partition("\n")
+        key, _, value = first_line.partition(":")
+        fields.setdefault(key, printed_value(f"{value.strip()}\n{textwrap.dedent(continuation)}".strip()))
     return fields
 
 
@@ -164,9 +164,12 @@ def _parse_conditions(block: str) -> list[Object]:
     for row in table[2].splitlines():
         cells = split_cells(row, maxsplit=len(names) - 1)
         if len(cells) > 1 and cells[1] in ("True", "False", "Unknown"):
-            named = zip(names, cells, strict=False)
+            named_cells = zip(names, cells, strict=False)
             conditions.append(
-                {name: _convert_timestamp(cell) if name.endswith("Time") else cell for name, cell in named}
+                {
+                    name: _convert_timestamp(cell) if name.endswith("Time") else cell
+                    for name, cell in named_cells
+                }
             )
     return conditions
 

@@ -33,28 +33,30 @@ _SELF_LINK = re.compile(r"/(?:api|apis/[^/]+)/[^/]+(?:/namespaces/(?P<namespace>
 def read_documents(content: str, export: Export, offset: int = 0) -> None:
     """Add the documents of a text that starts after line `offset`. A damaged one does not hide the others."""
     is_json = bool(JSON_START.match(content))
-    unlisted: list[Record] = []
-    clock = JSON_LIMITS.with_env_overrides().start_timer(export.file)
-    for piece in _split_json_documents(content) if is_json else _split_yaml_documents(content):
+    standalone_records: list[Record] = []
+    timer = JSON_LIMITS.with_env_overrides().start_timer(export.file)
+    for document_text in _split_json_documents(content) if is_json else _split_yaml_documents(content):
         try:
-            clock.check(offset + 1)
+            timer.check(offset + 1)
         except InputError as error:
             export.add_error(error, _mentioned_kinds(content))
             break
         try:
             document = (
-                parse_json(piece, export.file, EXPORT_HINT) if is_json else _parse_yaml(piece, export.file)
+                parse_json(document_text, export.file, EXPORT_HINT)
+                if is_json
+                else _parse_yaml(document_text, export.file)
             )
         except InputError as error:
             error = redact_parse_error(error, offset)
-            if is_json or _LIVE_FIELD.search(piece):
-                export.add_error(error, _mentioned_kinds(piece))
+            if is_json or _LIVE_FIELD.search(document_text):
+                export.add_error(error, _mentioned_kinds(document_text))
             else:
                 export.errors.append(error)  # A manifest has no coverage to lose.
         else:
-            unlisted += _read_document(document, piece, export, offset)
-        offset += piece.count("\n")
-    export.add_unlisted(unlisted)
+            standalone_records += _read_document(document, document_text, export, offset)
+        offset += document_text.count("\n")
+    export.add_unlisted(standalone_records)
     export.records.sort(key=lambda record: record.line)
 
 
@@ -110,12 +112,12 @@ def _read_document(document: Any, piece: str, export: Export, offset: int) -> li
         message = "is a dump in the internal layout of an old kubectl, which is not supported"
         export.add_error(InputError.single(export.file, message, "dump again with a current kubectl", line))
     elif kind == "Status":
-        failed = kind_of_resource(as_string(dig(document, "details", "kind")))
+        failed_kind = kind_of_resource(as_string(dig(document, "details", "kind")))
         outcome = Outcome.DENIED if document.get("code") in (401, 403) else Outcome.FAILED
         detail = f"{export.file}:{line}: is an error response of the API server"
         export.notes.append(detail)
-        if failed and not dig(document, "details", "name"):
-            export.reads.append(Coverage(failed, outcome, source=export.file, detail=detail))
+        if failed_kind and not dig(document, "details", "name"):
+            export.reads.append(Coverage(failed_kind, outcome, source=export.file, detail=detail))
     elif kind and (record := _build_record(kind, document, export.file, offset, line)):
         return [record]
     return []
@@ -128,34 +130,36 @@ def _is_list(document: dict[str, Any]) -> bool:
 
 def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int, line: int) -> None:
     file = export.file
-    link = _SELF_LINK.fullmatch(as_string(dig(document, "metadata", "selfLink")))
+    self_link = _SELF_LINK.fullmatch(as_string(dig(document, "metadata", "selfLink")))
     item_kind = as_string(document.get("kind")).removesuffix("List")
-    named_kind = ""
+    fallback_kind = ""
     if "kind" not in document:
-        named_kind = kind_of_resource(link["resource"]) if link else kind_of_file(file)
-    listing = Listing(file, scope=(link["namespace"] or "") if link else None, typed=bool(item_kind))
+        fallback_kind = kind_of_resource(self_link["resource"]) if self_link else kind_of_file(file)
+    listing = Listing(
+        file, scope=(self_link["namespace"] or "") if self_link else None, typed=bool(item_kind)
+    )
     items = as_mappings(document["items"])
-    invalid = items != (document["items"] or [])
+    has_invalid_items = items != (document["items"] or [])
     for item, item_line in zip(items, _item_lines(piece, len(items), offset, line), strict=True):
         if item_kind and "apiVersion" in document:
             item.setdefault("apiVersion", document["apiVersion"])
-        kind = as_string(item.get("kind")) or item_kind or kind_by_shape(item) or named_kind
+        kind = as_string(item.get("kind")) or item_kind or kind_by_shape(item) or fallback_kind
         if _is_list(item):
             _read_list(item, "", export, offset, item_line)
         elif not kind:
-            invalid = True
+            has_invalid_items = True
         elif record := _build_record(kind, item, file, offset, item_line):
             listing.records.append(record)
             listing.kinds.add(record.kind)
     export.records += listing.records
-    if not items and (kind := item_kind or named_kind):
+    if not items and (kind := item_kind or fallback_kind):
         # The API group tells Longhorn's NodeList from the built-in one.
         if example := object_record(kind, {"apiVersion": document.get("apiVersion")}, file):
             listing.kinds.add(example.kind)
     elif not items:
         export.notes.append(f"{file}:{line}: the list is empty and does not state its kind")
 
-    if invalid:
+    if has_invalid_items:
         _fail(export, listing, f"{file}:{line}: the list has items that are not objects of a known kind")
     elif dig(document, "metadata", "continue"):
         _fail(export, listing, f"{file}:{line}: is only one page of a list (it has a continue token)")
@@ -178,16 +182,18 @@ def _fail(export: Export, listing: Listing, detail: str) -> None:
 
 def _add_listing(export: Export, listing: Listing) -> None:
     """Join the typed lists of one namespace of a dump, so that an empty list has the scope of its neighbours."""
-    last = export.listings[-1] if export.listings else Listing(export.file)
-    joined = [*last.records, *listing.records] if last.typed and listing.typed else None
+    previous_listing = export.listings[-1] if export.listings else Listing(export.file)
+    combined_records = (
+        [*previous_listing.records, *listing.records] if previous_listing.typed and listing.typed else None
+    )
     if (
-        joined is not None
-        and last.scope == listing.scope
-        and last.kinds.isdisjoint(listing.kinds)
-        and len({record.namespace for record in joined} - {""}) <= 1
+        combined_records is not None
+        and previous_listing.scope == listing.scope
+        and previous_listing.kinds.isdisjoint(listing.kinds)
+        and len({record.namespace for record in combined_records} - {""}) <= 1
     ):
-        last.kinds |= listing.kinds
-        last.records = joined
+        previous_listing.kinds |= listing.kinds
+        previous_listing.records = combined_records
     else:
         export.listings.append(listing)
 
@@ -195,10 +201,10 @@ def _add_listing(export: Export, listing: Listing) -> None:
 def _item_lines(piece: str, count: int, offset: int, list_line: int) -> list[int]:
     """Return the line of each item of an indented JSON list. In other layouts it is the line of the list."""
     lines = []
-    if first := _JSON_FIRST_ITEM.search(piece):
+    if first_item := _JSON_FIRST_ITEM.search(piece):
         line = offset + 1
         position = 0
-        for opening in re.compile(re.escape(first[1])).finditer(piece, first.start()):
+        for opening in re.compile(re.escape(first_item[1])).finditer(piece, first_item.start()):
             line += piece.count("\n", position, opening.end())
             position = opening.end()
             lines.append(line)

@@ -1,4 +1,8 @@
-"""The content of one file, with the evidence of how complete it is."""
+"""The parsed content of one exported file, such as saved kubectl output.
+
+Besides the objects, an `Export` keeps the lists that they came in. `inference` uses these to decide which kinds
+and namespaces were exported completely.
+"""
 
 from __future__ import annotations
 
@@ -79,8 +83,8 @@ class Export:
 def kind_of_resource(resource: str) -> str:
     """Return the kind of a resource name such as ``pod`` or ``deployments.apps``; empty if it is unknown."""
     name, _, group = resource.lower().partition(".")
-    for kind, known in KUBERNETES_KINDS.items():
-        if name in (known.plural, kind.lower()) and group in ("", "extensions", known.group):
+    for kind, api_resource in KUBERNETES_KINDS.items():
+        if name in (api_resource.plural, kind.lower()) and group in ("", "extensions", api_resource.group):
             return kind
     return ""
 

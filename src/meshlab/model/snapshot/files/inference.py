@@ -1,6 +1,8 @@
-"""Infer what files cover. Most exports do not record the command that wrote them.
+"""Infer the coverage of exported files: the kinds and namespaces for which they list every object.
 
-docs/reference/snapshot.md lists the rules.
+This must be inferred because most exports do not record the command that wrote them. A listing is the output of
+one list command, and a dump is the output of `kubectl cluster-info dump`. docs/reference/snapshot.md lists the
+rules.
 """
 
 from __future__ import annotations
@@ -56,57 +58,64 @@ def infer_coverage(records: Iterable[Record], damaged: Mapping[str, str] | None 
 
 def _without_repeated_events(records: list[Record]) -> list[Record]:
     """Drop an Event that was printed without its name if another file has it under its name."""
-    repeated = set()
+    duplicate_keys = set()
     for record in records:
-        if record.kind == "Event" and (derived := event_name(record.data)) != record.name:
-            repeated.add(("Event", record.namespace, derived))
-    return [record for record in records if record.key not in repeated]
+        if record.kind == "Event" and (derived_name := event_name(record.data)) != record.name:
+            duplicate_keys.add(("Event", record.namespace, derived_name))
+    return [record for record in records if record.key not in duplicate_keys]
 
 
 def _compute_coverage(exports: Sequence[Export], records: Sequence[Record]) -> list[Coverage]:
-    live = [record for record in records if record.live]
+    live_records = [record for record in records if record.live]
     listings = [listing for export in exports for listing in export.listings]
     listings = _with_folder_scopes(
         [listing for listing in listings if listing.kinds & KUBERNETES_KINDS.keys()]
     )
-    inferred = [read for listing in listings for read in _listing_coverage(listing, listings)]
+    inferred_reads = [read for listing in listings for read in _listing_coverage(listing, listings)]
     if not any(export.errors or export.truncated for export in exports):
-        inferred += _complete_dumps(listings)
-    inferred += _all_listed_namespaces(inferred, live)
-    inferred = _without_contradictions(inferred, live)
+        inferred_reads += _complete_dumps(listings)
+    inferred_reads += _all_listed_namespaces(inferred_reads, live_records)
+    inferred_reads = _without_contradictions(inferred_reads, live_records)
 
-    explicit = [read for export in exports for read in export.reads]
-    failed = {(read.kind, read.source) for read in explicit if read.outcome == Outcome.FAILED}
-    reads = explicit + [read for read in inferred if (read.kind, read.source) not in failed]
+    explicit_reads = [read for export in exports for read in export.reads]
+    failed_sources = {(read.kind, read.source) for read in explicit_reads if read.outcome == Outcome.FAILED}
+    reads = explicit_reads + [
+        read for read in inferred_reads if (read.kind, read.source) not in failed_sources
+    ]
     # A saved snapshot can lack a kind that another file supplies.
-    supplied = {(read.kind, read.scope) for read in reads if read.complete}
+    covered_scopes = {(read.kind, read.scope) for read in reads if read.complete}
     reads = [
-        read for read in reads if read.outcome != Outcome.ABSENT or (read.kind, read.scope) not in supplied
+        read
+        for read in reads
+        if read.outcome != Outcome.ABSENT or (read.kind, read.scope) not in covered_scopes
     ]
     return [*dict.fromkeys(reads), *_absent_kinds(reads, records)]
 
 
 def _with_folder_scopes(listings: list[Listing]) -> list[Listing]:
     """Take the namespace from the path: a dump has a folder for each, and a bundle lists only kube-system."""
-    roots = set()
+    dump_roots = set()
     for listing in listings:
         path = PurePath(listing.file)
         if listing.typed and path.stem == "nodes":
-            roots.add(path.parent)
+            dump_roots.add(path.parent)
         elif listing.typed and path.parent.name in _DUMPED_BY_DEFAULT | _collect_namespaces(listing.records):
-            roots.add(path.parent.parent)
-    scoped = []
+            dump_roots.add(path.parent.parent)
+    scoped_listings = []
     for listing in listings:
         path = PurePath(listing.file)
         in_dump = (
-            listing.typed and path.parent.name and path.parent.parent in roots and kind_of_file(listing.file)
+            listing.typed
+            and path.parent.name
+            and path.parent.parent in dump_roots
+            and kind_of_file(listing.file)
         )
         if path.name == BUNDLE_PODS:
             listing = replace(listing, scope="kube-system")
         elif in_dump and _collect_namespaces(listing.records) <= {path.parent.name}:
             listing = replace(listing, scope=path.parent.name)
-        scoped.append(listing)
-    return scoped
+        scoped_listings.append(listing)
+    return scoped_listings
 
 
 def _collect_namespaces(records: Iterable[Record]) -> set[str]:
@@ -114,9 +123,9 @@ def _collect_namespaces(records: Iterable[Record]) -> set[str]:
 
 
 def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator[Coverage]:
-    live = [record for record in listing.records if record.live]
-    manifest_kinds = {record.kind for record in listing.records} - {record.kind for record in live}
-    scopes, detail = _infer_scopes(listing, live, listings)
+    live_records = [record for record in listing.records if record.live]
+    manifest_kinds = {record.kind for record in listing.records} - {record.kind for record in live_records}
+    scopes, detail = _infer_scopes(listing, live_records, listings)
     for kind in sorted((listing.kinds & KUBERNETES_KINDS.keys()) - manifest_kinds):
         if KUBERNETES_KINDS[kind].namespaced:
             yield from (Coverage(kind, Outcome.READ, scope, None, listing.file, detail) for scope in scopes)
@@ -128,8 +137,8 @@ def _infer_scopes(listing: Listing, live: list[Record], listings: Sequence[Listi
     """Return the namespaces that a listing covers, and the assumption behind them."""
     if listing.scope is not None:
         return [listing.scope], ""
-    seen = _collect_namespaces(live)
-    if not seen:
+    seen_namespaces = _collect_namespaces(live)
+    if not seen_namespaces:
         # Either a table without a NAMESPACE column, or empty lists. In a dump, those stand for one namespace.
         if any(record.namespace for record in listing.records) or {"Event", "Pod"} <= listing.kinds:
             return [], ""
@@ -137,31 +146,33 @@ def _infer_scopes(listing: Listing, live: list[Record], listings: Sequence[Listi
             return [], ""
         return [""], ASSUMED_ALL
     if "Pod" in listing.kinds:
-        with_pods = _collect_namespaces(record for record in live if record.kind == "Pod")
-        spans_cluster = "kube-system" in with_pods and not with_pods <= _DUMPED_BY_DEFAULT
+        pod_namespaces = _collect_namespaces(record for record in live if record.kind == "Pod")
+        spans_cluster = "kube-system" in pod_namespaces and not pod_namespaces <= _DUMPED_BY_DEFAULT
     elif listing.has_namespace_column:
         spans_cluster = True
     else:
-        spans_cluster = len(seen) > 1 and not seen <= _DUMPED_BY_DEFAULT
-    return ([""], ASSUMED_ALL) if spans_cluster else (sorted(seen), "")
+        spans_cluster = len(seen_namespaces) > 1 and not seen_namespaces <= _DUMPED_BY_DEFAULT
+    return ([""], ASSUMED_ALL) if spans_cluster else (sorted(seen_namespaces), "")
 
 
 def _complete_dumps(listings: Sequence[Listing]) -> Iterator[Coverage]:
     """Recognise `cluster-info dump --all-namespaces` by the two built-in namespaces that run no workloads."""
     scopes: dict[str, set[str]] = {}
-    unnamed: Counter[tuple[str, str]] = Counter()
+    empty_list_counts: Counter[tuple[str, str]] = Counter()
     files = {}
     for listing in listings:
         if not listing.typed:
             continue
-        seen = {listing.scope} if listing.scope else _collect_namespaces(listing.records)
+        seen_namespaces = {listing.scope} if listing.scope else _collect_namespaces(listing.records)
         for kind in sorted(listing.kinds & KUBERNETES_KINDS.keys()):
-            scopes.setdefault(kind, set()).update(seen)
-            unnamed[kind, listing.file] += not seen
+            scopes.setdefault(kind, set()).update(seen_namespaces)
+            empty_list_counts[kind, listing.file] += not seen_namespaces
             files[kind] = listing.file
-    dumped = _DUMPED_BY_DEFAULT.union(*scopes.values())
-    for kind, seen in scopes.items():
-        if seen >= dumped and (seen >= _WITHOUT_WORKLOADS or unnamed[kind, files[kind]] >= 2):
+    dumped_namespaces = _DUMPED_BY_DEFAULT.union(*scopes.values())
+    for kind, seen_namespaces in scopes.items():
+        if seen_namespaces >= dumped_namespaces and (
+            seen_namespaces >= _WITHOUT_WORKLOADS or empty_list_counts[kind, files[kind]] >= 2
+        ):
             yield Coverage(kind, source=files[kind], detail=ASSUMED_ALL)
 
 
@@ -177,8 +188,8 @@ def _all_listed_namespaces(reads: Sequence[Coverage], live: Sequence[Record]) ->
     detail = "the cluster has no other namespace for workloads"
     return [
         Coverage(kind, source=source, detail=detail)
-        for kind, seen in scopes.items()
-        if "" not in seen and seen >= namespaces - _WITHOUT_WORKLOADS
+        for kind, seen_namespaces in scopes.items()
+        if "" not in seen_namespaces and seen_namespaces >= namespaces - _WITHOUT_WORKLOADS
     ]
 
 
@@ -187,41 +198,41 @@ def _without_contradictions(reads: list[Coverage], live: Sequence[Record]) -> li
     pods = [record for record in live if record.kind == "Pod"]
     nodes = {record.name for record in live if record.kind == "Node"}
     missing_nodes = {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes
-    with_pods = _collect_namespaces(pods)
-    running = (
+    pod_namespaces = _collect_namespaces(pods)
+    ready_controllers = (
         record
         for record in live
         if record.kind in _CONTROLLERS and replica_counts(record.kind, record.data)[0]
     )
-    missing_pods = _collect_namespaces(running) - with_pods
+    namespaces_missing_pods = _collect_namespaces(ready_controllers) - pod_namespaces
     # `kubectl describe nodes` lists the pods of the described nodes only.
-    described = {pod.node for pod in pods if pod.detail == Detail.REQUESTS}
+    described_nodes = {pod.node for pod in pods if pod.detail == Detail.REQUESTS}
     partial_files = set()
-    if (nodes | missing_nodes) - described:
+    if (nodes | missing_nodes) - described_nodes:
         partial_files = {pod.file for pod in pods} - {
             pod.file for pod in pods if pod.detail != Detail.REQUESTS
         }
-    consistent = []
+    consistent_reads = []
     for read in reads:
         if read.kind == "Node" and missing_nodes:
             detail = f"pods run on nodes that the files do not list, such as {min(missing_nodes)}"
-            consistent.append(replace(read, outcome=Outcome.ABSENT, detail=detail))
-        elif read.kind == "Pod" and (read.source in partial_files or read.scope in missing_pods):
+            consistent_reads.append(replace(read, outcome=Outcome.ABSENT, detail=detail))
+        elif read.kind == "Pod" and (read.source in partial_files or read.scope in namespaces_missing_pods):
             continue
-        elif read.kind == "Pod" and missing_pods and not read.scope:
-            consistent += [replace(read, scope=scope, detail="") for scope in sorted(with_pods)]
+        elif read.kind == "Pod" and namespaces_missing_pods and not read.scope:
+            consistent_reads += [replace(read, scope=scope, detail="") for scope in sorted(pod_namespaces)]
         else:
-            consistent.append(read)
-    return consistent
+            consistent_reads.append(read)
+    return consistent_reads
 
 
 def _absent_kinds(reads: Sequence[Coverage], records: Sequence[Record]) -> Iterator[Coverage]:
-    attempted = {read.kind for read in reads}
-    present = {record.kind for record in records}
+    attempted_kinds = {read.kind for read in reads}
+    present_kinds = {record.kind for record in records}
     for kind in (*KUBERNETES_KINDS, *SYSTEM_KINDS):
-        if kind in attempted:
+        if kind in attempted_kinds:
             continue
-        if kind in present:
+        if kind in present_kinds:
             detail = f"the files contain {kind} objects, but no list that is known to be complete"
         else:
             detail = f"the files contain no {kind} objects"

@@ -71,24 +71,24 @@ def parse_objects(content: str, file: str) -> list[Record]:
 def parse_export(content: str, file: str) -> Export:
     """Return the objects of a text with the evidence for their coverage. Damage is recorded, not raised."""
     export = Export(file)
-    clock = JSON_LIMITS.with_env_overrides().start_timer(file)
-    parts = _PROMPT.split(_normalize(content))
+    timer = JSON_LIMITS.with_env_overrides().start_timer(file)
+    outputs_and_commands = _PROMPT.split(_normalize(content))
     offset = -1  # `_normalize` adds a line.
-    for command, output in zip(["", *parts[1::2]], parts[::2], strict=True):
+    for command, output in zip(["", *outputs_and_commands[1::2]], outputs_and_commands[::2], strict=True):
         section = Export(file)
         for error in _ERROR.finditer(output):
             _read_error(error, command, section)
-        for piece in _split_forms(_ERROR.sub("\n", output)):
+        for segment in _split_forms(_ERROR.sub("\n", output)):
             try:
-                clock.check(offset + 1)
+                timer.check(offset + 1)
             except InputError as timeout:
                 export.add_error(timeout, (record.kind for record in export.records))
                 return export
-            if JSON_START.match(piece) or _API_VERSION.search(piece) or _KINDLESS_LIST.search(piece):
-                read_documents(piece, section, offset)
+            if JSON_START.match(segment) or _API_VERSION.search(segment) or _KINDLESS_LIST.search(segment):
+                read_documents(segment, section, offset)
             else:
-                _read_printed(piece, section, offset)
-            offset += piece.count("\n")
+                _read_printed(segment, section, offset)
+            offset += segment.count("\n")
         offset += 1
         export.records += section.records
         export.listings += _apply_command_scope(command, section.listings)
@@ -102,11 +102,11 @@ def parse_export(content: str, file: str) -> Export:
 
 
 def _read_printed(content: str, export: Export, offset: int) -> None:
-    before = len(export.records), len(export.notes), len(export.errors)
+    counts_before = len(export.records), len(export.notes), len(export.errors)
     read_tables(content, export, offset)
     read_descriptions(content, export, offset)
     first_text = re.search(r"^[ \t]*+(?!#|---)\S", content, re.MULTILINE)
-    if first_text and before == (len(export.records), len(export.notes), len(export.errors)):
+    if first_text and counts_before == (len(export.records), len(export.notes), len(export.errors)):
         line = offset + content.count("\n", 0, first_text.start()) + 1
         export.notes.append(f"{export.file}:{line}: no objects found in this output; export with `-o json`")
 
@@ -122,10 +122,10 @@ def _normalize(content: str) -> str:
 def _is_printed(content: str) -> bool:
     start = re.sub(r"\A(?:\s*#.*)*\s*", "", content[:10_000])
     header = TABLE_HEADER.match(start)
-    known = (
+    is_kubectl_table = (
         header and re.search(r"\bAGE\b|CPU\(cores\)|LAST SEEN", header[0]) and re.search(r"  |\t", header[0])
     )
-    return bool(known or DESCRIPTION_START.match(start))
+    return bool(is_kubectl_table or DESCRIPTION_START.match(start))
 
 
 def _split_forms(output: str) -> Iterator[str]:
@@ -136,8 +136,8 @@ def _split_forms(output: str) -> Iterator[str]:
             position = current.start()
             starts.append(position - 4 if output.endswith("\n---", 0, position) else position)
     for start, end in pairwise([*starts, len(output)]):
-        piece = output[start:end]
-        yield piece.replace("---", "", 1) if start and piece.startswith("\n---") else piece
+        segment = output[start:end]
+        yield segment.replace("---", "", 1) if start and segment.startswith("\n---") else segment
 
 
 def _read_error(error: re.Match[str], command: str, export: Export) -> None:

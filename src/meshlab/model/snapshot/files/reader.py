@@ -88,7 +88,7 @@ class _Reader:
         self._bytes_read = 0
 
     def read(self, path: Path) -> None:
-        skipped = []
+        skipped_files = []
         recognized = False
         for member in SnapshotFileWalker(path):
             if member.stream is None:
@@ -99,12 +99,12 @@ class _Reader:
             elif self._read_file(member.name, member.stream, named=member.name == str(path)):
                 recognized = True
             elif member.name.endswith(_DATA_SUFFIXES) and not _NEVER_OBJECTS.search(member.name):
-                skipped.append(member.name)
+                skipped_files.append(member.name)
         if not recognized:
             self._add_error(str(path), InputError.single(path, _UNRECOGNIZED, EXPORT_HINT))
-        elif skipped:
-            more = f" and {len(skipped) - 5} more" if len(skipped) > 5 else ""
-            note = f"skipped files in no known layout: {', '.join(skipped[:5])}{more}"
+        elif skipped_files:
+            suffix = f" and {len(skipped_files) - 5} more" if len(skipped_files) > 5 else ""
+            note = f"skipped files in no known layout: {', '.join(skipped_files[:5])}{suffix}"
             self._exports.append(Export(str(path), notes=[note]))
 
     def _read_file(self, file: str, stream: ByteStream, named: bool) -> bool:
@@ -166,8 +166,8 @@ class _Reader:
     def _take(self, file: str, stream: ByteStream) -> bytes:
         """Return a file's bytes, up to just over the limit. The logs in a dump do not count."""
         data = bytearray()
-        for part in without_logs(stream):
-            data += part
+        for chunk in without_logs(stream):
+            data += chunk
             if len(data) > self._file_limit:
                 break
         self._count(file, len(data))
@@ -192,16 +192,16 @@ class _Reader:
         self._exports.append(export)
 
     def build_snapshot(self, path: str) -> Snapshot:
-        saved = [self._load_saved(folder) for folder in {**self._manifests, **self._saved_records}]
+        saved_exports = [self._load_saved(folder) for folder in {**self._manifests, **self._saved_records}]
         saved_name = _require_single_name({manifest.name for manifest in self._manifests.values()}, path)
         name = _require_single_name(self._bundle.cluster_names, path) or saved_name
         nodes = [record for export in self._exports for record in export.records if record.kind == "Node"]
         exports = [*self._exports, *self._bundle.exports(nodes)]
-        if len(saved) == 1 and not exports:
-            return Snapshot(saved[0].records, saved[0].reads, name, saved[0].notes)
-        if not saved and not any(export.records for export in exports):
+        if len(saved_exports) == 1 and not exports:
+            return Snapshot(saved_exports[0].records, saved_exports[0].reads, name, saved_exports[0].notes)
+        if not saved_exports and not any(export.records for export in exports):
             _require_evidence(exports, path)
-        return snapshot_from_exports([*saved, *exports], name)
+        return snapshot_from_exports([*saved_exports, *exports], name)
 
     def _load_saved(self, folder: str) -> Export:
         manifest = self._manifests.get(folder)
@@ -219,14 +219,14 @@ class _Reader:
 def without_logs(stream: ByteStream) -> Iterator[bytes]:
     """Yield a stream with empty lines in place of the logs in a dump, which can be huge and need not be UTF-8."""
     in_logs = False
-    while part := stream.take(_HEAD):
-        part += stream.take(stream.peek(1024).find(b"\n") + 1)  # Do not split a marker.
-        for piece in _LOG_MARKER.split(part):
-            if _LOG_MARKER.fullmatch(piece):
-                in_logs = b"START" in piece[:12]
-                yield piece
+    while chunk := stream.take(_HEAD):
+        chunk += stream.take(stream.peek(1024).find(b"\n") + 1)  # Do not split a marker.
+        for segment in _LOG_MARKER.split(chunk):
+            if _LOG_MARKER.fullmatch(segment):
+                in_logs = b"START" in segment[:12]
+                yield segment
             else:
-                yield b"\n" * piece.count(b"\n") if in_logs else piece
+                yield b"\n" * segment.count(b"\n") if in_logs else segment
 
 
 def _require_single_name(names: set[str], path: str) -> str:

@@ -42,7 +42,7 @@ _IDENTIFYING_COLUMNS = (
     ("NodeMetrics", {"CPU(CORES)", "CPU(%)"}),
     ("PodMetrics", {"CPU(CORES)"}),
 )
-"""The first match counts."""
+"""The columns that identify the kind of object in a table. The first matching entry wins."""
 _FAILED = re.compile(
     r"Failed|Evicted|OutOf\w+|(?:Init:)?ContainerStatusUnknown|\w*Shutdown|UnexpectedAdmissionError"
 )
@@ -54,8 +54,8 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
     """Add every table of a text that starts after line `offset`."""
     header: ColumnHeader | None = None
     listing = Listing(export.file)
-    clock = JSON_LIMITS.with_env_overrides().start_timer(export.file)
-    for number, line in enumerate(content.replace("\t", "  ").split("\n"), offset + 1):
+    timer = JSON_LIMITS.with_env_overrides().start_timer(export.file)
+    for line_number, line in enumerate(content.replace("\t", "  ").split("\n"), offset + 1):
         if TABLE_HEADER.match(line):
             header = ColumnHeader(line)
             listing = Listing(export.file, has_namespace_column=header.names[0] == "NAMESPACE")
@@ -66,17 +66,17 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
             continue  # `kubectl events` prints all lines of a message.
         elif header and line.strip() and not _HEADING.match(line):
             try:
-                clock.check(number)
-                row = _split_row(line, header, export.file, number)
+                timer.check(line_number)
+                row = _split_row(line, header, export.file, line_number)
             except InputError as error:
                 export.add_error(error, listing.kinds)
                 header = None
                 continue
-            record = row_record(row, export.file, number)
+            record = row_record(row, export.file, line_number)
             if record is None:
                 headings = ", ".join(row)[:100]
                 export.notes.append(
-                    f"{export.file}:{number}: unsupported table ({headings}); export with `-o json`"
+                    f"{export.file}:{line_number}: unsupported table ({headings}); export with `-o json`"
                 )
                 header = None
             elif (
@@ -185,19 +185,19 @@ def _build_node(row: Row) -> Object:
 
 
 def _build_pod(row: Row) -> Object:
-    printed = row.get("STATUS", "")
+    status_text = row.get("STATUS", "")
     restarts = leading_count(row.get("RESTARTS", "")) or 0
     ready, total = _parse_fraction(row.get("READY", ""))
-    status: Object = {"phase": _pod_phase(printed, ready, restarts), "podIP": row.get("IP")}
-    if printed != "Running":
-        status["reason"] = printed
-    if total or printed != "Running":
+    status: Object = {"phase": _pod_phase(status_text, ready, restarts), "podIP": row.get("IP")}
+    if status_text != "Running":
+        status["reason"] = status_text
+    if total or status_text != "Running":
         passed_gates, gates = _parse_fraction(row.get("READINESS GATES", ""))
-        is_ready = printed == "Running" and ready == total and passed_gates == gates
+        is_ready = status_text == "Running" and ready == total and passed_gates == gates
         status["conditions"] = [{"type": "Ready", "status": str(is_ready)}]
         # One unnamed entry stands for all containers, since the row has only their totals.
         status["containerStatuses"] = [{"name": "", "ready": is_ready, "restartCount": restarts}]
-    metadata = {"deletionTimestamp": "unknown"} if printed == "Terminating" else {}
+    metadata = {"deletionTimestamp": "unknown"} if status_text == "Terminating" else {}
     return {"metadata": metadata, "spec": {"nodeName": row.get("NODE")}, "status": status}
 
 

@@ -127,15 +127,17 @@ def _fold_keys(values: Mapping[str, Any]) -> dict[str, Any]:
 def _parse_service(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
     if not isinstance(fields.get("running"), bool):
         return Health("unknown", "no status"), {}
-    unchecked = fields.get("unknown") is True
-    healthy = None if unchecked or "healthy" not in fields else fields["healthy"] is True
+    has_no_health_check = fields.get("unknown") is True
+    healthy = None if has_no_health_check or "healthy" not in fields else fields["healthy"] is True
     if fields["running"]:
         phase = "Running"
-        health = service_health(phase, "?" if unchecked else {True: "OK", False: "Fail", None: ""}[healthy])
+        health = service_health(
+            phase, "?" if has_no_health_check else {True: "OK", False: "Fail", None: ""}[healthy]
+        )
     else:
         # Without a health check, a finished service looks like one between two restarts.
         phase = "Stopped"
-        health = Health("unknown" if unchecked else "down", phase)
+        health = Health("unknown" if has_no_health_check else "down", phase)
     return health._replace(since=updated), {"phase": phase, "healthy": healthy}
 
 
@@ -144,15 +146,18 @@ def _parse_machine(fields: dict[str, Any], updated: float | None) -> tuple[Healt
     if isinstance(stage, int) and 0 <= stage < len(OMNI_STAGES):
         stage = OMNI_STAGES[stage]
     stage = as_string(stage).lower().replace("_", " ") or "unknown"
-    unmet = as_mappings(fields.get("unmetconditions"))
+    unmet_conditions = as_mappings(fields.get("unmetconditions"))
     if fields.get("ready") is False:
-        message = "; ".join(as_string(condition.get("reason")) for condition in unmet)
+        message = "; ".join(as_string(condition.get("reason")) for condition in unmet_conditions)
         health = Health("down", f"{stage}, not ready", message, updated)
     elif fields.get("ready") is True and stage != "unknown":
         health = Health("up" if stage == "running" else "down", stage, since=updated)
     else:
         health = Health("unknown", stage)
-    return health, {"stage": stage, "unmet": [as_string(condition.get("name")) for condition in unmet]}
+    return health, {
+        "stage": stage,
+        "unmet": [as_string(condition.get("name")) for condition in unmet_conditions],
+    }
 
 
 def _parse_omni_machine(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
@@ -167,14 +172,18 @@ def _parse_omni_machine(fields: dict[str, Any], updated: float | None) -> tuple[
 
 
 def _parse_peer(fields: dict[str, Any], updated: float | None) -> tuple[Health, dict[str, Any]]:
-    reported = as_string(fields.get("state"))
+    reported_state = as_string(fields.get("state"))
     handshake = unix_time(fields.get("lasthandshaketime"))
-    age = None
+    handshake_age_s = None
     if updated and handshake and handshake > 0:  # The year 1 means that there was no handshake.
-        age = max(0.0, updated - handshake)
-    state = reported
-    if reported not in ("up", "down"):
+        handshake_age_s = max(0.0, updated - handshake)
+    state = reported_state
+    if reported_state not in ("up", "down"):
         # Talos reports "unknown" for as long as it rotates through the endpoints of an unreachable peer.
-        state = "down" if age is not None and age > PEER_DOWN_S else "unknown"
-    status = {"endpoint": as_string(fields.get("endpoint")), "handshake_age": age, "updated": updated}
-    return Health(state, reported), status
+        state = "down" if handshake_age_s is not None and handshake_age_s > PEER_DOWN_S else "unknown"
+    status = {
+        "endpoint": as_string(fields.get("endpoint")),
+        "handshake_age": handshake_age_s,
+        "updated": updated,
+    }
+    return Health(state, reported_state), status

@@ -21,7 +21,7 @@ AGE_HEADER = b"age-encryption.org/"
 """Talos 1.14 encrypts support bundles with age by default."""
 MAX_FILES = 500_000
 _MAX_LAYERS = 4
-"""Archives and compressions around one file. Some archives contain themselves."""
+"""The most archive and compression layers allowed around one file. Some archives contain themselves."""
 _UNPACKED_SIZE_FACTOR = 64
 """A walk unpacks at most this many times the size limit of one file. Skipping a log in a tar file unpacks it too."""
 
@@ -110,16 +110,18 @@ class SnapshotFileWalker:
     def _walk_archive(self, name: str, members: ArchiveMembers, layers: int) -> ArchiveMembers:
         try:
             for member in members:
-                printable = "".join(letter if letter.isprintable() else "_" for letter in member.name[-1000:])
-                parts = [part for part in printable.split("/") if part not in ("", ".", "..")]
-                inner = "/".join([name, *parts])
+                printable_name = "".join(
+                    letter if letter.isprintable() else "_" for letter in member.name[-1000:]
+                )
+                parts = [part for part in printable_name.split("/") if part not in ("", ".", "..")]
+                member_path = "/".join([name, *parts])
                 if parts and _is_hidden(parts[-1]):
                     self._count_file()
                 elif member.stream is None:
                     self._count_file()
-                    yield ArchiveMember(inner, None, member.skip_reason)
+                    yield ArchiveMember(member_path, None, member.skip_reason)
                 else:
-                    yield from self._unpack(inner, member.stream, layers + 1)
+                    yield from self._unpack(member_path, member.stream, layers + 1)
         except CorruptStreamError as damage:
             yield ArchiveMember(name, None, f"is incomplete: {damage}")
 
@@ -129,20 +131,20 @@ class SnapshotFileWalker:
             raise InputError.single(self._path, f"has more than {MAX_FILES:,} files", "pass a part of it")
 
     def _limit_unpacked_size(self, source: ByteStream) -> ByteStream:
-        def parts() -> Iterator[bytes]:
-            for part in source.iter_chunks():
-                self._unpacked += len(part)
+        def iter_counted_chunks() -> Iterator[bytes]:
+            for chunk in source.iter_chunks():
+                self._unpacked += len(chunk)
                 if self._unpacked > self._limits.size:
                     raise make_limit_error(
                         str(self._path),
                         f"unpacks to more than {format_size_limit(self._limits.size)}",
                         "size",
                     )
-                yield part
+                yield chunk
             if source.damage:
                 raise CorruptStreamError(source.damage)
 
-        return ByteStream(parts())
+        return ByteStream(iter_counted_chunks())
 
 
 def _is_hidden(name: str) -> bool:
