@@ -25,5 +25,7 @@ def with_file(parameters: Parameters, path: str | Path, topology: Topology | Non
     data = read_bytes(path, JSON_LIMITS)
     if Path(path).suffix.lower() not in (".csv", ".tsv", ".txt") or data.lstrip().startswith(b"{"):
         return parameters.with_rows(Calibration.parse(decode_text(data, file), file).rows())
-    known = (Parameters.for_topology(topology) if topology else Parameters.defaults()).with_rows(parameters)
-    return parameters.with_rows(read_csv(decode_table(data, file), file, known.rows).values())
+    known_parameters = (Parameters.for_topology(topology) if topology else Parameters.defaults()).with_rows(
+        parameters
+    )
+    return parameters.with_rows(read_csv(decode_table(data, file), file, known_parameters.rows).values())

@@ -1,4 +1,7 @@
-"""Parameters: one immutable table of named quantities, each a distribution with unit and provenance."""
+"""The immutable table of model parameters, such as boot times and timeouts, that simulations and plans use.
+
+Each parameter is a named distribution with a unit and a source. This module also reads such tables from CSV.
+"""
 
 from __future__ import annotations
 
@@ -77,43 +80,43 @@ class Parameters:
         """
         rows = dict(self.rows)
 
-        def add(kind: str, name: str, quantity: str, value: Distribution, unit: str, source: str) -> None:
+        def add_row(kind: str, name: str, quantity: str, value: Distribution, unit: str, source: str) -> None:
             key = f"{kind}.{name}.{quantity}"
-            general = self.rows.get(f"{kind}.{quantity}")
-            if general is not None:
-                rows.setdefault(key, replace(general, name=key))
+            class_wide_row = self.rows.get(f"{kind}.{quantity}")
+            if class_wide_row is not None:
+                rows.setdefault(key, replace(class_wide_row, name=key))
             else:
                 low = value.quantile(0.05)
                 high = value.quantile(0.95)
                 rows.setdefault(key, Parameter(key, value, unit, low, high, f"[T] {value.source or source}"))
 
         for machine in topology.machines:
-            add("machine", machine.name, "boot", machine.boot, "s", machine.source)
-            add("machine", machine.name, "fsync", machine.fsync, "s", machine.source)
+            add_row("machine", machine.name, "boot", machine.boot, "s", machine.source)
+            add_row("machine", machine.name, "fsync", machine.fsync, "s", machine.source)
         for link in topology.links:
-            add("link", link.name, "latency", link.latency, "s", link.source)
+            add_row("link", link.name, "latency", link.latency, "s", link.source)
         for group in topology.raft_groups:
             for quantity in ("heartbeat", "election", "lease"):
                 value = Distribution.constant(getattr(group, quantity))
-                add("raft", group.name, quantity, value, "s", group.source or "Raft defaults")
+                add_row("raft", group.name, quantity, value, "s", group.source or "Raft defaults")
         return Parameters(rows)
 
     def with_value(
         self, name: str, value: Distribution | float, source: str, unit: str | None = None
     ) -> Parameters:
         """Return a copy with one value and its source replaced. Pass `unit` to add a new parameter."""
-        old = self.rows.get(name)
-        if old is None and unit is None and not self._is_component_parameter(name):
+        previous_row = self.rows.get(name)
+        if previous_row is None and unit is None and not self._is_component_parameter(name):
             self[name]  # Raises UnknownParameter with a suggestion.
         distribution = value if isinstance(value, Distribution) else Distribution.constant(float(value))
         row = Parameter(
             name,
             replace(distribution, source=source),
-            unit or (old.unit if old else "s"),
+            unit or (previous_row.unit if previous_row else "s"),
             distribution.quantile(0.05),
             distribution.quantile(0.95),
             source,
-            old.meaning if old else "",
+            previous_row.meaning if previous_row else "",
         )
         return Parameters({**self.rows, name: row})
 
@@ -203,8 +206,8 @@ def parse_distribution(text: str, source: str = "") -> Distribution:
     """
     kind, *numbers = text.split()
     if _ARGUMENT_COUNTS.get(kind) != len(numbers):
-        known = ", ".join(f"{name} ({count} numbers)" for name, count in _ARGUMENT_COUNTS.items())
-        raise ValueError(f"invalid distribution {text!r}; use one of: {known}")
+        valid_kinds = ", ".join(f"{name} ({count} numbers)" for name, count in _ARGUMENT_COUNTS.items())
+        raise ValueError(f"invalid distribution {text!r}; use one of: {valid_kinds}")
     a, b, c = [*(float(number) for number in numbers), 0.0, 0.0][:3]
     return Distribution(kind, a, b, c, source)  # type: ignore[arg-type]
 
@@ -266,22 +269,22 @@ def _parse_row(
     )
     if known is None:
         return Parameter(name, value, unit, low, high, source, row["meaning"])
-    expected = _get_expected_unit(name, known)
+    expected_unit = _get_expected_unit(name, known)
     scales = {
         "s": {**UNITS["duration"], "seconds": 1.0, "minutes": 60.0, "hours": 3600.0},
         "share": {"%": 0.01},
     }
-    scale = 1.0 if unit.lower() in ("", expected) else scales.get(expected, {}).get(unit.lower())
+    scale = 1.0 if unit.lower() in ("", expected_unit) else scales.get(expected_unit, {}).get(unit.lower())
     if scale is None:
-        raise ValueError(f"the unit of {name} is {expected}, got {unit!r}")
+        raise ValueError(f"the unit of {name} is {expected_unit}, got {unit!r}")
     if min(numbers) < 0 or low > high:
         raise ValueError("values must not be negative, and `low` must not exceed `high`")
     value = value if scale == 1 else value.scaled(scale)
-    return Parameter(name, value, expected, low * scale, high * scale, source, row["meaning"])
+    return Parameter(name, value, expected_unit, low * scale, high * scale, source, row["meaning"])
 
 
 def _get_expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
-    """Return a parameter's unit. Component names are checked only if `known` has rows for a topology."""
+    """Return a parameter's unit. Component names are checked only if the known parameters cover a topology."""
     if name in known:
         return known[name].unit
     kind = name.partition(".")[0]

@@ -1,4 +1,9 @@
-"""Identify the client software, version and mode of a workload, and the table rows that apply to it."""
+"""Find the rows of the growth and requirements tables that apply to a workload.
+
+A client is an implementation of a blockchain node, such as Geth or Reth, and is identified from the container
+image. Its mode (such as ``full``) determines how much data it keeps. A part is a program or data set of a
+workload that has its own rows, such as ``ethereum/consensus`` or ``solana/ledger``.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +23,8 @@ _SCALING_QUANTITIES = ("cores-growth", "memory-growth", "replicas-growth")
 class ClientProgram:
     """One program of a workload: its part (such as ``ethereum/consensus``), client, version and mode.
 
-    ``client`` and ``version`` are empty if the image does not identify them. ``assumed`` is true if the spec
-    gives no mode and the default is used.
+    ``client`` and ``version`` are empty if the image does not identify them. If the spec gives no mode, the
+    client's default is assumed.
     """
 
     part: str
@@ -54,25 +59,31 @@ class RowSelector:
         Each part uses the row that is most specific about client, mode and version. A row for the whole role is
         returned in addition to the rows for its parts.
         """
-        by_part: dict[str, list[WorkloadRowKey]] = {}
+        keys_by_part: dict[str, list[WorkloadRowKey]] = {}
         names = (self.name, self.role or self.name)
         for key, row in table.items():
             if key.quantity != quantity or not key.workload.startswith(names):
                 continue
             if (row.origin or not self.user_rows_only) and key.workload not in self.excluded_parts:
-                by_part.setdefault(key.workload, []).append(key)
+                keys_by_part.setdefault(key.workload, []).append(key)
         named_programs = self.programs if self.name == self.role else ()
         for name, programs in ((self.name, named_programs), (self.role, self.programs)):
             matching_parts = {
-                part: keys for part, keys in by_part.items() if name and f"{part}/".startswith(f"{name}/")
+                part: keys
+                for part, keys in keys_by_part.items()
+                if name and f"{part}/".startswith(f"{name}/")
             }
             best_keys = [
                 _find_most_specific_key(part, keys, programs) for part, keys in matching_parts.items()
             ]
             if any(best_keys):
                 return tuple((key, table[key]) for key in best_keys if key)
-        default = WorkloadRowKey(EVERY_WORKLOAD, quantity)
-        return ((default, table[default]),) if quantity in _SCALING_QUANTITIES and default in table else ()
+        default_key = WorkloadRowKey(EVERY_WORKLOAD, quantity)
+        return (
+            ((default_key, table[default_key]),)
+            if quantity in _SCALING_QUANTITIES and default_key in table
+            else ()
+        )
 
 
 def _find_most_specific_key(
@@ -82,9 +93,9 @@ def _find_most_specific_key(
     if program is None and programs:
         return None  # another workload runs this part
     program = program or ClientProgram(part)
-    applicable = [key for key in keys if _applies_to(key, program)]
+    applicable_keys = [key for key in keys if _applies_to(key, program)]
     return max(
-        applicable,
+        applicable_keys,
         key=lambda key: (bool(key.client), bool(key.mode), _parse_version(key.since)),
         default=None,
     )
@@ -110,8 +121,8 @@ def build_row_selector(workload: Workload, topology: Topology) -> RowSelector:
     """
     if not workload.role:
         # An application that shares its name with bundled rows does not necessarily run that software.
-        bundled = {"etcd", "talos", *(client.part.split("/")[0] for client in load_clients())}
-        return RowSelector(workload.name, user_rows_only=workload.name in bundled)
+        bundled_names = {"etcd", "talos", *(client.part.split("/")[0] for client in load_clients())}
+        return RowSelector(workload.name, user_rows_only=workload.name in bundled_names)
     role_clients = [client for client in load_clients() if client.part.split("/")[0] == workload.role]
     image_client = _identify_client(workload.image, role_clients)
     peers = [peer for peer in topology.workloads if peer.role == workload.role and peer.name != workload.name]
@@ -152,8 +163,8 @@ def _identify_client(image: str, candidates: Iterable[ClientSoftware]) -> Client
 def _split_image_path(image: str) -> list[str]:
     """Return the segments of an image name, without its registry, tag and digest."""
     name = image.split("@")[0]
-    head, _, last = name.rpartition("/")
-    segments = [*head.split("/"), last.split(":")[0]]
+    parent_path, _, last_segment = name.rpartition("/")
+    segments = [*parent_path.split("/"), last_segment.split(":")[0]]
     has_registry = len(segments) > 1 and any(character in segments[0] for character in ".:")
     return [segment.lower() for segment in segments[has_registry:] if segment]
 

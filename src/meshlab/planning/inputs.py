@@ -69,14 +69,21 @@ def with_inputs(
         from meshlab.planning.usage.series import Usage
 
         end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
-        loaded = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
-        measurements, unused = measure(topology, loaded.series, progress)
-        notes = (*loaded.notes, *unused)
-        discovered = isinstance(usage, Usage) and not prometheus  # a cluster may have no metrics at all
-        if not measurements and not discovered:
+        loaded_usage = _read_usage(usage, prometheus, selector, min(end, time.time()), history, progress)
+        measurements, unused_series_notes = measure(topology, loaded_usage.series, progress)
+        notes = (*loaded_usage.notes, *unused_series_notes)
+        is_auto_discovered = (
+            isinstance(usage, Usage) and not prometheus
+        )  # a cluster may have no metrics at all
+        if not measurements and not is_auto_discovered:
             raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
-        merged = {(m.subject, m.resource, m.part, m.claim): m for m in (*inputs.measurements, *measurements)}
-        inputs = replace(inputs, measurements=tuple(merged.values()), notes=(*inputs.notes, *notes))
+        measurements_by_key = {
+            (measurement.subject, measurement.resource, measurement.part, measurement.claim): measurement
+            for measurement in (*inputs.measurements, *measurements)
+        }
+        inputs = replace(
+            inputs, measurements=tuple(measurements_by_key.values()), notes=(*inputs.notes, *notes)
+        )
     elif selector:
         raise InputError.single("selector", "there are no series to select from", "add usage or prometheus")
     return topology if inputs is topology.inputs else replace(topology, inputs=inputs)
@@ -120,9 +127,11 @@ def _read_usage(
     )
     notes = [note for source in sources for note in source.notes]
     if prometheus:
-        queried = query_usage(Prometheus.coerce(prometheus).with_selector(selector), end, history, progress)
-        series += queried.series
-        notes += queried.notes
+        queried_usage = query_usage(
+            Prometheus.coerce(prometheus).with_selector(selector), end, history, progress
+        )
+        series += queried_usage.series
+        notes += queried_usage.notes
     require_one_cluster(series)
     return Usage(tuple(series), tuple(dict.fromkeys(notes)))
 
@@ -137,8 +146,8 @@ def _load_usage_sources(source: Any) -> Iterator[Usage]:
         elif isinstance(item, (str, os.PathLike)):
             if str(item).lower().startswith(("http:", "https:")):  # not quoted: it may contain a password
                 raise InputError.single("usage", "must be a file, not a URL", "use the prometheus option")
-            loaded = read_series(Path(item).expanduser())
-            yield Usage(tuple(from_node_dashboard(loaded.series)), loaded.notes)
+            loaded_usage = read_series(Path(item).expanduser())
+            yield Usage(tuple(from_node_dashboard(loaded_usage.series)), loaded_usage.notes)
         elif hasattr(item, "to_csv"):
             yield Usage(tuple(from_node_dashboard(from_frame(item))))
         else:
@@ -146,8 +155,11 @@ def _load_usage_sources(source: Any) -> Iterator[Usage]:
 
 
 def describe_unused_entries(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
-    """Yield a note for each unknown column of the user's tables, and each row whose origin is not in `used`."""
-    names = [*(component.name for component in topology), *(m.instance_type for m in topology.machines)]
+    """Yield a note for each unknown column and each unused row of the user's tables."""
+    names = [
+        *(component.name for component in topology),
+        *(machine.instance_type for machine in topology.machines),
+    ]
     for table in tables.load_user_tables(topology, kind):
         for column in table.columns:
             if column not in COLUMNS[kind]:
@@ -172,30 +184,39 @@ def describe_unused_inputs(topology: Topology) -> tuple[str, ...]:
     ):
         quantities = {key.quantity for key, row in table.items() if row.origin}
         lookups = [
-            (build_row_selector(w, topology), quantities) for w in topology.all_workloads if quantities
+            (build_row_selector(workload, topology), quantities)
+            for workload in topology.all_workloads
+            if quantities
         ]
         lookups.append((RowSelector("etcd"), quantities & {"size", "growth", "iops", "throughput"}))
         if name == "growth":
-            lookups += [(RowSelector(m.name), quantities & {"size", "growth"}) for m in topology.machines]
+            lookups += [
+                (RowSelector(machine.name), quantities & {"size", "growth"}) for machine in topology.machines
+            ]
         else:
             lookups += [
-                (RowSelector(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}
+                (RowSelector(f"talos/{role}"), quantities)
+                for role in {machine.role for machine in topology.machines}
             ]
-        used = {
+        used_origins = {
             row.origin
-            for selector, wanted in lookups
-            for quantity in wanted
+            for selector, lookup_quantities in lookups
+            for quantity in lookup_quantities
             for _, row in selector.select_rows(table, quantity)
         }
-        notes += describe_unused_entries(topology, name, used)
+        notes += describe_unused_entries(topology, name, used_origins)
     table = tables.load_growth_table(topology)
-    measured = {measurement.subject for measurement in topology.inputs.measurements}
+    measured_components = {measurement.subject for measurement in topology.inputs.measurements}
     for selector in (
-        build_row_selector(w, topology) for w in topology.applications if w.name not in measured
+        build_row_selector(workload, topology)
+        for workload in topology.applications
+        if workload.name not in measured_components
     ):
-        for present, missing in (("growth", "size"), ("size", "growth")):
-            if (rows := selector.select_rows(table, present)) and not selector.select_rows(table, missing):
+        for quantity, paired_quantity in (("growth", "size"), ("size", "growth")):
+            if (rows := selector.select_rows(table, quantity)) and not selector.select_rows(
+                table, paired_quantity
+            ):
                 notes.append(
-                    f"{rows[0][1].origin}: {selector.name} needs a `{missing}` row too for a forecast"
+                    f"{rows[0][1].origin}: {selector.name} needs a `{paired_quantity}` row too for a forecast"
                 )
     return (*notes, *topology.inputs.notes)

@@ -10,12 +10,12 @@ Progress = Callable[[int, int, str], None]
 
 def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) -> Progress:
     """Return a callback that reports to `progress` and calls `tick` `total` times, in proportion to the work done."""
-    ticked = 0
+    tick_count = 0
 
     def report(done: int, count: int, upcoming: str) -> None:
-        nonlocal ticked
-        while ticked < total * done // count:
-            ticked += 1
+        nonlocal tick_count
+        while tick_count < total * done // count:
+            tick_count += 1
             tick()
         if progress is not None:
             progress(done, count, upcoming)

@@ -1,4 +1,8 @@
-"""Resolve the source keys and quality tags stored in specs and data tables to citations."""
+"""Turn the source references in specs and data tables into readable citations.
+
+A reference can contain source keys, such as ``A.etcd quota``, which name documents in ``data/sources.csv``. It
+can also contain quality tags, such as ``[M]`` for a measured value.
+"""
 
 from __future__ import annotations
 
@@ -27,15 +31,15 @@ _ALIASES = {
 
 def describe(text: str, *, urls: bool = False) -> str:
     """Return a stored source as plain text, optionally with the URL of each document."""
-    parts = []
-    for piece in split_source(text):
-        if isinstance(piece, str):
-            parts.append(piece)
-        elif urls and piece.url:
-            parts.append(piece.title + f" <{piece.url}>")
+    texts = []
+    for segment in split_source(text):
+        if isinstance(segment, str):
+            texts.append(segment)
+        elif urls and segment.url:
+            texts.append(segment.title + f" <{segment.url}>")
         else:
-            parts.append(piece.title)
-    return "".join(parts)
+            texts.append(segment.title)
+    return "".join(texts)
 
 
 def split_source(text: str) -> tuple[str | SourceDocument, ...]:
@@ -48,14 +52,14 @@ def split_source(text: str) -> tuple[str | SourceDocument, ...]:
     text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_TAGS[tag[1]]}: {tag[2]})", text)
     documents_by_key = load_source_documents()
     position = 0
-    parts: list[str | SourceDocument] = []
+    segments: list[str | SourceDocument] = []
     for match in _SOURCE_KEY_PATTERN.finditer(text):
         key = match[0] if match[0] in documents_by_key else match[0].split()[0]
         if key in documents_by_key:
-            before = text[position : match.start()]
+            preceding_text = text[position : match.start()]
             position = match.start() + len(key)
             if documents_by_key[key].title.startswith(_ESTIMATE):  # an adjacent tag would repeat the title
-                before = before.removesuffix(f"{_ESTIMATE}: ")
+                preceding_text = preceding_text.removesuffix(f"{_ESTIMATE}: ")
                 position = len(text) - len(text[position:].removeprefix(f" ({_ESTIMATE})"))
-            parts += [before, documents_by_key[key]]
-    return tuple(piece for piece in (*parts, text[position:]) if piece)
+            segments += [preceding_text, documents_by_key[key]]
+    return tuple(segment for segment in (*segments, text[position:]) if segment)

@@ -71,15 +71,17 @@ class GrowthSampler:
     def __call__(self, selector: RowSelector, quantity: str) -> NDArray[np.float64]:
         """Return one value per sample, in bytes, bytes per day, bits per second or relative growth per day."""
         rows = self.select_rows(selector, quantity)
-        related = (
+        related_rows = (
             (*self.select_rows(selector, "size"), *self.select_rows(selector, "growth"))
             if quantity in ("size", "growth")
             else rows
         )
-        cache_key = (tuple(key for key, _ in related), quantity)
+        cache_key = (tuple(key for key, _ in related_rows), quantity)
         if cache_key not in self._totals:
-            first, *rest = (self._sample_at_reference_date(selector, key, row) for key, row in rows)
-            self._totals[cache_key] = sum(rest, start=first)
+            first_samples, *other_samples = (
+                self._sample_at_reference_date(selector, key, row) for key, row in rows
+            )
+            self._totals[cache_key] = sum(other_samples, start=first_samples)
         return self._totals[cache_key]
 
     def sample_daily_growth(self, selector: RowSelector, quantity: str, base: float) -> NDArray[np.float64]:
@@ -87,8 +89,8 @@ class GrowthSampler:
         import numpy as np
 
         rates = (
-            self._draw(k) * (base if row.unit == RELATIVE_GROWTH_UNIT else 1)
-            for k, row in self.select_rows(selector, quantity)
+            self._draw(key) * (base if row.unit == RELATIVE_GROWTH_UNIT else 1)
+            for key, row in self.select_rows(selector, quantity)
         )
         return sum(rates, start=np.zeros(self.count))
 
@@ -99,17 +101,17 @@ class GrowthSampler:
         days = (self.day - row.day).days if row.day else 0
         values = self._draw(key)
         if key.quantity == "growth" and row.unit == RELATIVE_GROWTH_UNIT:
-            sizes = (
-                other
-                for other, _ in self.select_rows(selector, "size")
-                if _get_part_name(key) in ("", _get_part_name(other))
+            size_keys = (
+                related_key
+                for related_key, _ in self.select_rows(selector, "size")
+                if _get_part_name(key) in ("", _get_part_name(related_key))
             )
-            return values * sum(self._draw(other) for other in sizes)
+            return values * sum(self._draw(related_key) for related_key in size_keys)
         if key.quantity != "size" or not days:
             return values
-        for other, rate in self.select_rows(selector, "growth"):
-            if _get_part_name(key) in ("", _get_part_name(other)):
-                values = values + days * self._sample_at_reference_date(selector, other, rate)
+        for related_key, growth_row in self.select_rows(selector, "growth"):
+            if _get_part_name(key) in ("", _get_part_name(related_key)):
+                values = values + days * self._sample_at_reference_date(selector, related_key, growth_row)
         return values.clip(min=0.0)
 
     def _draw(self, key: WorkloadRowKey) -> NDArray[np.float64]:
@@ -134,6 +136,6 @@ def triangular_quantile(p: NDArray[np.float64], low: float, mode: float, high: f
     width = high - low
     if width == 0:
         return np.full_like(p, low)
-    left = p < (mode - low) / width
-    root = np.sqrt(np.where(left, p * (width * (mode - low)), (1 - p) * (width * (high - mode))))
-    return np.where(left, low + root, high - root)
+    is_below_mode = p < (mode - low) / width
+    root = np.sqrt(np.where(is_below_mode, p * (width * (mode - low)), (1 - p) * (width * (high - mode))))
+    return np.where(is_below_mode, low + root, high - root)

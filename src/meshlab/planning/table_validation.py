@@ -148,27 +148,27 @@ def validate_rows(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, 
     InputError
         Cells are invalid or rows repeat; each problem has its line.
     """
-    validated: dict[tuple[str, ...], RangeRow] = {}
+    rows_by_key: dict[tuple[str, ...], RangeRow] = {}
     problems = []
-    rates: dict[str, float] = {}
+    exchange_rates: dict[str, float] = {}
     dayfirst = cells.detect_day_first(row["date"] for row in table.rows)
     for row in sorted(table.rows, key=lambda row: not is_exchange_rate(row["item"])):
         try:
             key, units = _parse_key(row, kind)
-            if user and key in validated:
-                raise ValueError(f"this row repeats {validated[key].origin}")
-            low, mid, high, unit = _parse_amounts(table, row, kind, units, rates)
+            if user and key in rows_by_key:
+                raise ValueError(f"this row repeats {rows_by_key[key].origin}")
+            low, mid, high, unit = _parse_amounts(table, row, kind, units, exchange_rates)
             origin = f"{table.file}:{row.line}" if user else ""
             day = parse_row_date(row["date"], dayfirst) if kind == "growth" else None
-            validated[key] = RangeRow(
+            rows_by_key[key] = RangeRow(
                 low, mid, high, unit, format_row_source(row, Path(origin).name), day, origin
             )
             if is_exchange_rate(row["item"]):
-                rates[key[0]] = mid
+                exchange_rates[key[0]] = mid
         except ValueError as error:
             problems.append(table.problem(row, str(error)))
     raise_problems(problems)
-    return validated
+    return rows_by_key
 
 
 def is_exchange_rate(item: str) -> bool:

@@ -74,20 +74,20 @@ def classify_sources(provenances: Iterable[str]) -> str:
 def load_prices(
     topology: Topology | None = None, live: Mapping[str, RangeRow] | None = None
 ) -> dict[str, RangeRow]:
-    """Return prices by `make_price_key`. The user's rows override `live` rows, which override bundled ones.
+    """Return prices by `make_price_key`. The user's rows override live prices, which override bundled ones.
 
     A user's row without a region applies in every region.
     """
-    merged = {
+    prices = {
         make_price_key(*key): row
         for key, row in get_validated_rows(_load_bundled_table("prices"), "prices", False).items()
     }
-    merged |= live or {}
+    prices |= live or {}
     for table in load_user_tables(topology, "prices"):
         rows = get_validated_rows(table, "prices")
-        merged = {name: row for name, row in merged.items() if (name.split()[0], "") not in rows}
-        merged |= {make_price_key(*key): row for key, row in sorted(rows.items())}
-    return merged
+        prices = {name: row for name, row in prices.items() if (name.split()[0], "") not in rows}
+        prices |= {make_price_key(*key): row for key, row in sorted(rows.items())}
+    return prices
 
 
 def make_price_key(item: str, region: str) -> str:
@@ -131,21 +131,21 @@ def load_user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ..
     """Return the user's tables of one kind, in rising precedence: next to the spec, in the spec, by option."""
     if topology is None:
         return ()
-    stated = getattr(topology.tables, kind)
-    spec = Path(topology.origin)
-    loaded = []
-    if stated and isinstance(stated, str):
-        loaded.append(_load_table(spec.parent / stated, kind))
+    path_or_rows = getattr(topology.tables, kind)
+    spec_path = Path(topology.origin)
+    user_tables = []
+    if path_or_rows and isinstance(path_or_rows, str):
+        user_tables.append(_load_table(spec_path.parent / path_or_rows, kind))
     else:
-        if spec.is_file() and not spec.parent.samefile(data_file(BUNDLED_FILES[kind]).parent):
+        if spec_path.is_file() and not spec_path.parent.samefile(data_file(BUNDLED_FILES[kind]).parent):
             adjacent_paths = (
-                spec.parent / name for name in dict.fromkeys((BUNDLED_FILES[kind], f"{kind}.csv"))
+                spec_path.parent / name for name in dict.fromkeys((BUNDLED_FILES[kind], f"{kind}.csv"))
             )
-            loaded += [_load_table(path, kind) for path in adjacent_paths if path.is_file()]
-        if stated:
-            loaded.append(_build_inline_table(stated, kind, topology.origin))
+            user_tables += [_load_table(path, kind) for path in adjacent_paths if path.is_file()]
+        if path_or_rows:
+            user_tables.append(_build_inline_table(path_or_rows, kind, topology.origin))
     return (
-        *loaded,
+        *user_tables,
         *(table for name, table in topology.inputs.tables if name == kind),
     )
 
@@ -180,18 +180,22 @@ def _merge_tables(
     kind: str, bundled: CsvTable, tables: tuple[CsvTable, ...]
 ) -> Mapping[WorkloadRowKey, RangeRow]:
     """Overlay tables. A row replaces earlier rows for its workload's parts, clients and modes too."""
-    merged = {WorkloadRowKey(*key): row for key, row in get_validated_rows(bundled, kind, False).items()}
+    merged_rows = {WorkloadRowKey(*key): row for key, row in get_validated_rows(bundled, kind, False).items()}
     for table in tables:
         rows = {WorkloadRowKey(*key): row for key, row in get_validated_rows(table, kind).items()}
-        merged = {
-            old: row for old, row in merged.items() if not any(_covers(new, old) for new in rows)
+        merged_rows = {
+            old_key: row
+            for old_key, row in merged_rows.items()
+            if not any(_covers(new_key, old_key) for new_key in rows)
         } | rows
-    return MappingProxyType(merged)
+    return MappingProxyType(merged_rows)
 
 
 def _covers(new: WorkloadRowKey, old: WorkloadRowKey) -> bool:
-    within = f"{old.workload}/".startswith(f"{new.workload}/")
-    return within and all(a in ("", b) for a, b in zip(new[1:], old[1:], strict=True))
+    is_same_workload_or_part = f"{old.workload}/".startswith(f"{new.workload}/")
+    return is_same_workload_or_part and all(
+        new_field in ("", old_field) for new_field, old_field in zip(new[1:], old[1:], strict=True)
+    )
 
 
 @dataclass(frozen=True)
@@ -241,13 +245,13 @@ def _load_range_rows(name: str) -> tuple[tuple[Mapping[str, str], RangeRow], ...
 
 @lru_cache
 def _parse_range_rows(table: CsvTable) -> tuple[tuple[Mapping[str, str], RangeRow], ...]:
-    parsed = []
+    parsed_rows = []
     for row in table.rows:
         try:
             low, mid, high = (
                 cells.parse_number_cell(row[column], table.decimal) for column in ("low", "mid", "high")
             )
-            parsed.append(
+            parsed_rows.append(
                 (
                     row.cells,
                     RangeRow(
@@ -257,7 +261,7 @@ def _parse_range_rows(table: CsvTable) -> tuple[tuple[Mapping[str, str], RangeRo
             )
         except ValueError as error:
             raise InputError([table.problem(row, str(error))]) from None
-    return tuple(parsed)
+    return tuple(parsed_rows)
 
 
 def _load_bundled_table(kind: str) -> CsvTable:

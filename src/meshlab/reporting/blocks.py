@@ -43,7 +43,9 @@ def get_fragments(text: Text) -> tuple[str | Number | Link, ...]:
 
 def to_plain_text(line: Text) -> str:
     """Return text without its links."""
-    return "".join(piece if isinstance(piece, str) else piece.text for piece in get_fragments(line))
+    return "".join(
+        fragment if isinstance(fragment, str) else fragment.text for fragment in get_fragments(line)
+    )
 
 
 @dataclass(frozen=True)
@@ -73,8 +75,13 @@ class Fact:
 
     def excerpts(self, quotes: Mapping[str, str], count: int = 2, width: int = 400) -> dict[str, str]:
         """Return the first cited lines by location, shortened to `width` characters."""
-        cited = [(place, " ".join(quotes[place].split())) for place in self.evidence if place in quotes]
-        return {place: text if len(text) <= width else f"{text[:width]} …" for place, text in cited[:count]}
+        cited_lines = [
+            (location, " ".join(quotes[location].split())) for location in self.evidence if location in quotes
+        ]
+        return {
+            location: text if len(text) <= width else f"{text[:width]} …"
+            for location, text in cited_lines[:count]
+        }
 
 
 @dataclass(frozen=True)
@@ -86,7 +93,7 @@ class Code:
 
     def content(self, quotes: Mapping[str, str]) -> str:
         """Return the text to show."""
-        return self.text or "\n".join(quotes.get(place, "") for place in self.evidence)
+        return self.text or "\n".join(quotes.get(location, "") for location in self.evidence)
 
 
 @dataclass(frozen=True)
@@ -138,7 +145,11 @@ class Section:
 
 @dataclass(frozen=True)
 class Document:
-    """The input of both writers. `cite` resolves a citation, `bases` a number; `quotes` holds the cited lines."""
+    """A complete report, as input to the HTML and Markdown writers.
+
+    `cite` turns a citation (``file:line``) into a link, and `quotes` holds the text of the cited lines. `bases`
+    maps the provenance of each `Number` to the link that explains it.
+    """
 
     title: str
     subtitles: tuple[Text, ...]

@@ -1,4 +1,4 @@
-"""Markdown output. All text is escaped."""
+"""Render a report (a `blocks.Document`) as Markdown. All text is escaped."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _SPECIAL_CHAR_PATTERN = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
 def markdown_report(document: blocks.Document, figures: Mapping[str, str]) -> str:
     """Return a report as Markdown. `figures` holds the image files by name."""
     writer = _MarkdownWriter(document, figures)
-    parts = [f"# {_escape(document.title)}", *map(writer.render_text, document.subtitles)]
+    paragraphs = [f"# {_escape(document.title)}", *map(writer.render_text, document.subtitles)]
     for section in document.sections:
-        parts.append(f"## {_escape(section.title)}")
+        paragraphs.append(f"## {_escape(section.title)}")
         groups = groupby(section.blocks, lambda block: isinstance(block, blocks.Statement | blocks.Fact))
         for is_list, group in groups:
             separator = "\n" if is_list else "\n\n"
-            parts.append(separator.join(filter(None, map(writer.render_block, group))))
-    return "\n\n".join(filter(None, parts)) + "\n"
+            paragraphs.append(separator.join(filter(None, map(writer.render_block, group))))
+    return "\n\n".join(filter(None, paragraphs)) + "\n"
 
 
 def _escape(text: str) -> str:
@@ -73,18 +73,20 @@ class _MarkdownWriter:
         caption = f"*{self.render_text(table.caption)}*"
         if not table.rows:
             return f"{caption} (none)"
-        head, *rows = ([self.render_text(cell) for cell in row] for row in (table.headings, *table.rows))
+        header_row, *rows = (
+            [self.render_text(cell) for cell in row] for row in (table.headings, *table.rows)
+        )
         if any(table.evidence):
-            head.append("evidence")
+            header_row.append("evidence")
             rows = [
-                [*row, self.render_citations(places, "{}")]
-                for row, places in zip(rows, table.evidence, strict=True)
+                [*row, self.render_citations(locations, "{}")]
+                for row, locations in zip(rows, table.evidence, strict=True)
             ]
-        lines = (f"| {' | '.join(row)} |" for row in (head, ["---"] * len(head), *rows))
+        lines = (f"| {' | '.join(row)} |" for row in (header_row, ["---"] * len(header_row), *rows))
         return "\n".join([caption + self.render_citations(table.source), "", *lines])
 
     def render_citations(self, places: Iterable[str], form: str = " ({})") -> str:
-        links = ", ".join(self.render_fragment(self.document.cite(place)) for place in places)
+        links = ", ".join(self.render_fragment(self.document.cite(location)) for location in places)
         return links and form.format(links)
 
     def render_text(self, text: blocks.Text) -> str:

@@ -31,8 +31,8 @@ class AddressRange:
 def iter_address_ranges(topology: Topology) -> Iterator[AddressRange]:
     """Yield the specified ranges. A machine's primary address is included only if its site and zone have no range."""
     networks = topology.networks
-    covered = {site.name for site in topology.sites if site.network}
-    covered |= {zone.name for zone in topology.zones if zone.subnet}
+    locations_with_range = {site.name for site in topology.sites if site.network}
+    locations_with_range |= {zone.name for zone in topology.zones if zone.subnet}
     for site in topology.sites:
         if site.network and is_specified(site, "network"):
             yield AddressRange(
@@ -44,7 +44,7 @@ def iter_address_ranges(topology: Topology) -> Iterator[AddressRange]:
                 _parse_network(zone.subnet), "zone", zone.name, zone.site, f"{zone.subnet} of {zone.name}"
             )
     for machine in topology.machines:
-        primary = (machine.address,) if not {machine.site, machine.zone} & covered else ()
+        primary = (machine.address,) if not {machine.site, machine.zone} & locations_with_range else ()
         for address in filter(None, (*primary, *machine.other_addresses)):
             if is_specified(machine, "address"):
                 description = f"{address} of {machine.name}"

@@ -63,18 +63,18 @@ def _is_multihomed(machine: Machine) -> bool:
 )
 def check_pod_network_size(topology: Topology) -> Iterator[Finding]:
     """Flag a pod CIDR that is too small to give each node a /24 (a /64 for IPv6)."""
-    pods = ipaddress.ip_network(topology.networks.pods)
-    node_prefix = 24 if pods.version == 4 else 64
-    subnet_count = 2 ** max(0, node_prefix - pods.prefixlen)
+    pod_network = ipaddress.ip_network(topology.networks.pods)
+    node_prefix = 24 if pod_network.version == 4 else 64
+    subnet_count = 2 ** max(0, node_prefix - pod_network.prefixlen)
     node_count = len(topology.machines)
     if subnet_count < node_count:
         yield Finding(
             "pods-network-too-small",
             "error",
             tuple(machine.name for machine in topology.machines[subnet_count:]),
-            f"the pod CIDR {pods} has only {subnet_count} /{node_prefix} subnets for {node_count} nodes",
+            f"the pod CIDR {pod_network} has only {subnet_count} /{node_prefix} subnets for {node_count} nodes",
             "Each node needs its own pod subnet. Without one, its CNI has no addresses and it stays NotReady.",
-            f"networks: pods {pods}; {node_count} machines",
+            f"networks: pods {pod_network}; {node_count} machines",
             "Use a larger pod CIDR; it cannot be changed after the cluster is created.",
         )
 
@@ -91,18 +91,19 @@ def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
     """Flag ranges that overlap Docker's default bridge or special-purpose addresses."""
     all_machines = tuple(machine.name for machine in topology.machines)
     for cidr, severity, used_by in RESERVED_RANGES:
-        reserved = ipaddress.ip_network(cidr)
-        overlapping = [
+        reserved_network = ipaddress.ip_network(cidr)
+        overlapping_ranges = [
             address_range
             for address_range in iter_address_ranges(topology)
-            if address_range.network.version == reserved.version and address_range.network.overlaps(reserved)
+            if address_range.network.version == reserved_network.version
+            and address_range.network.overlaps(reserved_network)
         ]
-        if overlapping:
-            description = join_names([address_range.description for address_range in overlapping])
+        if overlapping_ranges:
+            description = join_names([address_range.description for address_range in overlapping_ranges])
             yield Finding(
                 "range-taken-elsewhere",
                 severity,
-                tuple(address_range.owner for address_range in overlapping if address_range.owner)
+                tuple(address_range.owner for address_range in overlapping_ranges if address_range.owner)
                 or all_machines,
                 f"{cidr} is used by {used_by}, and overlaps {description}",
                 "Hosts that use this range locally do not route it, so they cannot reach nodes or APIs in it.",
@@ -122,25 +123,25 @@ def check_reserved_ranges(topology: Topology) -> Iterator[Finding]:
 def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
     """Flag overlapping ranges, of which only one can be routed."""
     all_machines = tuple(machine.name for machine in topology.machines)
-    for a, b in combinations(iter_address_ranges(topology), 2):
-        if not a.overlaps(b) or _may_overlap(a, b):
+    for first_range, second_range in combinations(iter_address_ranges(topology), 2):
+        if not first_range.overlaps(second_range) or _may_overlap(first_range, second_range):
             continue
-        affects_operators = "operators" in (a.kind, b.kind)
+        affects_operators = "operators" in (first_range.kind, second_range.kind)
         yield Finding(
             "ranges-overlap",
             "warning" if affects_operators else "error",
-            tuple(filter(None, (a.owner, b.owner))) or all_machines,
-            f"{b.description} overlaps {a.description}",
+            tuple(filter(None, (first_range.owner, second_range.owner))) or all_machines,
+            f"{second_range.description} overlaps {first_range.description}",
             "Nodes route pod and service addresses inside the cluster. Once a pod or service gets an operator's "
             "address, that operator receives no replies."
             if affects_operators
             else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
             "peer that announces it. Other hosts in the overlapping range become unreachable.",
-            f"{a.description}; {b.description}",
+            f"{first_range.description}; {second_range.description}",
             "Change one of the two ranges"
             + (
                 "; pod and service CIDRs cannot be changed after the cluster is created."
-                if {"pods", "services"} & {a.kind, b.kind}
+                if {"pods", "services"} & {first_range.kind, second_range.kind}
                 else "."
             ),
         )

@@ -159,26 +159,26 @@ def check_vip_across_networks(topology: Topology) -> Iterator[Finding]:
         locations_known = all(
             is_specified(*field) for machine in targets for field in list_location_fields(topology, machine)
         )
-        places = sorted({machine.place for machine in targets}) if locations_known else []
-        subnet = subnets.get(places[0], "") if len(places) == 1 else ""
-        outside = bool(
+        locations = sorted({machine.place for machine in targets}) if locations_known else []
+        subnet = subnets.get(locations[0], "") if len(locations) == 1 else ""
+        is_outside_subnet = bool(
             subnet
             and balancer.address
             and ipaddress.ip_address(balancer.address) not in ipaddress.ip_network(subnet)
         )
         off_subnet = [] if subnet else [m.name for m in targets if _is_off_subnet(balancer.address, m)]
-        if len(places) < 2 and not outside and not off_subnet:
+        if len(locations) < 2 and not is_outside_subnet and not off_subnet:
             continue
-        if len(places) > 1:
+        if len(locations) > 1:
             message = (
-                f"virtual IP {balancer.address or balancer.name} spans {join_names(places)}, "
+                f"virtual IP {balancer.address or balancer.name} spans {join_names(locations)}, "
                 "which share no layer-2 network"
             )
         elif off_subnet:
             message = f"virtual IP {balancer.address} cannot fail over to {join_names(off_subnet)}: different subnet"
         else:
             message = (
-                f"virtual IP {balancer.address} is outside {subnet}, the network of {join_names(places)}"
+                f"virtual IP {balancer.address} is outside {subnet}, the network of {join_names(locations)}"
             )
         yield Finding(
             "vip-across-networks",

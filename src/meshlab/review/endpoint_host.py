@@ -33,8 +33,10 @@ def find_machine_by_host(topology: Topology, text: str) -> Machine | None:
     """Return the machine with this address or host name."""
     host_address = parse_host_address(text)
     for machine in topology.machines:
-        specified = (machine.address, *machine.other_addresses) if is_specified(machine, "address") else ()
-        addresses = [ipaddress.ip_address(text) for text in specified if text]
+        known_addresses = (
+            (machine.address, *machine.other_addresses) if is_specified(machine, "address") else ()
+        )
+        addresses = [ipaddress.ip_address(text) for text in known_addresses if text]
         if host_address in addresses or machine.name.lower() in (
             text.lower(),
             text.lower().partition(".")[0],

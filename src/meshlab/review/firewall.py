@@ -32,8 +32,8 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
         "Scanners find a public API server within minutes, and one authentication bug or leaked kubeconfig "
         "compromises it. Workers can connect through KubeSpan, and operators through Omni or a VPN."
     )
-    public = find_public_rules(topology, 6443)
-    for firewall, rule in public:
+    public_rules = find_public_rules(topology, 6443)
+    for firewall, rule in public_rules:
         yield Finding(
             "api-public",
             "error",
@@ -54,7 +54,7 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
             "no `firewalls` entry lists these machines",
             f"Add the rules to `firewalls`. {TALOS_AWS_GUIDE} opens 6443 to the internet; do not copy that rule.",
         )
-    elif topology.control_plane and not public:
+    elif topology.control_plane and not public_rules:
         rules = [
             f"{firewall.name}: tcp {format_port_range(rule)} from {join_names(rule.sources)}"
             for firewall in topology.get_components(Firewall)
@@ -64,7 +64,11 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
         yield Finding(
             "api-public",
             "info",
-            tuple(dict.fromkeys(w.name for m in topology.control_plane for w in find_firewalls(topology, m))),
+            tuple(
+                dict.fromkeys(
+                    firewall.name for m in topology.control_plane for firewall in find_firewalls(topology, m)
+                )
+            ),
             "checked: the Kubernetes API (TCP 6443) is open only to known ranges",
             reason,
             "firewalls " + ("; ".join(rules) or "allow no traffic on tcp 6443"),
@@ -78,12 +82,12 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
     """Flag etcd ports open to the internet."""
-    exposed = {
+    public_rules = {
         firewall.name: (firewall, rule)
         for port in (2379, 2380)
         for firewall, rule in find_public_rules(topology, port)
     }
-    for firewall, rule in exposed.values():
+    for firewall, rule in public_rules.values():
         yield Finding(
             "etcd-ports-public",
             "error",
@@ -100,13 +104,13 @@ def check_etcd_ports_public(topology: Topology) -> Iterator[Finding]:
 )
 def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
     """Flag workers without a firewall, which expose the kubelet and NodePorts to their whole network."""
-    unprotected = tuple(m.name for m in topology.workers if not find_firewalls(topology, m))
-    if unprotected:
+    unprotected_workers = tuple(m.name for m in topology.workers if not find_firewalls(topology, m))
+    if unprotected_workers:
         yield Finding(
             "no-worker-firewall",
             "warning",
-            unprotected,
-            f"no firewall is specified for {join_names(unprotected)}",
+            unprotected_workers,
+            f"no firewall is specified for {join_names(unprotected_workers)}",
             "The Talos API (50000), the kubelet (10250), unauthenticated VXLAN (4789) and all NodePorts are open to "
             "the whole data centre network.",
             "no `firewalls` entry lists these machines",
@@ -129,29 +133,31 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
     pairs_by_service = {
         service: list(find_blocked_pairs(topology, service)) for service in iter_node_services(topology)
     }
-    blocked = {service: pairs for service, pairs in pairs_by_service.items() if pairs}
-    if not blocked:
+    blocked_pairs = {service: pairs for service, pairs in pairs_by_service.items() if pairs}
+    if not blocked_pairs:
         return
-    targets = {target.name: target for pairs in blocked.values() for _, target in pairs}
+    targets = {target.name: target for pairs in blocked_pairs.values() for _, target in pairs}
     firewalls = dict.fromkeys(
         firewall.name for target in targets.values() for firewall in find_firewalls(topology, target)
     )
-    source, target = next(iter(blocked.values()))[0]
+    source, target = next(iter(blocked_pairs.values()))[0]
     yield Finding(
         "node-ports-closed",
         "error",
         (*firewalls, *targets),
         f"{join_names(list(firewalls))} block node-to-node traffic to "
-        f"{join_names([s.description for s in blocked])}, so {source.name} "
+        f"{join_names([s.description for s in blocked_pairs])}, so {source.name} "
         f"cannot reach {target.name}"
         if len(firewalls) > 1
         else f"{join_names(list(firewalls))} blocks node-to-node traffic "
-        f"to {join_names([s.description for s in blocked])}, so "
+        f"to {join_names([s.description for s in blocked_pairs])}, so "
         f"{source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
         "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
         "overlay: not set; "
-        + "; ".join(f"{s.description}: {len(pairs)} node pairs blocked" for s, pairs in blocked.items()),
+        + "; ".join(
+            f"{s.description}: {len(pairs)} node pairs blocked" for s, pairs in blocked_pairs.items()
+        ),
         "Allow each port from the firewall's own machines, a site or the node CIDR; or use KubeSpan, "
         "which needs only UDP "
         "51820.",
@@ -168,14 +174,16 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
 )
 def check_node_ports_public(topology: Topology) -> Iterator[Finding]:
     """Flag kubelet, trustd and VXLAN ports open to the internet."""
-    exposed: dict[str, dict[str, str]] = {}
+    exposed_by_firewall: dict[str, dict[str, str]] = {}
     for name, protocol, port in INTERNAL_SERVICES:
         for firewall, rule in find_public_rules(topology, port, protocol):
-            exposed.setdefault(firewall.name, {})[name] = (
+            exposed_by_firewall.setdefault(firewall.name, {})[name] = (
                 f"{protocol} {format_port_range(rule)} from {join_names(rule.sources)}"
             )
-    for firewall in (firewall for firewall in topology.get_components(Firewall) if firewall.name in exposed):
-        exposed_services = exposed[firewall.name]
+    for firewall in (
+        firewall for firewall in topology.get_components(Firewall) if firewall.name in exposed_by_firewall
+    ):
+        exposed_services = exposed_by_firewall[firewall.name]
         yield Finding(
             "node-ports-public",
             "error" if "pod VXLAN" in exposed_services else "warning",
@@ -226,7 +234,11 @@ def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
             "no `firewalls` entry lists these machines; a new AWS security group denies all inbound traffic",
             f"Allow UDP {port} from all peer addresses. {TALOS_AWS_GUIDE} incorrectly lists TCP.",
         )
-    firewalls = {w.name: w for m in topology.control_plane for w in find_firewalls(topology, m)}
+    firewalls = {
+        firewall.name: firewall
+        for machine in topology.control_plane
+        for firewall in find_firewalls(topology, machine)
+    }
     for firewall in firewalls.values():
         yield from _check_wireguard_ingress(topology, firewall, port, reason)
 

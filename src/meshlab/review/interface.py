@@ -1,4 +1,7 @@
-"""The types of review rules and their findings."""
+"""The types of design review rules and their findings.
+
+A rule inspects a topology and yields findings. Each finding has a severity, a reason (``why``), evidence and a fix.
+"""
 
 from __future__ import annotations
 
@@ -49,14 +52,14 @@ class Finding:
 
     def on(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
-        assumed = dict.fromkeys(
+        assumed_fields = dict.fromkeys(
             f"{field} of {component.name}"
             for component, field in grounds
             if not is_specified(component, field)
         )
-        if not assumed:
+        if not assumed_fields:
             return self
-        message = f"{self.message}; based on assumed values: {join_names(list(assumed))}"
+        message = f"{self.message}; based on assumed values: {join_names(list(assumed_fields))}"
         return replace(self, severity="info", message=message)
 
     def as_json(self) -> dict[str, Any]:

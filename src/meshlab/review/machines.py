@@ -33,14 +33,14 @@ SOLANA_SYSCTLS = {"net.core.rmem_max": 134217728, "net.core.wmem_max": 134217728
 )
 def check_below_talos_minimum(topology: Topology) -> Iterator[Finding]:
     """Flag machines with less memory or CPU than Talos requires or recommends."""
-    undersized: dict[tuple[str, str, str], list[str]] = defaultdict(list)
+    undersized_machines: dict[tuple[str, str, str], list[str]] = defaultdict(list)
     for machine in topology.machines:
         for level in ("minimum", "recommended"):
             shortfall = _describe_shortfall(machine, level)
             if shortfall:
-                undersized[machine.role, level, shortfall].append(machine.name)
+                undersized_machines[machine.role, level, shortfall].append(machine.name)
                 break
-    for (role, level, shortfall), machines in undersized.items():
+    for (role, level, shortfall), machines in undersized_machines.items():
         role_label = "control-plane node" if role == "control-plane" else "worker"
         level_label = "minimum" if level == "minimum" else "recommendation"
         yield Finding(
@@ -151,12 +151,12 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
         for name in (name for name in workload.machines if name in topology):
             machine = topology.machine(name)
             sysctls = dict(line.replace(" ", "").partition("=")[::2] for line in machine.sysctls)
-            too_low = [
+            required_sysctls = [
                 f"{key}={minimum}"
                 for key, minimum in SOLANA_SYSCTLS.items()
                 if not sysctls.get(key, "0").isdecimal() or int(sysctls.get(key, "0")) < minimum
             ]
-            if not machine.sysctls or not too_low or not is_specified(machine, "sysctls"):
+            if not machine.sysctls or not required_sysctls or not is_specified(machine, "sysctls"):
                 continue
             yield Finding(
                 "solana-sysctls",
@@ -166,7 +166,7 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
                 "The Solana validator exits at startup if the kernel limits on network buffers or "
                 "memory-mapped files are too low.",
                 f"machines {name}: sysctls {', '.join(machine.sysctls)}",
-                f"Set machine.sysctls: {', '.join(too_low)}.",
+                f"Set machine.sysctls: {', '.join(required_sysctls)}.",
             )
 
 
@@ -180,15 +180,17 @@ def check_solana_sysctls(topology: Topology) -> Iterator[Finding]:
 def check_single_time_server(topology: Topology) -> Iterator[Finding]:
     """Flag fewer than two external time servers. The kubelet and etcd wait for time sync."""
     servers = topology.networks.time_servers
-    internal = [machine.name for server in servers if (machine := find_machine_by_host(topology, server))]
-    external_count = len(servers) - len(internal)
+    internal_servers = [
+        machine.name for server in servers if (machine := find_machine_by_host(topology, server))
+    ]
+    external_count = len(servers) - len(internal_servers)
     if not servers or external_count > 1:
         return
     yield Finding(
         "time-server-alone",
         "error" if not external_count else "warning",
-        tuple(internal) or tuple(machine.name for machine in topology.machines),
-        f"the only time servers are the cluster's own machines, {join_names(internal)}"
+        tuple(internal_servers) or tuple(machine.name for machine in topology.machines),
+        f"the only time servers are the cluster's own machines, {join_names(internal_servers)}"
         if not external_count
         else "all machines depend on one time server, "
         f"{next(s for s in servers if not find_machine_by_host(topology, s))}",
@@ -226,12 +228,12 @@ def check_host_overcommitted(topology: Topology) -> Iterator[Finding]:
 @review_rule("node-not-ready", sources=["https://kubernetes.io/docs/reference/node/node-status/"])
 def check_node_not_ready(topology: Topology) -> Iterator[Finding]:
     """Report NotReady nodes, which have already used up some of the design's redundancy."""
-    failed = topology.not_ready
-    if not failed:
+    not_ready = topology.not_ready
+    if not not_ready:
         return
-    statements = [f"{join_truncated(failed, 5)} {'is' if len(failed) == 1 else 'are'} NotReady"]
+    statements = [f"{join_truncated(not_ready, 5)} {'is' if len(not_ready) == 1 else 'are'} NotReady"]
     for group in topology.raft_groups:
-        ready_voters = sum(voter not in failed for voter in group.voters)
+        ready_voters = sum(voter not in not_ready for voter in group.voters)
         if ready_voters < len(group.voters):
             statements.append(
                 f"{group.name} has {ready_voters} of {len(group.voters)} voters on Ready nodes and needs {group.quorum}"
@@ -239,9 +241,9 @@ def check_node_not_ready(topology: Topology) -> Iterator[Finding]:
     yield Finding(
         "node-not-ready",
         "warning",
-        failed,
+        not_ready,
         "; ".join(statements),
         "N+1 results and simulations count a NotReady node as failed, including its votes.",
-        f"`not-ready` of {join_truncated(failed, 5)}",
+        f"`not-ready` of {join_truncated(not_ready, 5)}",
         "Repair or remove each NotReady node. Then import the cluster again, or delete `not-ready` from the spec.",
     )

@@ -1,4 +1,8 @@
-"""Review rules for the cluster's dependence on Omni and the discovery service."""
+"""Review rules for the cluster's dependence on Omni and the discovery service.
+
+Omni is Sidero's management service for Talos. The discovery service lets nodes find their peers in KubeSpan,
+Talos' WireGuard mesh.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Review rules for links between sites, KubeSpan and the pod network."""
+"""Review rules for links between sites, the pod network and the overlay (KubeSpan, Talos' WireGuard mesh)."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
     )
     if not all(is_specified(component, "cni") for component in topology):
         mtu_origin += " (assuming the default Talos CNI)"
-    unfixed = f"Talos issue 13457, not fixed in {topology.versions.talos}"
+    known_issue_note = f"Talos issue 13457, not fixed in {topology.versions.talos}"
     evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {mtu_origin}; VXLAN adds {VXLAN_OVERHEAD_BYTES}"
     reason = (
         "Pod traffic between sites is encapsulated in both VXLAN and WireGuard. Oversized packets are fragmented or "
@@ -132,7 +132,8 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
             (overlay.name,),
             f"the pod MTU is {pod_mtu}, but only {max_mtu} bytes fit the KubeSpan tunnel after VXLAN overhead",
             reason,
-            evidence + ("" if configured_mtu or topology.versions.cni != "flannel" else f"; {unfixed}"),
+            evidence
+            + ("" if configured_mtu or topology.versions.cni != "flannel" else f"; {known_issue_note}"),
             f"Set networks.pod-mtu and the CNI's MTU to {max_mtu} (flannel: net-conf Backend MTU).",
         ).on((overlay, "overlay"))
     else:
@@ -164,12 +165,16 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
     if topology.overlay is None:
         return
     behind_nat = [m for m in topology.machines if m.nat]
-    confirmed = [
+    confirmed_behind_nat = [
         m
         for m in behind_nat
         if all(is_specified(*field) for field in ((m, "nat"), *list_location_fields(topology, m)))
     ]
-    nat_pairs = [(a, b) for a, b in combinations(confirmed, 2) if a.site != b.site]
+    nat_pairs = [
+        (source, target)
+        for source, target in combinations(confirmed_behind_nat, 2)
+        if source.site != target.site
+    ]
     reason = (
         "KubeSpan has no hole punching or relay: one peer of each pair must accept inbound UDP 51820 (Talos issues "
         "12897, 9038). Otherwise they cannot connect, although discovery lists both."
@@ -183,35 +188,38 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
             f"{len(nat_pairs)} node pairs in {join_names(sites)} cannot connect because both ends are behind NAT",
             reason,
             "nat: true on both, in different sites: "
-            + "; ".join(f"{a.name} - {b.name}" for a, b in nat_pairs[:4]),
+            + "; ".join(f"{source.name} - {target.name}" for source, target in nat_pairs[:4]),
             "Forward UDP 51820 to the machines of one site and announce the public address "
             "(KubeSpanEndpointsConfig extraAnnouncedEndpoints), or give them public addresses.",
         )
         return
     unreachable_pairs = [
-        (a, b)
-        for a in confirmed
-        for b in topology.machines
-        if b.site != a.site and not b.nat and not b.public_address and _is_cloud(topology, b)
+        (source, target)
+        for source in confirmed_behind_nat
+        for target in topology.machines
+        if target.site != source.site
+        and not target.nat
+        and not target.public_address
+        and _is_cloud(topology, target)
     ]
     if unreachable_pairs:
         yield Finding(
             "nat-peers-cannot-meet",
             "warning",
             tuple(sorted({m.name for pair in unreachable_pairs for m in pair})),
-            f"nodes behind NAT in {join_names(sorted({a.site for a, _ in unreachable_pairs}))} cannot reach "
-            f"{join_names(sorted({b.name for _, b in unreachable_pairs}))}: no public address",
+            f"nodes behind NAT in {join_names(sorted({source.site for source, _ in unreachable_pairs}))} cannot reach "
+            f"{join_names(sorted({target.name for _, target in unreachable_pairs}))}: no public address",
             reason,
             "nat: true on one side, no public-address on the other",
             "Set public-address: true and open UDP 51820, or connect the sites with a private link.",
         )
     elif any(not is_specified(m, "nat") for m in topology.machines):
-        unknown = tuple(m.name for m in topology.machines if not is_specified(m, "nat"))
+        unknown_nodes = tuple(m.name for m in topology.machines if not is_specified(m, "nat"))
         yield Finding(
             "nat-peers-cannot-meet",
             "warning",
-            unknown,
-            f"the design does not specify whether other sites can reach {join_names(unknown)} on UDP 51820",
+            unknown_nodes,
+            f"the design does not specify whether other sites can reach {join_names(unknown_nodes)} on UDP 51820",
             reason,
             "`nat` is assumed: the imported files do not specify it",
             "Check whether the site is behind NAT and set `nat`. If it is, nodes in other sites need public addresses.",
@@ -293,9 +301,9 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
     """Flag pairs of sites whose machines cannot reach each other without an overlay."""
     if topology.overlay is not None:
         return
-    for a, b in combinations(topology.sites, 2):
-        machines_a = [machine for machine in topology.machines if machine.site == a.name]
-        machines_b = [machine for machine in topology.machines if machine.site == b.name]
+    for site_a, site_b in combinations(topology.sites, 2):
+        machines_a = [machine for machine in topology.machines if machine.site == site_a.name]
+        machines_b = [machine for machine in topology.machines if machine.site == site_b.name]
         if all(
             can_connect_directly(topology, source, target) for source in machines_a for target in machines_b
         ):
@@ -307,8 +315,8 @@ def check_site_connectivity(topology: Topology) -> Iterator[Finding]:
         yield Finding(
             "sites-cannot-meet",
             "error" if behind_nat else "warning",
-            (a.name, b.name, *(machine.name for machine in unreachable)),
-            f"{a.name} and {b.name} cannot form one cluster: without an overlay, the other site cannot reach "
+            (site_a.name, site_b.name, *(machine.name for machine in unreachable)),
+            f"{site_a.name} and {site_b.name} cannot form one cluster: without an overlay, the other site cannot reach "
             f"{join_names([machine.name for machine in unreachable])}",
             "API server, kubelet and pod traffic needs every node to reach every other node. Private addresses are "
             "not routed between sites" + (", and NAT blocks inbound connections." if behind_nat else "."),

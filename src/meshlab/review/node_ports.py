@@ -1,4 +1,4 @@
-"""The ports that nodes use to reach each other, and whether firewalls allow them."""
+"""The ports that nodes use to reach each other (not Kubernetes NodePorts), and whether firewalls allow them."""
 
 from __future__ import annotations
 

@@ -69,20 +69,20 @@ def check_control_plane_without_vote(topology: Topology) -> Iterator[Finding]:
     groups = find_etcd_groups(topology)
     voters = {voter for group in groups for voter in group.voters}
     control_plane = tuple(machine.name for machine in topology.control_plane)
-    unlisted = [name for name in control_plane if name not in voters]
-    if not unlisted or len(groups) != 1 or not is_specified(groups[0], "voters"):
+    unlisted_nodes = [name for name in control_plane if name not in voters]
+    if not unlisted_nodes or len(groups) != 1 or not is_specified(groups[0], "voters"):
         return
     (group,) = groups
     yield Finding(
         "control-plane-without-vote",
         "warning",
-        (group.name, *unlisted),
-        f"{join_names(unlisted)} will also join {group.name}, "
+        (group.name, *unlisted_nodes),
+        f"{join_names(unlisted_nodes)} will also join {group.name}, "
         f"giving it {len(control_plane)} voters, not {len(group.voters)}",
         f"Talos makes every control-plane node an etcd voter. With {len(control_plane)} voters, quorum is "
         f"{len(control_plane) // 2 + 1}, so results computed from the listed voters are wrong.",
         f"raft-groups {group.name}: voters {join_names(group.voters)}; "
-        f"machines {join_names(unlisted)}: role control-plane",
+        f"machines {join_names(unlisted_nodes)}: role control-plane",
         "List all control-plane nodes in etcd's `voters`, or make the unlisted nodes workers.",
     )
 
@@ -122,8 +122,8 @@ def check_etcd_over_slow_link(topology: Topology) -> Iterator[Finding]:
     """Flag a heartbeat below one round trip, or an election timeout below ten (etcd tuning guide)."""
     for group in topology.raft_groups:
         slow_links = []
-        for a, b in combinations([v for v in group.voters if v in topology], 2):
-            link = topology.link_between(a, b)
+        for first_voter, second_voter in combinations([v for v in group.voters if v in topology], 2):
+            link = topology.link_between(first_voter, second_voter)
             if link is not None:
                 round_trip = 2 * link.latency.quantile(0.99)
                 if group.election < 10 * round_trip or group.heartbeat < round_trip:
@@ -203,10 +203,10 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
         critical_sites = sorted(site for site, count in sites.items() if count > group.tolerance)
         if not critical_sites:
             continue
-        by_size = sorted(sites.items(), key=lambda item: (-item[1], item[0]))
-        (largest_site, largest_count), *others = by_size
+        sites_by_size = sorted(sites.items(), key=lambda item: (-item[1], item[0]))
+        (largest_site, largest_count), *other_sites = sites_by_size
         spread = join_names(
-            [f"{largest_count} are in {largest_site}", *(f"{count} in {site}" for site, count in others)]
+            [f"{largest_count} are in {largest_site}", *(f"{count} in {site}" for site, count in other_sites)]
         )
         yield Finding(
             "quorum-in-one-site",
@@ -221,9 +221,9 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
         ).on(
             *(
                 field
-                for m in voters
-                if m.site in critical_sites
-                for field in list_location_fields(topology, m)
+                for machine in voters
+                if machine.site in critical_sites
+                for field in list_location_fields(topology, machine)
             )
         )
 
@@ -251,9 +251,9 @@ def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
                 ).on(
                     *(
                         field
-                        for m in voters
-                        if m.place == place
-                        for field in list_location_fields(topology, m)
+                        for machine in voters
+                        if machine.place == place
+                        for field in list_location_fields(topology, machine)
                     )
                 )
 
@@ -263,21 +263,21 @@ def check_shared_fate_vault_etcd(topology: Topology) -> Iterator[Finding]:
     """Flag Vault and etcd voters on the same machines, where they fail together and compete for resources."""
     for etcd in find_etcd_groups(topology):
         for vault in (g for g in topology.raft_groups if g.engine == "hashicorp"):
-            shared = [v for v in etcd.voters if v in vault.voters]
-            if not shared:
+            shared_voters = [v for v in etcd.voters if v in vault.voters]
+            if not shared_voters:
                 continue
-            shares_quorum = len(shared) >= vault.quorum and len(shared) >= etcd.quorum
-            machines = [topology.machine(v) for v in shared if v in topology]
+            shares_quorum = len(shared_voters) >= vault.quorum and len(shared_voters) >= etcd.quorum
+            machines = [topology.machine(v) for v in shared_voters if v in topology]
             single_disk = [m.name for m in machines if len(m.disks) == 1 and is_specified(m, "disks")]
             yield Finding(
                 "shared-fate-vault-etcd",
                 "warning",
-                (etcd.name, vault.name, *shared),
-                f"{vault.name} and {etcd.name} share {len(shared)} machines, {join_names(shared)}"
+                (etcd.name, vault.name, *shared_voters),
+                f"{vault.name} and {etcd.name} share {len(shared_voters)} machines, {join_names(shared_voters)}"
                 + (", so they lose quorum together" if shares_quorum else ""),
                 "Vault and the control plane fail together, when each is needed to repair the other. Every "
                 "control-plane reboot takes a voter from both groups. On a shared disk, their fsyncs delay each other.",
-                f"raft-groups {etcd.name} and {vault.name}: voters {join_names(shared)}"
+                f"raft-groups {etcd.name} and {vault.name}: voters {join_names(shared_voters)}"
                 + (f"; one disk each on {join_names(single_disk)}" if single_disk else ""),
                 "Reboot one node at a time and wait until both Raft groups are healthy. Give "
                 f"{vault.name} its own disk or three "

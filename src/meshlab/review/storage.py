@@ -31,15 +31,17 @@ def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
             continue
         for name in (m for m in workload.machines if m in topology):
             machine = topology.machine(name)
-            unrated = [d.name for d in find_data_disks(machine) if d.medium != "gp3" and not d.endurance]
-            if unrated or not is_specified(machine, "disks"):
+            unrated_disks = [
+                d.name for d in find_data_disks(machine) if d.medium != "gp3" and not d.endurance
+            ]
+            if unrated_disks or not is_specified(machine, "disks"):
                 yield Finding(
                     "disk-endurance-unknown",
                     "warning",
                     (workload.name, name),
                     f"disk write endurance is not specified for {name}, where {workload.name} writes continuously",
                     "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
-                    f"machines {name}: disks {join_names(unrated) or 'are assumed'}: endurance",
+                    f"machines {name}: disks {join_names(unrated_disks) or 'are assumed'}: endurance",
                     "Set the disk's `endurance` to the terabytes written (TBW) in its data sheet, "
                     "and monitor the NVMe wear level.",
                 )
@@ -84,26 +86,26 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
     for workload in topology.workloads:
         if workload.storage and is_specified(workload, "storage"):
             continue
-        assumed = f"; {humanize_bytes(workload.storage)} was assumed" if workload.storage else ""
+        assumption_note = f"; {humanize_bytes(workload.storage)} was assumed" if workload.storage else ""
         yield Finding(
             "volume-size-unstated",
-            "info" if assumed else "warning",
+            "info" if assumption_note else "warning",
             (workload.name,),
-            f"the data volume of {workload.name} has no stated size{assumed}",
+            f"the data volume of {workload.name} has no stated size{assumption_note}",
             "A bring-up needs the size, and capacity checks cannot tell whether the data fits.",
             f"workloads {workload.name}: storage",
             "Set `storage` on the workload.",
         )
     regions = {site.name for site in topology.sites if site.place == "aws-region"}
     instances = (machine for machine in topology.machines if machine.site in regions)
-    if unsized := tuple(
+    if unsized_instances := tuple(
         instance.name for instance in instances if not any(disk.system for disk in instance.disks)
     ):
         yield Finding(
             "volume-size-unstated",
             "info",
-            unsized,
-            f"no root volume size is stated for {join_truncated(unsized)}",
+            unsized_instances,
+            f"no root volume size is stated for {join_truncated(unsized_instances)}",
             "A bring-up on AWS needs the size, and cost estimates omit these volumes.",
             "machines: disks",
             "List a disk with `system: true` and its `size` for each instance.",
@@ -192,12 +194,12 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
         if not group.quota:
             continue
         machines = [topology.machine(name) for name in group.voters if name in topology]
-        undersized = [
+        undersized_machines = [
             m.name for m in machines if m.disks and group.quota > max(disk.size for disk in m.disks)
         ]
         defrag_time = f"{group.quota / GIB * DEFRAG_S_PER_GIB:.0f} s"
         severity: Severity
-        if undersized:
+        if undersized_machines:
             severity = "error"
             message = f"the {group.name} quota of {humanize_bytes(group.quota)} exceeds the disk size"
         elif group.quota > MAX_ETCD_QUOTA_BYTES:
@@ -214,7 +216,7 @@ def check_etcd_quota(topology: Topology) -> Iterator[Finding]:
         yield Finding(
             "etcd-quota",
             severity,
-            (group.name, *undersized),
+            (group.name, *undersized_machines),
             message,
             "At the quota, etcd rejects writes until you compact, defragment and disarm the alarm. Only "
             f"defragmentation frees space, and it blocks the member for about {defrag_time} with a full database.",
@@ -238,14 +240,14 @@ def check_etcd_shared_disk(topology: Topology) -> Iterator[Finding]:
     for group in find_etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):
             machine = topology.machine(voter)
-            colocated = [name for name, machines in writers if voter in machines]
-            if not colocated or len(machine.disks) != 1 or not is_specified(machine, "disks"):
+            colocated_writers = [name for name, machines in writers if voter in machines]
+            if not colocated_writers or len(machine.disks) != 1 or not is_specified(machine, "disks"):
                 continue
             yield Finding(
                 "etcd-shares-its-disk",
                 "warning",
-                (group.name, voter, *colocated),
-                f"etcd shares disk {machine.disks[0].name} on {voter} with {join_names(colocated)}",
+                (group.name, voter, *colocated_writers),
+                f"etcd shares disk {machine.disks[0].name} on {voter} with {join_names(colocated_writers)}",
                 "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
                 f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
                 "Move these workloads to a separate disk or a worker, so that no pod writes to etcd's disk.",
@@ -290,9 +292,9 @@ def check_grace_period(topology: Topology) -> Iterator[Finding]:
 def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
     """Flag single replicas on local volumes, which cannot be rescheduled while their node is down."""
     for workload in topology.all_workloads:
-        local = any(claim.type == "local" for claim in workload.claims)
+        has_local_volume = any(claim.type == "local" for claim in workload.claims)
         if (
-            not local
+            not has_local_volume
             or len(workload.bound) != 1
             or workload.role == "vault"
             or workload.controller in ("daemonset", "job")

@@ -140,10 +140,10 @@ def check_vault_voter_placement(topology: Topology) -> Iterator[Finding]:
     for group in (g for g in topology.raft_groups if g.engine == "hashicorp"):
         pods = [w for w in topology.workloads if w.role == "vault" and w.group == group.name]
         machines = sorted({name for workload in pods for name in workload.machines})
-        assumed = not is_specified(group, "voters") or not all(
+        is_assumed = not is_specified(group, "voters") or not all(
             is_specified(workload, "machines") for workload in pods
         )
-        if not pods or assumed or set(machines) == set(group.voters):
+        if not pods or is_assumed or set(machines) == set(group.voters):
             continue
         yield Finding(
             "vault-voters-elsewhere",

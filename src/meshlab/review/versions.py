@@ -79,14 +79,14 @@ def check_image_not_published(topology: Topology) -> Iterator[Finding]:
 )
 def check_etcd_too_old(topology: Topology) -> Iterator[Finding]:
     """Flag a pinned etcd version that Kubernetes or Talos no longer supports."""
-    pinned = parse_version(topology.versions.etcd)
+    pinned_version = parse_version(topology.versions.etcd)
     talos = parse_version(topology.versions.talos)
     rows = [
         row
         for row in load_compatibility_ranges()
-        if row.dependency == "etcd" and row.version <= talos and not row.includes(pinned)
+        if row.dependency == "etcd" and row.version <= talos and not row.includes(pinned_version)
     ]
-    if not pinned or not rows:
+    if not pinned_version or not rows:
         return
     row = max(rows, key=lambda row: row.lowest)
     required_by = f"Talos {format_version(row.version)}" if row.subject == "talos" else "Kubernetes"
@@ -137,25 +137,29 @@ def check_kubernetes_talos_mismatch(topology: Topology) -> Iterator[Finding]:
         )
     elif not row.includes(kubernetes):
         # An importer records an assumed version in the `gaps` of an arbitrary component.
-        assumed = any(
+        is_assumed = any(
             not is_specified(component, key)
             for component in topology
             for key in ("talos", "kubernetes", "versions")
         )
-        compatible = [
+        compatible_versions = [
             format_version(version) for version, other in sorted(rows.items()) if other.includes(kubernetes)
         ]
         yield Finding(
             "kubernetes-talos-mismatch",
-            "info" if assumed else "error",
+            "info" if is_assumed else "error",
             machines,
             f"Talos {versions.talos} does not support Kubernetes {versions.kubernetes}, "
             f"only {format_version(row.lowest)} to "
-            f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
+            f"{format_version(row.highest)}" + ("; one of the two versions is assumed" if is_assumed else ""),
             reason,
             evidence + f"data/versions.csv: {row.source}",
             f"Use Kubernetes {format_version(row.highest)}"
-            + (f", or Talos {compatible[0]} to {compatible[-1]}." if compatible else "."),
+            + (
+                f", or Talos {compatible_versions[0]} to {compatible_versions[-1]}."
+                if compatible_versions
+                else "."
+            ),
         )
 
 

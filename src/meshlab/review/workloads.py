@@ -17,18 +17,18 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
     for workload in topology.all_workloads:
         budget = workload.disruption_budget
         replicas = len(workload.bound)
-        needed = topology.pods_needed(workload)
-        if budget and replicas - budget.count_allowed_evictions(replicas) < needed < replicas:
+        required_pods = topology.pods_needed(workload)
+        if budget and replicas - budget.count_allowed_evictions(replicas) < required_pods < replicas:
             yield Finding(
                 "budget-allows-outage",
                 "warning",
                 (workload.name,),
                 f"the disruption budget of {workload.name} allows evicting "
                 f"{budget.count_allowed_evictions(replicas)} of {replicas} "
-                f"pods, but it needs {needed} to serve",
+                f"pods, but it needs {required_pods} to serve",
                 "Draining several nodes at once can stop the workload without violating its budget.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
-                f"Set `min-available` to at least {needed}.",
+                f"Set `min-available` to at least {required_pods}.",
             )
 
 
@@ -92,25 +92,25 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
         return
     # Other rules report pods that are already Pending and losses of quorum.
     already_pending = set(place_on_ready_nodes(topology, reschedule=True).pending)
-    failed: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}
+    losses_by_kind: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}
     for loss in iter_losses(topology):
         pending = [entry for entry in loss.pending if entry not in already_pending]
         if pending and loss.quorum:
             lacks_capacity = any(entry.insufficient for entry in pending)
-            failed.setdefault((loss.domain, lacks_capacity), []).append((loss, pending))
-    for (domain, lacks_capacity), rows in failed.items():
-        worst, pending = max(rows, key=lambda row: sum(entry.pods for entry in row[1]))
-        lost = [loss.name for loss, _ in rows]
+            losses_by_kind.setdefault((loss.domain, lacks_capacity), []).append((loss, pending))
+    for (domain, lacks_capacity), rows in losses_by_kind.items():
+        worst_loss, pending = max(rows, key=lambda row: sum(entry.pods for entry in row[1]))
+        lost_domains = [loss.name for loss, _ in rows]
         workloads = sorted({entry.workload for _, pods in rows for entry in pods})
-        others = [name for name in lost if name != worst.name]
+        other_domains = [name for name in lost_domains if name != worst_loss.name]
         yield Finding(
             "pods-pending-after-loss",
             "warning",
-            (*lost, *workloads),
-            f"losing {domain} {worst.name} leaves pods Pending: {first_few(pending)}"
-            + (f"; so does losing {first_few(others)}" if others else ""),
+            (*lost_domains, *workloads),
+            f"losing {domain} {worst_loss.name} leaves pods Pending: {first_few(pending)}"
+            + (f"; so does losing {first_few(other_domains)}" if other_domains else ""),
             f"These workloads run with fewer replicas until the {domain} is back.",
-            f"the N+1 table of `meshlab capacity`: {first_few(lost)}",
+            f"the N+1 table of `meshlab capacity`: {first_few(lost_domains)}",
             f"Add capacity outside that {domain}, or lower the requests."
             if lacks_capacity
             else "Add a suitable node or relax the constraint. Topology spread counts a lost node's domain "
@@ -149,13 +149,15 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
     zones = {machine.place for machine in topology.workers or topology.machines}
     domains = {"node": "name", "host": "host"} | ({"zone": "zone"} if len(zones) > 1 else {})
     for workload in topology.all_workloads:
-        spare = len(workload.bound) - workload.min_ready
-        if spare < 1 or workload.group or workload.controller not in ("deployment", "statefulset"):
+        spare_replicas = len(workload.bound) - workload.min_ready
+        if spare_replicas < 1 or workload.group or workload.controller not in ("deployment", "statefulset"):
             continue
         machines = [topology.machine(name) for name in workload.bound if name in topology]
         for domain, field in domains.items():
             counts = Counter(getattr(machine, field) for machine in machines)
-            if shared := next((name for name, count in counts.items() if name and count > spare), ""):
+            if shared := next(
+                (name for name, count in counts.items() if name and count > spare_replicas), ""
+            ):
                 yield Finding(
                     "replicas-share-failure-domain",
                     "warning",

@@ -1,4 +1,7 @@
-"""The diagnosis of imported logs as HTML for a notebook."""
+"""Render the diagnosis of imported logs as HTML for a notebook.
+
+The logs can contain several episodes, which are separate periods of symptoms. One is shown at a time.
+"""
 
 from __future__ import annotations
 
@@ -11,15 +14,19 @@ from meshlab.reporting.html import render
 def render_diagnosis(summary: Summary) -> str:
     """Return the state at capture and the selected episode, with the content of the triage screen."""
     causes = limited(content.causes(summary), 3, ".causes()")
-    others = len(summary["episodes"]) - 1
-    more = [Entry(f"{others} more in .episodes(); choose one with .select()")] if others > 0 else []
-    parts = {
+    other_episode_count = len(summary["episodes"]) - 1
+    more_episodes_note = (
+        [Entry(f"{other_episode_count} more in .episodes(); choose one with .select()")]
+        if other_episode_count > 0
+        else []
+    )
+    sections = {
         "State": limited(content.state(summary), 4, ".state()"),
         "Coverage": limited(content.coverage(summary), 4, ".report()"),
-        "Episode": [*content.current_episode(summary), *more],
+        "Episode": [*content.current_episode(summary), *more_episodes_note],
         "Causes": causes,
         "Unusual": limited(content.messages(summary, shown=causes), 3, ".anomalies()"),
         "Changed": limited(content.changes(summary), 3, ".changes()"),
         "Next steps": content.actions(summary),
     }
-    return render("views/diagnosis.html", headline=summary["headline"], parts=parts)
+    return render("views/diagnosis.html", headline=summary["headline"], parts=sections)

@@ -21,19 +21,29 @@ def render_incident_page(panel: IncidentPanel, title: str, summary: str = "") ->
     `panel` supplies the observed and predicted timelines. `summary` describes the incident in a sentence or two.
     """
     times = [0.0, *(time for _, time in panel.list_state_changes())][:MAX_FRAMES]
-    maps, map_indices = _render_maps(panel, times)
-    lanes = TimelineImage(panel.lanes(), TIMELINE_ALT_TEXT)
+    diagram_urls, diagram_indices = _render_maps(panel, times)
+    timeline_image = TimelineImage(panel.lanes(), TIMELINE_ALT_TEXT)
     frames = {
         "times": times,
         "words": [panel.describe(time) for time in times],
         "tables": [panel.table(time) for time in times],
-        "maps": maps,
-        "map": map_indices,
-        "lanes": {"start": lanes.start, "end": lanes.end, "left": lanes.left, "width": lanes.width},
+        "maps": diagram_urls,
+        "map": diagram_indices,
+        "lanes": {
+            "start": timeline_image.start,
+            "end": timeline_image.end,
+            "left": timeline_image.left,
+            "width": timeline_image.width,
+        },
     }
     slider = {"first": panel.find_worst_time(), "horizon": panel.observed.horizon}
     return render(
-        "views/incident_page.html", title=title, summary=summary, frames=frames, lanes=lanes, **slider
+        "views/incident_page.html",
+        title=title,
+        summary=summary,
+        frames=frames,
+        lanes=timeline_image,
+        **slider,
     )
 
 
@@ -49,12 +59,12 @@ def _render_maps(panel: IncidentPanel, times: list[float]) -> tuple[list[str], l
 
     url_by_states: dict[tuple[tuple[str, State], ...], str] = {}
     index_by_url: dict[str, int] = {}
-    map_indices = []
+    diagram_indices = []
     for time in times:
         states = tuple(panel.get_observed_states(time).items())
         if states not in url_by_states:  # each diagram takes about 0.2 s to draw
             with matplotlib.rc_context({"svg.fonttype": "none"}):  # a third of the size
                 picture = base64.b64encode(render_svg(panel.map(time))).decode("ascii")
             url_by_states[states] = f"data:image/svg+xml;base64,{picture}"
-        map_indices.append(index_by_url.setdefault(url_by_states[states], len(index_by_url)))
-    return list(index_by_url), map_indices
+        diagram_indices.append(index_by_url.setdefault(url_by_states[states], len(index_by_url)))
+    return list(index_by_url), diagram_indices

@@ -40,33 +40,33 @@ def render_interval_bar(
     x = to_x(mid)
     x1 = to_x(high)
     middle = HEIGHT_PX / 2
-    parts = [
+    elements = [
         f'<line x1="4" y1="{middle:g}" x2="{WIDTH_PX - 4}" y2="{middle:g}" stroke="currentColor" stroke-opacity=".2"/>',
         f'<rect x="{x0:.1f}" y="3" width="{max(1.0, x1 - x0):.1f}" height="{HEIGHT_PX - 6}" fill="currentColor" '
         'fill-opacity=".28"/>',
     ]
     if limit is not None:
         limit_x = to_x(limit)
-        parts.append(
+        elements.append(
             f'<line x1="{limit_x:.1f}" y1="0" x2="{limit_x:.1f}" y2="{HEIGHT_PX}" '
             'stroke="currentColor" stroke-dasharray="3 2"/>'
         )
     if baseline is not None and abs(to_x(baseline) - x) > 0.5:
-        parts.append(
+        elements.append(
             f'<circle cx="{to_x(baseline):.1f}" cy="{middle:g}" r="3.5" fill="none" stroke="currentColor"/>'
         )
     if mid > axis_range[1]:
-        parts.append(
+        elements.append(
             f'<path d="M{WIDTH_PX - 9} 2 L{WIDTH_PX - 2} {middle:g} L{WIDTH_PX - 9} {HEIGHT_PX - 2} Z"'
             ' fill="currentColor"/>'
         )
     else:
-        parts.append(
+        elements.append(
             f'<line x1="{x:.1f}" y1="1" x2="{x:.1f}" y2="{HEIGHT_PX - 1}" stroke="currentColor" stroke-width="2.4"/>'
         )
     return (
         f'<svg role="img" aria-label="{escape(alt_text)}" width="{WIDTH_PX}" height="{HEIGHT_PX}" '
-        f'viewBox="0 0 {WIDTH_PX} {HEIGHT_PX}">{"".join(parts)}</svg>'
+        f'viewBox="0 0 {WIDTH_PX} {HEIGHT_PX}">{"".join(elements)}</svg>'
     )
 
 

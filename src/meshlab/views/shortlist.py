@@ -1,4 +1,4 @@
-"""Which services to show when a cluster has many workloads."""
+"""Choose which services to show in tables and plots when a cluster has too many workloads to list."""
 
 from __future__ import annotations
 
@@ -16,9 +16,11 @@ def most_affected(
     topology: Topology, impact: Mapping[str, Any], limit: int | None = MAX_WORKLOADS
 ) -> list[str]:
     """Return the keys of `impact`: cluster services first, then up to `limit` application workloads, worst first."""
-    ordinary = {workload.name for workload in topology.applications}
-    ranked = sorted((name for name in impact if name in ordinary), key=impact.__getitem__, reverse=True)
-    return [*(name for name in impact if name not in ordinary), *ranked[:limit]]
+    application_names = {workload.name for workload in topology.applications}
+    ranked_names = sorted(
+        (name for name in impact if name in application_names), key=impact.__getitem__, reverse=True
+    )
+    return [*(name for name in impact if name not in application_names), *ranked_names[:limit]]
 
 
 def get_simulated_impact(prediction: Prediction) -> dict[str, tuple[float, float]]:

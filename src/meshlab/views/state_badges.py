@@ -44,8 +44,8 @@ def make_state_cell(state: State | None) -> Cell:
 
 def render_status(markup: str, *, bad: bool = False) -> str:
     """Wrap trusted HTML in a status line that screen readers announce."""
-    role, kind = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
-    return f'<div role="{role}" class="{kind}">{markup}</div>'
+    role, css_class = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
+    return f'<div role="{role}" class="{css_class}">{markup}</div>'
 
 
 def render_image(picture: bytes, alt_text: str, *, width: int = 0) -> str:
@@ -60,7 +60,7 @@ def render_image(picture: bytes, alt_text: str, *, width: int = 0) -> str:
 
 
 def render_png(figure: Figure, dpi: int = 80, *, signed: bool = False) -> bytes:
-    """Render a figure as PNG. If `signed`, include the matplotlib version in the metadata."""
+    """Render a figure as PNG, optionally with the matplotlib version in the metadata."""
     buffer = BytesIO()
     with _RENDER_LOCK:
         figure.savefig(buffer, format="png", dpi=dpi, metadata=None if signed else {"Software": None})

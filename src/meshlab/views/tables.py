@@ -1,4 +1,7 @@
-"""Text tables for notebooks. Programs written for earlier releases select by these column names: keep them."""
+"""Convert results, such as review findings, plans and predictions, into text tables for notebooks.
+
+Programs written for earlier releases select columns by name, so the column names must not change.
+"""
 
 from __future__ import annotations
 
@@ -55,13 +58,13 @@ class Prose:
         return "\n".join(self.lines)
 
     def _repr_html_(self) -> str:
-        points: list[tuple[str, list[str]]] = []
+        bullets: list[tuple[str, list[str]]] = []
         for line in self.lines:
-            if line.startswith(" ") and points:
-                points[-1][1].append(escape(line.strip()))
+            if line.startswith(" ") and bullets:
+                bullets[-1][1].append(escape(line.strip()))
             else:
-                points.append((escape(line), []))
-        items = "".join(f"<li>{head}{_render_sublist(below)}</li>" for head, below in points)
+                bullets.append((escape(line), []))
+        items = "".join(f"<li>{text}{_render_sublist(subitems)}</li>" for text, subitems in bullets)
         return f'<ul style="max-width:60em">{items}</ul>'
 
 
@@ -167,13 +170,13 @@ def outages(service_outages: Iterable[Outage]) -> Sheet:
         if outage.measured is not None and outage.measured_range is not None:
             measured_range = " to ".join(map(_format_duration, outage.measured_range))
             observed = f"{_format_duration(outage.measured)} ({measured_range})"
-        inside = {True: "● inside", False: "▲ outside", None: "– not compared"}[outage.inside]
+        interval_verdict = {True: "● inside", False: "▲ outside", None: "– not compared"}[outage.inside]
         rows.append(
             {
                 "service": outage.service,
                 "predicted": f"{mid} ({low} to {high})",
                 "observed": observed,
-                "interval": inside,
+                "interval": interval_verdict,
             }
         )
     return _build_sheet(rows, "service")
@@ -270,7 +273,7 @@ def causes(explanation: Explanation, limit: int = 6) -> Sheet:
         }
         for cause in explanation.causes[:limit]
     ]
-    named = [
+    named_cause_rows = [
         {
             "cause": cause.name,
             "probability": percent(cause.probability),
@@ -279,7 +282,7 @@ def causes(explanation: Explanation, limit: int = 6) -> Sheet:
         }
         for cause in explanation.named[:limit]
     ]
-    rows = [*named, *rows] if explanation.first_named else [*rows, *named]
+    rows = [*named_cause_rows, *rows] if explanation.first_named else [*rows, *named_cause_rows]
     if unknown_probability := unknown_share(explanation):
         rows.append(
             {"cause": UNKNOWN_CAUSE, "probability": unknown_probability, "looks the same": "", "why": ""}

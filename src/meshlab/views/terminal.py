@@ -83,7 +83,7 @@ def _wrap_line(line: str, max_width: int) -> str:
     body = line.lstrip(" ")
     indent = line[: len(line) - len(body)]
     hanging_indent = indent + ("  " if len(indent) + 12 < max_width else "")
-    parts = wrap(
+    wrapped_lines = wrap(
         protect_quantities(body),
         max_width,
         initial_indent=indent,
@@ -91,4 +91,4 @@ def _wrap_line(line: str, max_width: int) -> str:
         break_long_words=False,
         break_on_hyphens=False,
     )
-    return "\n".join(parts).replace(NO_BREAK_MARKER, " ")
+    return "\n".join(wrapped_lines).replace(NO_BREAK_MARKER, " ")

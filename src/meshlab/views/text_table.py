@@ -12,7 +12,7 @@ from meshlab.model.sanitize import sanitize_text
 from meshlab.views.terminal import NO_BREAK_MARKER, UNIT_PATTERN, get_terminal_width, protect_quantities
 
 NAME_WIDTH = 24
-"""Row names up to this length are never wrapped. Nor are words, if their column fits."""
+"""Row names up to this length are never wrapped. Words up to this length are not split if their column fits."""
 COLUMN_GAP = 2
 """Characters between two columns."""
 _NUMBER_PATTERN = r"[-+<>~±≤≥]?\s?\d[\d,]*(?:\.\d+)?(?:e[-+]?\d+)?"
@@ -50,13 +50,13 @@ def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: 
     from rich.table import Table
     from rich.text import Text
 
-    ruled = Box("    \n    \n ── \n    \n    \n    \n    \n    \n")
-    grid = Table(box=ruled, show_edge=False, pad_edge=False, padding=(0, COLUMN_GAP - 1, 0, 0))
+    header_rule_box = Box("    \n    \n ── \n    \n    \n    \n    \n    \n")
+    grid = Table(box=header_rule_box, show_edge=False, pad_edge=False, padding=(0, COLUMN_GAP - 1, 0, 0))
     for index, column in enumerate(columns):
-        numbers = _is_numeric([row[index] for row in rows])
+        is_numeric = _is_numeric([row[index] for row in rows])
         grid.add_column(
             Text(_wrap_cell(column, widths[index])),
-            justify="right" if numbers else "left",
+            justify="right" if is_numeric else "left",
             width=widths[index],
         )
     for row in rows:
@@ -97,19 +97,21 @@ def _is_numeric(cells: Sequence[str]) -> bool:
 def _wrap_cell(text: str, max_width: int) -> str:
     """Wrap a cell at word boundaries, keeping each number with its unit."""
     words = " ".join(
-        piece for word in protect_quantities(text).split(" ") for piece in _split_long_word(word, max_width)
+        fragment
+        for word in protect_quantities(text).split(" ")
+        for fragment in _split_long_word(word, max_width)
     )
     return "\n".join(wrap(words, max_width, break_on_hyphens=False)).replace(NO_BREAK_MARKER, " ")
 
 
 def _split_long_word(word: str, max_width: int) -> list[str]:
     """Split a word that does not fit, preferably after a hyphen, slash, dot or underscore."""
-    pieces = []
+    fragments = []
     while len(word) > max_width:
         split_at = max(word.rfind(separator, 0, max_width) for separator in "-/._") + 1
-        pieces.append(word[: split_at or max_width])
+        fragments.append(word[: split_at or max_width])
         word = word[split_at or max_width :]
-    return [*pieces, word]
+    return [*fragments, word]
 
 
 def _split_words(text: str) -> list[str]:
@@ -122,12 +124,14 @@ def _fit_column_widths(columns: Sequence[Sequence[str]], max_width: int) -> list
     full_widths = [max(map(len, cells)) for cells in columns]
     if sum(full_widths) <= max_width:
         return full_widths
-    longest = [max(len(word) for cell in cells for word in _split_words(cell)) for cells in columns]
+    longest_word_lengths = [
+        max(len(word) for cell in cells for word in _split_words(cell)) for cells in columns
+    ]
     # Keep row names on one line so that they can be read and searched for.
     if max(len(cell) for cell in columns[0][1:] or [""]) <= NAME_WIDTH:
-        longest[0] = full_widths[0]
+        longest_word_lengths[0] = full_widths[0]
     for word_limit in (2 * NAME_WIDTH, NAME_WIDTH, NAME_WIDTH * 2 // 3):
-        min_widths = [min(word_limit, length) for length in longest]
+        min_widths = [min(word_limit, length) for length in longest_word_lengths]
         if sum(min_widths) <= max_width:
             return _distribute_spare_width(columns, min_widths, full_widths, max_width)
     return None
@@ -147,32 +151,35 @@ def _distribute_spare_width(
 
     widths = list(min_widths)
     while True:
-        spare = max_width - sum(widths)
+        spare_width = max_width - sum(widths)
         gains = [
             (
-                (count_column_lines(index, column_width) - count_column_lines(index, column_width + extra))
-                / extra,
+                (
+                    count_column_lines(index, column_width)
+                    - count_column_lines(index, column_width + extra_width)
+                )
+                / extra_width,
                 index,
-                extra,
+                extra_width,
             )
             for index, column_width in enumerate(widths)
-            for extra in range(1, min(spare, full_widths[index] - column_width) + 1)
+            for extra_width in range(1, min(spare_width, full_widths[index] - column_width) + 1)
         ]
-        gain, column, extra = max(gains, default=(0.0, 0, 0))
+        gain, column, extra_width = max(gains, default=(0.0, 0, 0))
         if gain <= 0:
             return widths
-        widths[column] += extra
+        widths[column] += extra_width
 
 
 def _count_wrapped_lines(word_lengths: Sequence[int], max_width: int) -> int:
     """Return the number of lines needed for words of the given lengths."""
     count = 1
-    used = 0
+    used_width = 0
     for length in word_lengths:
-        if used and used + 1 + length > max_width:
+        if used_width and used_width + 1 + length > max_width:
             count = count + 1
-            used = 0
-        used += length + (1 if used else 0)
-        count = count + (used - 1) // max_width
-        used = (used - 1) % max_width + 1
+            used_width = 0
+        used_width += length + (1 if used_width else 0)
+        count = count + (used_width - 1) // max_width
+        used_width = (used_width - 1) % max_width + 1
     return count

@@ -53,37 +53,39 @@ def get_status_symbol(answer: WhatIfResult) -> str:
 def build_statements(answer: WhatIfResult) -> list[tuple[str, str]]:
     """Return a (status symbol, sentence) pair for each result."""
     capacity = summarise_capacity(answer.fits, answer.resources)
-    results = [(GOOD, "All workloads fit today")]
+    statements = [(GOOD, "All workloads fit today")]
     if capacity.short:
-        results = [(BAD, "Insufficient capacity: " + "; ".join(capacity.short))]
+        statements = [(BAD, "Insufficient capacity: " + "; ".join(capacity.short))]
     elif capacity.unknown:
-        results = []
+        statements = []
     if answer.first is not None:
-        results.append(_describe_exhaustion(answer, answer.first))
+        statements.append(_describe_exhaustion(answer, answer.first))
     saturated = [
         f"{latency.request} saturates ({latency.saturated})"
         for latency in answer.requests
         if latency.saturated
     ]
     if saturated:
-        results.append((BAD, "Overloaded: " + "; ".join(saturated)))
+        statements.append((BAD, "Overloaded: " + "; ".join(saturated)))
     elif answer.requests:
         slowest = max(
             (latency for latency in answer.requests if latency.request != "kubectl-omni"),
             key=lambda latency: latency.p99.value,
             default=answer.requests[0],
         )
-        results.append((GOOD, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}"))
+        statements.append(
+            (GOOD, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}")
+        )
     price = f"Monthly cost: {least(answer.total)} USD"
     if answer.total.missing:
-        results.append((WARNING, f"{price}. Excludes: {'; '.join(answer.total.missing)}"))
+        statements.append((WARNING, f"{price}. Excludes: {'; '.join(answer.total.missing)}"))
     else:
-        results.append((GOOD, price))
+        statements.append((GOOD, price))
     if capacity.unknown and not capacity.short:  # after the known problems of the same severity
-        results.append(
+        statements.append(
             (WARNING, "Workloads with known requirements fit. Unknown: " + "; ".join(capacity.unknown))
         )
-    return results
+    return statements
 
 
 def _describe_exhaustion(answer: WhatIfResult, first: Resource) -> tuple[str, str]:
@@ -91,12 +93,12 @@ def _describe_exhaustion(answer: WhatIfResult, first: Resource) -> tuple[str, st
         f"{first.subject}'s {first.resource} runs out first, in {years(first.days_left.mid)}; "
         f"probability of running out within {span(answer.horizon)}: {share(first.within_horizon)}"
     )
-    likely = max(answer.resources, key=lambda other: other.within_horizon)
-    if likely.within_horizon > max(first.within_horizon, LIKELY):
-        text += f" ({likely.subject}'s {likely.resource}: {share(likely.within_horizon)})"
-    if likely.within_horizon > 0.5:
+    riskiest = max(answer.resources, key=lambda resource: resource.within_horizon)
+    if riskiest.within_horizon > max(first.within_horizon, LIKELY):
+        text += f" ({riskiest.subject}'s {riskiest.resource}: {share(riskiest.within_horizon)})"
+    if riskiest.within_horizon > 0.5:
         return BAD, text
-    if likely.within_horizon > LIKELY:
+    if riskiest.within_horizon > LIKELY:
         return WARNING, text
     return GOOD, text
 
@@ -104,7 +106,7 @@ def _describe_exhaustion(answer: WhatIfResult, first: Resource) -> tuple[str, st
 def render_answer(answer: WhatIfResult, base: WhatIfResult, *, bars: bool = True) -> str:
     """Render the results as HTML, showing the baseline wherever it differs.
 
-    Pass ``bars=False`` for untrusted notebooks, which strip inline SVG and would show gaps.
+    Pass ``show_bars=False`` for untrusted notebooks, which strip inline SVG and would show gaps.
     """
     tables = render_sections(answer, base, bars=bars).values()
     cells = "".join(f'<div style="margin:0 28px 12px 0">{table}</div>' for table in tables if table)
@@ -117,7 +119,7 @@ def render_answer(answer: WhatIfResult, base: WhatIfResult, *, bars: bool = True
 
 
 def render_sections(answer: WhatIfResult, base: WhatIfResult, *, bars: bool = True) -> dict[str, str]:
-    """Return the HTML tables by section name. See `render_answer` for the arguments."""
+    """Return the HTML tables by section name. See `render_result` for the arguments."""
     return {
         "room": _render_capacity(answer, base, bars),
         "requests": _render_latency(answer, base, bars),
@@ -129,12 +131,12 @@ def render_sections(answer: WhatIfResult, base: WhatIfResult, *, bars: bool = Tr
 def _render_capacity(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> str:
     if not answer.resources:
         return ""
-    before = {(resource.subject, resource.resource): resource for resource in base.resources}
+    baseline_resources = {(resource.subject, resource.resource): resource for resource in base.resources}
     axis_range = (0.0, MOST_YEARS)
     horizon = answer.horizon / 86_400 / DAYS
     rows: list[tuple[str | Cell, ...]] = []
     for resource in answer.resources[:_MAX_RESOURCE_ROWS]:
-        previous = before.get((resource.subject, resource.resource))
+        previous = baseline_resources.get((resource.subject, resource.resource))
         bar = render_interval_bar(
             *(
                 value / DAYS
@@ -166,10 +168,10 @@ def _render_capacity(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> st
 def _render_latency(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> str:
     if not answer.requests:
         return ""
-    before = {latency.request: latency for latency in base.requests}
+    baseline_latencies = {latency.request: latency for latency in base.requests}
     rows: list[tuple[str | Cell, ...]] = []
     for latency in answer.requests:
-        bar = _make_bar_cells(_render_latency_bar(latency, before.get(latency.request)), bars)
+        bar = _make_bar_cells(_render_latency_bar(latency, baseline_latencies.get(latency.request)), bars)
         cause = f"✖ {latency.saturated} saturated" if latency.saturated else latency.dominant
         rows.append(
             (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), *bar, cause)

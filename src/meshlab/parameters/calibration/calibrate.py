@@ -75,9 +75,9 @@ def apply_calibration(topology: Topology, calibration: Calibration) -> Topology:
     Parameters without a component (``vault.mount``, ``ethereum.catch-up``) appear only in the parameter table.
     """
     for component in topology:
-        changed = _calibrate_component(component, calibration)
-        if changed is not component:
-            topology = topology.with_component(changed)
+        calibrated_component = _calibrate_component(component, calibration)
+        if calibrated_component is not component:
+            topology = topology.with_component(calibrated_component)
     return topology
 
 
@@ -87,10 +87,10 @@ def _calibrate_component(component: Component, calibration: Calibration) -> Comp
     if isinstance(component, Machine) and f"{name}.boot" in fits:
         component = replace(component, boot=fits[f"{name}.boot"].to_parameter().value)
     if isinstance(component, Machine) and f"{name}.fsync" in fits and component.disks:
-        system = next((d for d in component.disks if d.system), component.disks[0])
-        updated_disk = replace(system, fsync=fits[f"{name}.fsync"].to_parameter().value)
+        system_disk = next((disk for disk in component.disks if disk.system), component.disks[0])
+        updated_disk = replace(system_disk, fsync=fits[f"{name}.fsync"].to_parameter().value)
         component = replace(
-            component, disks=tuple(updated_disk if d is system else d for d in component.disks)
+            component, disks=tuple(updated_disk if disk is system_disk else disk for disk in component.disks)
         )
     if isinstance(component, Link) and f"{name}.latency" in fits:
         component = replace(component, latency=fits[f"{name}.latency"].to_parameter().value)

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from meshlab.parameters.table import Parameter
 
 Z90 = 1.6448536269514722
+"""The half-width of the standard normal distribution's central 90 % interval."""
 LOG_SIGMA_PRIOR_STD = 0.5
 """Puts sigma within a factor of 2.3 of its prior value with 90 % probability."""
 SIGNIFICANT_DIGITS = 6
@@ -65,8 +66,8 @@ class DurationPrior:
         else:
             sigma = 0.8
         sigma = max(sigma, 0.05)
-        bounded = 0 < row.low < row.high < math.inf
-        log_median_std = math.log(row.high / row.low) / (2 * Z90) if bounded else sigma
+        has_bounds = 0 < row.low < row.high < math.inf
+        log_median_std = math.log(row.high / row.low) / (2 * Z90) if has_bounds else sigma
         return cls(median, max(log_median_std, 0.05), sigma)
 
     @classmethod
@@ -103,10 +104,17 @@ def fit_durations(
     """
     import numpy as np
 
-    for m in measurements:
-        if not (0 <= m.low <= m.high and m.high > 0):
-            raise ValueError(f"a measurement has invalid duration bounds: {m.low:g} to {m.high:g} s")
-    log_bounds = [math.log(max(x, 1e-9)) for m in measurements for x in (m.low, m.high) if 0 < x < math.inf]
+    for measurement in measurements:
+        if not (0 <= measurement.low <= measurement.high and measurement.high > 0):
+            raise ValueError(
+                f"a measurement has invalid duration bounds: {measurement.low:g} to {measurement.high:g} s"
+            )
+    log_bounds = [
+        math.log(max(x, 1e-9))
+        for measurement in measurements
+        for x in (measurement.low, measurement.high)
+        if 0 < x < math.inf
+    ]
     centre = math.log(prior.median)
     lows = [centre - 5 * prior.log_median_std, *log_bounds]
     highs = [centre + 5 * prior.log_median_std, *log_bounds]
@@ -158,30 +166,50 @@ def _compute_posterior(
     import numpy as np
     from scipy.special import log_ndtr
 
-    m = mu[:, None]
+    mu_column = mu[:, None]
     sigma = np.exp(log_sigma)[None, :]
-    log_p = -0.5 * ((m - math.log(prior.median)) / prior.log_median_std) ** 2
-    log_p = log_p - 0.5 * ((log_sigma[None, :] - math.log(prior.sigma)) / LOG_SIGMA_PRIOR_STD) ** 2
-    exact = np.array([math.log(x.low) for x in measurements if x.low == x.high > 0])
-    if len(exact):
-        n = len(exact)
-        mean = float(exact.mean())
-        squares = float(((exact - mean) ** 2).sum())
-        log_p = log_p - n * np.log(sigma) - 0.5 * (squares + n * (m - mean) ** 2) / sigma**2
-    for low, high in ((x.low, x.high) for x in measurements if x.low != x.high):
-        above = (
-            log_ndtr(-((math.log(low) - m) / sigma)) if low > 0 else np.zeros(np.broadcast(m, sigma).shape)
+    log_posterior = -0.5 * ((mu_column - math.log(prior.median)) / prior.log_median_std) ** 2
+    log_posterior = (
+        log_posterior - 0.5 * ((log_sigma[None, :] - math.log(prior.sigma)) / LOG_SIGMA_PRIOR_STD) ** 2
+    )
+    exact_logs = np.array(
+        [math.log(measurement.low) for measurement in measurements if measurement.low == measurement.high > 0]
+    )
+    if len(exact_logs):
+        n = len(exact_logs)
+        mean = float(exact_logs.mean())
+        sum_of_squares = float(((exact_logs - mean) ** 2).sum())
+        log_posterior = (
+            log_posterior
+            - n * np.log(sigma)
+            - 0.5 * (sum_of_squares + n * (mu_column - mean) ** 2) / sigma**2
+        )
+    for low, high in (
+        (measurement.low, measurement.high)
+        for measurement in measurements
+        if measurement.low != measurement.high
+    ):
+        log_likelihood = (
+            log_ndtr(-((math.log(low) - mu_column) / sigma))
+            if low > 0
+            else np.zeros(np.broadcast(mu_column, sigma).shape)
         )
         if high < math.inf:
-            beyond = log_ndtr(-((math.log(high) - m) / sigma))
-            lower = log_ndtr((math.log(low) - m) / sigma) if low > 0 else np.full(beyond.shape, -np.inf)
-            upper = log_ndtr((math.log(high) - m) / sigma)
+            log_survival_high = log_ndtr(-((math.log(high) - mu_column) / sigma))
+            log_cdf_low = (
+                log_ndtr((math.log(low) - mu_column) / sigma)
+                if low > 0
+                else np.full(log_survival_high.shape, -np.inf)
+            )
+            log_cdf_high = log_ndtr((math.log(high) - mu_column) / sigma)
             # Subtract the two CDFs in whichever tail avoids numerical cancellation.
-            right = above + np.log(-np.expm1(np.minimum(beyond - above, -1e-300)))
-            left = upper + np.log(-np.expm1(np.minimum(lower - upper, -1e-300)))
-            above = np.where(above < upper, right, left)
-        log_p = log_p + above
-    weight = np.exp(log_p - log_p.max())
+            from_right_tail = log_likelihood + np.log(
+                -np.expm1(np.minimum(log_survival_high - log_likelihood, -1e-300))
+            )
+            from_left_tail = log_cdf_high + np.log(-np.expm1(np.minimum(log_cdf_low - log_cdf_high, -1e-300)))
+            log_likelihood = np.where(log_likelihood < log_cdf_high, from_right_tail, from_left_tail)
+        log_posterior = log_posterior + log_likelihood
+    weight = np.exp(log_posterior - log_posterior.max())
     return np.asarray(weight / weight.sum(), dtype=float)
 
 
@@ -197,8 +225,8 @@ def _refine_grid(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDAr
 def _interpolate_quantile(grid: NDArray[np.float64], weight: NDArray[np.float64], p: float) -> float:
     import numpy as np
 
-    below = np.cumsum(weight) - weight / 2
-    return float(np.interp(p, below, grid))
+    cumulative_weight = np.cumsum(weight) - weight / 2
+    return float(np.interp(p, cumulative_weight, grid))
 
 
 def _round_significant(value: float) -> float:

@@ -58,12 +58,12 @@ def fit_etcd_metrics(
 def _read_database_gauges(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[ParameterFit]:
     """Yield the largest database and the smallest quota: one full member raises NOSPACE for the whole cluster."""
     group = next((g for g in topology.raft_groups if g.engine == "etcd"), None)
-    for quantity, metric, worst in (("database-size", DATABASE_SIZE, max), ("quota", QUOTA, min)):
+    for quantity, metric, pick_worst in (("database-size", DATABASE_SIZE, max), ("quota", QUOTA, min)):
         scrapes_by_value = {
             scrape.get_value(metric): scrape for scrape in scrapes if 0 < scrape.get_value(metric) < math.inf
         }
         if group and scrapes_by_value:
-            value = worst(scrapes_by_value)
+            value = pick_worst(scrapes_by_value)
             scrape = scrapes_by_value[value]
             exact = Estimate(value, value, value)
             evidence = (FitEvidence(scrape.file, metric, 1, scrape.date, scrape.find_line(metric)),)
@@ -87,11 +87,11 @@ def _fit_disk_latency(
             scrape.file, metric, histogram.count, scrape.date, scrape.find_line(metric, labels)
         )
         try:
-            fitted = fit_histogram(histogram)
+            histogram_fit = fit_histogram(histogram)
         except SparseHistogramError as error:
             yield UnfittedParameter(name, str(error), str(evidence))
             return
-        yield _build_fit(name, fitted, (evidence,), table, meaning)
+        yield _build_fit(name, histogram_fit, (evidence,), table, meaning)
         return
     yield UnfittedParameter(name, f"the /metrics scrape has no {metric}", scrape.file)
 
@@ -160,22 +160,22 @@ def _fit_link_latency(
 ) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a link's combined histograms. Latency is half the round trip, minus the tunnel's overhead."""
     evidence = tuple(
-        FitEvidence(s.file, PEER_RTT, h.count, s.date, s.find_line(PEER_RTT, labels))
-        for s, labels, h in entries
+        FitEvidence(scrape.file, PEER_RTT, histogram.count, scrape.date, scrape.find_line(PEER_RTT, labels))
+        for scrape, labels, histogram in entries
     )
     try:
-        fitted = fit_histogram(merge_histograms(h for _, _, h in entries))
+        histogram_fit = fit_histogram(merge_histograms(histogram for _, _, histogram in entries))
     except (SparseHistogramError, ValueError) as error:
         yield UnfittedParameter(name, str(error), "; ".join(str(e) for e in evidence))
         return
     tunnel_s = table.value("kubespan.added-latency") if topology.overlay else 0.0
-    one_way_s = fitted.value.mean / 2
+    one_way_s = histogram_fit.value.mean / 2
     scale = 0.5 * max((one_way_s - tunnel_s) / one_way_s, 0.5)
     note = (
         "; one-way latency is estimated as half the round-trip time between etcd peers (including processing)"
         + (", minus the latency that KubeSpan adds" if tunnel_s else "")
     )
-    yield _build_fit(name, fitted, evidence, table, "one-way latency in seconds", scale, note)
+    yield _build_fit(name, histogram_fit, evidence, table, "one-way latency in seconds", scale, note)
 
 
 def merge_histograms(histograms: Iterable[Histogram]) -> Histogram:
@@ -186,11 +186,11 @@ def merge_histograms(histograms: Iterable[Histogram]) -> Histogram:
     ValueError
         Their buckets differ.
     """
-    parts = list(histograms)
-    if len({h.edges for h in parts}) != 1:
+    histogram_list = list(histograms)
+    if len({h.edges for h in histogram_list}) != 1:
         raise ValueError("the scraped histograms have different buckets and cannot be combined")
-    counts = tuple(sum(column) for column in zip(*(h.counts for h in parts), strict=True))
-    return Histogram(parts[0].edges, counts, math.fsum(h.total for h in parts))
+    counts = tuple(sum(column) for column in zip(*(h.counts for h in histogram_list), strict=True))
+    return Histogram(histogram_list[0].edges, counts, math.fsum(h.total for h in histogram_list))
 
 
 def _fit_leader_change_rate(
@@ -198,11 +198,13 @@ def _fit_leader_change_rate(
 ) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit the leader change rate to the scrape that covers the longest period."""
     group = next((g for g in topology.raft_groups if g.engine == "etcd"), None)
-    usable = [s for s in scrapes if math.isfinite(s.get_value(LEADER_CHANGES)) and math.isfinite(s.exposure)]
-    if group is None or not usable:
+    usable_scrapes = [
+        s for s in scrapes if math.isfinite(s.get_value(LEADER_CHANGES)) and math.isfinite(s.exposure)
+    ]
+    if group is None or not usable_scrapes:
         return
     name = f"raft.{group.name}.leader-changes"
-    scrape = max(usable, key=lambda s: s.exposure)
+    scrape = max(usable_scrapes, key=lambda s: s.exposure)
     # etcd counts the first leader that a member sees as a change.
     initial_changes = 0 if math.isfinite(scrape.since) else 1
     changes = max(round(scrape.get_value(LEADER_CHANGES)) - initial_changes, 0)

@@ -42,8 +42,8 @@ class Histogram:
     total: float = math.nan
 
     def __post_init__(self) -> None:
-        rising = all(a < b for a, b in zip(self.edges, self.edges[1:], strict=False))
-        if len(self.edges) != len(self.counts) + 1 or not rising or min(self.counts, default=0) < 0:
+        is_increasing = all(a < b for a, b in zip(self.edges, self.edges[1:], strict=False))
+        if len(self.edges) != len(self.counts) + 1 or not is_increasing or min(self.counts, default=0) < 0:
             raise ValueError(
                 "a histogram needs increasing bucket boundaries and one non-negative count per bucket"
             )
@@ -86,36 +86,40 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit
     SparseHistogramError
         There are fewer than 50 measurements, or they fill too few buckets to show their spread.
     """
-    filled = sum(1 for count in histogram.counts if count)
+    non_empty_count = sum(1 for count in histogram.counts if count)
     if histogram.count < MIN_MEASUREMENTS:
         raise SparseHistogramError(
             f"only {histogram.count} measurements, at least {MIN_MEASUREMENTS} are needed; measure for longer"
         )
-    if filled < (2 if math.isfinite(histogram.total) else 3):
-        first = next(i for i, count in enumerate(histogram.counts) if count)
-        between = f"{histogram.edges[first]:g} and {histogram.edges[first + filled]:g} s"
+    if non_empty_count < (2 if math.isfinite(histogram.total) else 3):
+        first_bucket = next(i for i, count in enumerate(histogram.counts) if count)
+        range_text = (
+            f"{histogram.edges[first_bucket]:g} and {histogram.edges[first_bucket + non_empty_count]:g} s"
+        )
         mean = f", with a mean of {histogram.total / histogram.count:.4g} s" if histogram.total else ""
         raise SparseHistogramError(
-            f"all {histogram.count} measurements fall in {filled} bucket{'s' if filled > 1 else ''} (between "
-            f"{between}{mean}), too few to fit a distribution; measure the durations directly"
+            f"all {histogram.count} measurements fall in {non_empty_count} "
+            f"bucket{'s' if non_empty_count > 1 else ''} (between "
+            f"{range_text}{mean}), too few to fit a distribution; measure the durations directly"
         )
     optima = {family: _maximise_likelihood(family, histogram) for family in DISTRIBUTION_FAMILIES}
     aic = {family: 2 * 2 - 2 * log_likelihood for family, (_, log_likelihood, _) in optima.items()}
     family = min(DISTRIBUTION_FAMILIES, key=lambda name: aic[name])
     log_params = optima[family][0]
     distance, p_value = _compute_goodness_of_fit(family, log_params, histogram)
-    plausible = sorted(
+    plausible_families = sorted(
         (name for name in DISTRIBUTION_FAMILIES if aic[name] - aic[family] < AIC_TIE_THRESHOLD),
         key=lambda name: aic[name],
     )
 
     def estimate_interval(p: float) -> Estimate:
         estimates = [
-            _estimate_quantile(name, optima[name][0], optima[name][2], p, confidence) for name in plausible
+            _estimate_quantile(name, optima[name][0], optima[name][2], p, confidence)
+            for name in plausible_families
         ]
         method = "interval-censored maximum likelihood" + (
-            f"; the interval covers {' and '.join(plausible)}, which fit about equally well"
-            if len(plausible) > 1
+            f"; the interval covers {' and '.join(plausible_families)}, which fit about equally well"
+            if len(plausible_families) > 1
             else ""
         )
         low = min(e.low for e in estimates)
@@ -174,16 +178,18 @@ def _compute_log_likelihood(
     import numpy as np
 
     counts = np.array(histogram.counts, dtype=float)
-    mass, first, second = _compute_bucket_moments(family, log_params, edges)
-    filled = counts > 0
-    if (mass[filled] <= 0).any():
+    mass, first_moment, second_moment = _compute_bucket_moments(family, log_params, edges)
+    is_non_empty = counts > 0
+    if (mass[is_non_empty] <= 0).any():
         return -1e300
-    log_likelihood = float(counts[filled] @ np.log(mass[filled]))
+    log_likelihood = float(counts[is_non_empty] @ np.log(mass[is_non_empty]))
     if math.isfinite(histogram.total):
-        mean = first[filled] / mass[filled]
-        bucket_variance = np.maximum(second[filled] / mass[filled] - mean**2, 1e-18 * mean**2)
-        expected = float(counts[filled] @ mean)
-        variance = float(counts[filled] @ bucket_variance)
+        mean = first_moment[is_non_empty] / mass[is_non_empty]
+        bucket_variance = np.maximum(
+            second_moment[is_non_empty] / mass[is_non_empty] - mean**2, 1e-18 * mean**2
+        )
+        expected = float(counts[is_non_empty] @ mean)
+        variance = float(counts[is_non_empty] @ bucket_variance)
         log_likelihood -= 0.5 * math.log(variance) + 0.5 * (histogram.total - expected) ** 2 / variance
     return log_likelihood if math.isfinite(log_likelihood) else -1e300
 
@@ -196,11 +202,11 @@ def _maximise_likelihood(
     from scipy.optimize import minimize
 
     edges = np.array(histogram.edges)
-    finite = np.minimum(np.maximum(edges, edges[1] / 4), edges[-2] * 2)
-    middles = np.sqrt(finite[:-1] * finite[1:])
+    finite_edges = np.minimum(np.maximum(edges, edges[1] / 4), edges[-2] * 2)
+    midpoints = np.sqrt(finite_edges[:-1] * finite_edges[1:])
     counts = np.array(histogram.counts, dtype=float)
-    mean_log = float(counts @ np.log(middles) / counts.sum())
-    sd_log = math.sqrt(max(float(counts @ (np.log(middles) - mean_log) ** 2 / counts.sum()), 0.01))
+    mean_log = float(counts @ np.log(midpoints) / counts.sum())
+    sd_log = math.sqrt(max(float(counts @ (np.log(midpoints) - mean_log) ** 2 / counts.sum()), 0.01))
     mean = histogram.total / histogram.count if math.isfinite(histogram.total) else math.exp(mean_log)
 
     def loss(log_params: NDArray[np.float64]) -> float:
@@ -215,9 +221,9 @@ def _maximise_likelihood(
     )
     start = min(starts, key=lambda point: loss(np.array(point)))
     options = {"xatol": 1e-5, "fatol": 1e-6, "maxiter": 4000}
-    best = minimize(loss, start, method="Nelder-Mead", options=options)
-    log_params = (float(best.x[0]), float(best.x[1]))
-    return log_params, -float(best.fun), _estimate_covariance(loss, best.x)
+    optimum = minimize(loss, start, method="Nelder-Mead", options=options)
+    log_params = (float(optimum.x[0]), float(optimum.x[1]))
+    return log_params, -float(optimum.fun), _estimate_covariance(loss, optimum.x)
 
 
 def _estimate_covariance(loss: object, log_params: NDArray[np.float64]) -> NDArray[np.float64]:
@@ -229,13 +235,13 @@ def _estimate_covariance(loss: object, log_params: NDArray[np.float64]) -> NDArr
     hessian = np.zeros((2, 2))
     for i in range(2):
         for j in range(2):
-            e = np.eye(2)[i] * step
-            f = np.eye(2)[j] * step
+            step_i = np.eye(2)[i] * step
+            step_j = np.eye(2)[j] * step
             corners = (
-                loss(log_params + e + f)
-                - loss(log_params + e - f)
-                - loss(log_params - e + f)
-                + loss(log_params - e - f)
+                loss(log_params + step_i + step_j)
+                - loss(log_params + step_i - step_j)
+                - loss(log_params - step_i + step_j)
+                + loss(log_params - step_i - step_j)
             )
             hessian[i, j] = corners / (4 * step * step)
     covariance = np.linalg.pinv(hessian)
@@ -291,20 +297,20 @@ def _compute_goodness_of_fit(
     counts = np.array(histogram.counts, dtype=float)
     n = counts.sum()
     distance = float(np.abs(np.cumsum(mass) - np.cumsum(counts) / n).max())
-    pooled: list[tuple[float, float]] = []
+    pooled_buckets: list[tuple[float, float]] = []
     observed_sum = 0.0
     expected_sum = 0.0
     for count, expected in zip(counts, mass * n, strict=True):
         observed_sum = observed_sum + count
         expected_sum = expected_sum + expected
         if expected_sum >= 5:
-            pooled.append((observed_sum, expected_sum))
+            pooled_buckets.append((observed_sum, expected_sum))
             observed_sum = 0.0
             expected_sum = 0.0
-    if pooled:
-        pooled[-1] = (pooled[-1][0] + observed_sum, pooled[-1][1] + expected_sum)
-    degrees_of_freedom = len(pooled) - 1 - 2
+    if pooled_buckets:
+        pooled_buckets[-1] = (pooled_buckets[-1][0] + observed_sum, pooled_buckets[-1][1] + expected_sum)
+    degrees_of_freedom = len(pooled_buckets) - 1 - 2
     if degrees_of_freedom < 1:
         return distance, math.nan
-    chi_square = sum((o - e) ** 2 / e for o, e in pooled)
+    chi_square = sum((o - e) ** 2 / e for o, e in pooled_buckets)
     return distance, float(gammaincc(degrees_of_freedom / 2, chi_square / 2))

@@ -1,4 +1,8 @@
-"""Fit boot times, leaderless periods, blockchain sync speed, failures and repairs to recorded timelines."""
+"""Fit boot times, leaderless periods, blockchain sync speed, failures and repairs to recorded timelines.
+
+A history is one `RecordedTimeline`: the states of components over time, either observed on a cluster or
+recorded while a plan was executed.
+"""
 
 from __future__ import annotations
 
@@ -64,18 +68,20 @@ def check_histories(histories: Sequence[RecordedTimeline]) -> None:
             raise InputError.single(
                 history.file, "the timeline has no start time", "set `epoch` to a Unix timestamp"
             )
-    dated = [h for h in histories if h.timeline.epoch is not None and h.timeline.components]
-    for i, first in enumerate(dated):
-        for second in dated[i + 1 :]:
-            a = first.timeline
-            b = second.timeline
-            assert a.epoch is not None and b.epoch is not None
-            overlap_s = min(a.epoch + a.horizon, b.epoch + b.horizon) - max(a.epoch, b.epoch)
-            shared = sorted(set(a.components) & set(b.components))
-            if a.origin == b.origin and overlap_s > 1e-3 and shared:
+    dated_histories = [h for h in histories if h.timeline.epoch is not None and h.timeline.components]
+    for i, first in enumerate(dated_histories):
+        for second in dated_histories[i + 1 :]:
+            first_timeline = first.timeline
+            second_timeline = second.timeline
+            assert first_timeline.epoch is not None and second_timeline.epoch is not None
+            overlap_s = min(
+                first_timeline.epoch + first_timeline.horizon, second_timeline.epoch + second_timeline.horizon
+            ) - max(first_timeline.epoch, second_timeline.epoch)
+            shared_names = sorted(set(first_timeline.components) & set(second_timeline.components))
+            if first_timeline.origin == second_timeline.origin and overlap_s > 1e-3 and shared_names:
                 raise InputError.single(
                     second.file,
-                    f"overlaps {first.file} by {overlap_s:.3g} s for {shared[0]}, which would be counted twice",
+                    f"overlaps {first.file} by {overlap_s:.3g} s for {shared_names[0]}, which would be counted twice",
                     "pass only one of the two files",
                 )
 
@@ -138,38 +144,46 @@ def _find_boots(history: RecordedTimeline, machine: str) -> Iterator[DurationObs
     whole downtime.
     """
     for outage in _iter_outages(history.timeline, machine):
-        booting = [i for i in outage if i.state is State.BOOTING]
-        executed = history.timeline.origin == "executed"
-        if not booting or (outage[0].start <= 0 and not (executed and outage[0] is booting[0])):
+        boot_intervals = [interval for interval in outage if interval.state is State.BOOTING]
+        is_executed = history.timeline.origin == "executed"
+        if not boot_intervals or (
+            outage[0].start <= 0 and not (is_executed and outage[0] is boot_intervals[0])
+        ):
             continue
-        finished = outage[-1].end < history.timeline.horizon - 1e-9
-        booting_s = sum(i.length for i in booting)
-        if executed:
+        has_finished = outage[-1].end < history.timeline.horizon - 1e-9
+        booting_s = sum(interval.length for interval in boot_intervals)
+        if is_executed:
             yield (
                 history,
-                MeasuredDuration.exactly(booting_s) if finished else MeasuredDuration(booting_s, math.inf),
-                booting[0],
+                MeasuredDuration.exactly(booting_s)
+                if has_finished
+                else MeasuredDuration(booting_s, math.inf),
+                boot_intervals[0],
             )
             continue
-        uncertainty = booting[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
+        uncertainty = boot_intervals[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
         downtime_s = outage[-1].end - outage[0].start + outage[0].uncertainty + uncertainty
         low = max(booting_s - uncertainty, 0.0)
-        yield history, MeasuredDuration(low, downtime_s if finished else math.inf), booting[0]
+        yield history, MeasuredDuration(low, downtime_s if has_finished else math.inf), boot_intervals[0]
 
 
 def _find_leaderless_periods(history: RecordedTimeline, group: str) -> Iterator[DurationObservation]:
     """Yield the leaderless periods that began with a leader loss during the recording."""
     intervals = history.timeline.get_intervals(group)
-    for before, gap in itertools.pairwise(intervals):
-        if gap.state is not State.NO_LEADER or not before.state.serving or before.end < gap.start - 1e-6:
+    for previous_interval, interval in itertools.pairwise(intervals):
+        if (
+            interval.state is not State.NO_LEADER
+            or not previous_interval.state.serving
+            or previous_interval.end < interval.start - 1e-6
+        ):
             continue
-        following = history.timeline.state_at(group, gap.end)
-        uncertainty = _get_end_uncertainty(history.timeline, gap)
-        measurement = _measure_interval(gap, uncertainty)
+        next_state = history.timeline.state_at(group, interval.end)
+        uncertainty = _get_end_uncertainty(history.timeline, interval)
+        measurement = _measure_interval(interval, uncertainty)
         # Censored by a worse state or the end of the recording.
-        if following is None or not following.serving:
+        if next_state is None or not next_state.serving:
             measurement = MeasuredDuration(measurement.low, math.inf)
-        yield history, measurement, gap
+        yield history, measurement, interval
 
 
 def _get_end_uncertainty(timeline: Timeline, interval: Interval) -> float:
@@ -181,15 +195,15 @@ def _get_end_uncertainty(timeline: Timeline, interval: Interval) -> float:
 
 def _iter_outages(timeline: Timeline, component: str) -> Iterator[list[Interval]]:
     """Yield each run of adjacent intervals in which a component is not serving."""
-    run: list[Interval] = []
+    outage: list[Interval] = []
     for interval in timeline.get_intervals(component):
-        if run and (interval.state.serving or interval.start > run[-1].end + 1e-6):
-            yield run
-            run = []
+        if outage and (interval.state.serving or interval.start > outage[-1].end + 1e-6):
+            yield outage
+            outage = []
         if not interval.state.serving:
-            run.append(interval)
-    if run:
-        yield run
+            outage.append(interval)
+    if outage:
+        yield outage
 
 
 def _fit_duration(
@@ -201,24 +215,27 @@ def _fit_duration(
     prior: DurationPrior | None = None,
 ) -> Iterator[ParameterFit | UnfittedParameter]:
     """Fit a duration parameter. Yield nothing if no observation is usable."""
-    usable = [
-        (history, m, i)
-        for history, m, i in observations
-        if m.high > 0 and not (m.low <= 0 and m.high == math.inf)
+    usable_observations = [
+        (history, measurement, interval)
+        for history, measurement, interval in observations
+        if measurement.high > 0 and not (measurement.low <= 0 and measurement.high == math.inf)
     ]
-    if not usable:
+    if not usable_observations:
         return
     previous = table.rows.get(name)
-    measurements = [m for _, m, _ in usable]
-    if not any(m.high < math.inf for m in measurements):
+    measurements = [measurement for _, measurement, _ in usable_observations]
+    if not any(measurement.high < math.inf for measurement in measurements):
         yield UnfittedParameter(
             name,
             f"no {label} finished during the recording ({len(measurements)} started)",
-            str(_summarize_evidence(usable, label)[0]),
+            str(_summarize_evidence(usable_observations, label)[0]),
         )
         return
     if prior is None:
-        ends = sorted(m.high if m.high < math.inf else m.low for m in measurements)
+        ends = sorted(
+            measurement.high if measurement.high < math.inf else measurement.low
+            for measurement in measurements
+        )
         prior = (
             DurationPrior.from_parameter(previous)
             if previous
@@ -227,13 +244,14 @@ def _fit_duration(
     try:
         posterior = fit_durations(measurements, prior)
     except ValueError as error:
-        raise InputError.single(usable[0][0].file, f"{name}: {error}") from None
-    censored_count = sum(1 for m in measurements if m.high == math.inf)
+        raise InputError.single(usable_observations[0][0].file, f"{name}: {error}") from None
+    censored_count = sum(1 for measurement in measurements if measurement.high == math.inf)
     method = f"lognormal posterior; prior: {'previous value' if previous else 'vague'}" + (
         f"; {censored_count} unfinished when the recording ended" if censored_count else ""
     )
     yield ParameterFit(
-        name, posterior.value, "s", "median", posterior.median, method, _summarize_evidence(usable, label), previous,
+        name, posterior.value, "s", "median", posterior.median, method,
+        _summarize_evidence(usable_observations, label), previous,
         meaning=meaning if previous is None or not previous.meaning else previous.meaning,
     )  # fmt: skip
 
@@ -262,12 +280,12 @@ def _fit_catch_up_rate(
     name = f"{role}.catch-up"
     growth_rate = 1 / table.value(f"{role}.block-time")
     rates: list[DurationObservation] = []
-    syncing = 0
+    sync_count = 0
     for history in histories:
         for interval in history.timeline.get_intervals(workload):
             if interval.state is not State.SYNCING:
                 continue
-            syncing += 1
+            sync_count += 1
             regression = _fit_lag_slope(history.timeline, workload, interval)
             if regression is None:
                 continue
@@ -275,26 +293,26 @@ def _fit_catch_up_rate(
             if slope < 0:
                 low = growth_rate - slope - 1.645 * error
                 high = growth_rate - slope + 1.645 * error
-                exact = error <= 1e-6 * abs(slope)
+                is_exact = error <= 1e-6 * abs(slope)
                 measurement = (
                     MeasuredDuration.exactly(growth_rate - slope)
-                    if exact
+                    if is_exact
                     else MeasuredDuration(max(low, 1e-9), high)
                 )
                 rates.append((history, measurement, interval))
-    if syncing and not rates:
+    if sync_count and not rates:
         yield UnfittedParameter(
-            name, f"{workload} was syncing {syncing} times, but no decreasing block lag was recorded"
+            name, f"{workload} was syncing {sync_count} times, but no decreasing block lag was recorded"
         )
     for fit in _fit_duration(
         name, rates, table, "catch-up periods", "blockchain sync speed in blocks/second"
     ):
         if isinstance(fit, ParameterFit):
-            old = table.rows.get(name)
+            previous_row = table.rows.get(name)
             yield ParameterFit(
                 fit.name, fit.value, "blocks/s", fit.bounded, fit.interval,
                 f"{fit.method}; rate of lag decrease plus chain growth of {growth_rate:.4g} blocks/s",
-                fit.evidence, old, meaning=old.meaning if old else fit.meaning,
+                fit.evidence, previous_row, meaning=previous_row.meaning if previous_row else fit.meaning,
             )  # fmt: skip
 
 
@@ -327,28 +345,37 @@ def _fit_reliability(
     reliability = component.reliability
     assert reliability is not None
     name = f"{component.kind}.{component.name}"
-    observed = [
-        h for h in histories if h.timeline.origin == "observed" and component.name in h.timeline.components
+    observed_histories = [
+        history
+        for history in histories
+        if history.timeline.origin == "observed" and component.name in history.timeline.components
     ]
-    if not observed or reliability.rate <= 0:
+    if not observed_histories or reliability.rate <= 0:
         return
     exposure = math.fsum(
-        i.length for h in observed for i in h.timeline.get_intervals(component.name) if i.state.serving
+        interval.length
+        for history in observed_histories
+        for interval in history.timeline.get_intervals(component.name)
+        if interval.state.serving
     )
-    failures = [(h, outage) for h in observed for outage in _find_failures(h.timeline, component)]
+    failures = [
+        (history, outage)
+        for history in observed_histories
+        for outage in _find_failures(history.timeline, component)
+    ]
     prior = RatePrior.from_bounds(reliability.rate, reliability.low, reliability.high)
-    evidence = _build_failure_evidence(observed, failures, component.name)
+    evidence = _build_failure_evidence(observed_histories, failures, component.name)
     if prior.is_informative(exposure):
         rate = prior.estimate_posterior(len(failures), exposure)
-        old = Parameter(
+        previous_row = Parameter(
             f"{name}.fails", Distribution.constant(reliability.rate), "1/s", reliability.low, reliability.high,
             reliability.source,
         )  # fmt: skip
         yield ParameterFit(
-            old.name, Distribution.constant(float(f"{rate.mid:.6g}")), "1/s", "rate", rate,
+            previous_row.name, Distribution.constant(float(f"{rate.mid:.6g}")), "1/s", "rate", rate,
             f"{len(failures)} failures in {exposure:.6g} s; prior: the spec's rate, "
             f"weighted as {prior.failures:.2g} " f"failures in {prior.exposure:.3g} s",
-            evidence, old, meaning="failures per second of operation",
+            evidence, previous_row, meaning="failures per second of operation",
         )  # fmt: skip
     elif failures:
         yield UnfittedParameter(
@@ -361,9 +388,9 @@ def _fit_reliability(
     for history, outage in failures:
         length = outage[-1].end - outage[0].start
         uncertainty = outage[0].uncertainty + _get_end_uncertainty(history.timeline, outage[-1])
-        finished = outage[-1].end < history.timeline.horizon - 1e-9
-        high = length + uncertainty if finished else math.inf
-        if uncertainty or not finished:
+        has_finished = outage[-1].end < history.timeline.horizon - 1e-9
+        high = length + uncertainty if has_finished else math.inf
+        if uncertainty or not has_finished:
             measurement = MeasuredDuration(max(length - uncertainty, 0.0), high)
         else:
             measurement = MeasuredDuration.exactly(length)
@@ -388,15 +415,19 @@ def _find_failures(timeline: Timeline, component: Component) -> Iterator[list[In
     a failure either.
     """
     for outage in _iter_outages(timeline, component.name):
-        before = timeline.state_at(component.name, outage[0].start - 1e-6) if outage[0].start > 0 else None
-        if before is None or not before.serving:
+        previous_state = (
+            timeline.state_at(component.name, outage[0].start - 1e-6) if outage[0].start > 0 else None
+        )
+        if previous_state is None or not previous_state.serving:
             continue
         if isinstance(component, Machine):
             start = outage[0].start
             end = outage[-1].end
             restarted = any(
-                e.component == component.name and e.kind == "restart" and start <= e.time <= end + 5.0
-                for e in timeline.events
+                event.component == component.name
+                and event.kind == "restart"
+                and start <= event.time <= end + 5.0
+                for event in timeline.events
             )
             if "shutting down" in outage[0].cause or not (
                 restarted or any(i.state is State.BOOTING for i in outage)

@@ -164,7 +164,7 @@ class UnfittedParameter:
 
 @dataclass(frozen=True)
 class Calibration:
-    """The fitted and unfitted parameters of one cluster."""
+    """The calibration of one cluster. ``not_learnt`` lists the parameters that could not be fitted."""
 
     cluster: str
     fits: tuple[ParameterFit, ...]
@@ -211,10 +211,12 @@ class Calibration:
             raise InputError.single(file, f"not a calibration file: `format` must be {FORMAT!r}", hint, 1)
         try:
             fits = tuple(ParameterFit.from_dict(item) for item in data["fits"])
-            missing = tuple(UnfittedParameter(n["name"], n["reason"], n["place"]) for n in data["not_learnt"])
+            unfitted_parameters = tuple(
+                UnfittedParameter(n["name"], n["reason"], n["place"]) for n in data["not_learnt"]
+            )
         except (KeyError, TypeError, ValueError) as error:
             raise InputError.single(file, f"the calibration file is damaged: {error!r}", hint) from None
-        return cls(str(data.get("cluster", "")), fits, missing)
+        return cls(str(data.get("cluster", "")), fits, unfitted_parameters)
 
 
 def select_best_fits(fits: Iterable[ParameterFit]) -> tuple[ParameterFit, ...]:

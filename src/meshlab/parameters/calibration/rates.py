@@ -1,4 +1,4 @@
-"""Estimate a failure rate as a Gamma posterior, from a failure count and an exposure time."""
+"""Estimate a failure rate as a Gamma posterior, from a failure count and the time under observation (the exposure)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from meshlab.model.distribution import Estimate
 
 MIN_EXPOSURE_RATIO = 0.1
-"""An exposure below this fraction of the prior's barely changes the estimate."""
+"""An observation shorter than this fraction of the prior's exposure time barely changes the estimate."""
 
 
 @dataclass(frozen=True)
@@ -51,8 +51,7 @@ class RatePrior:
         Notes
         -----
         The posterior is Gamma(a + n, b + T), assuming a Poisson process of constant rate. It is biased if the
-        period was
-        selected because it contains a failure.
+        period was selected because it contains a failure.
         """
         if failures < 0 or exposure < 0:
             raise ValueError(

@@ -193,11 +193,11 @@ def parse_scrape(text: str, file: str, scraped_at: float, machine: str = "") -> 
         scraped_at = float(match.group(1))
     values, lines = _parse_samples(text, file)
     scrape = Scrape(file, scraped_at, values, lines, machine)
-    started = scrape.get_value(_START_TIME_METRIC)
-    if started > scraped_at + 1.0:
+    started_at = scrape.get_value(_START_TIME_METRIC)
+    if started_at > scraped_at + 1.0:
         raise InputError.single(
             file,
-            f"the server's start time is {started - scraped_at:.3g} s after the scrape was taken",
+            f"the server's start time is {started_at - scraped_at:.3g} s after the scrape was taken",
             "the clocks differ; set the scrape time with a line `# scraped at: <Unix time>`",
             scrape.find_line(_START_TIME_METRIC),
         )

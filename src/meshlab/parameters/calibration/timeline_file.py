@@ -36,9 +36,9 @@ def parse_history(text: str, file: str) -> RecordedTimeline:
     if problems:
         from meshlab.model.spec.source_map import YamlSourceMap
 
-        places = YamlSourceMap(file, parse_yaml(text, file))
+        source_map = YamlSourceMap(file, parse_yaml(text, file))
         raise InputError(
-            Problem(file, *places.locate(json_path), message, "correct the timeline or omit this file")
+            Problem(file, *source_map.locate(json_path), message, "correct the timeline or omit this file")
             for json_path, message in problems
         )
     try:
@@ -55,7 +55,7 @@ def _find_problems(data: dict[str, Any]) -> Iterator[tuple[JsonPath, str]]:
     epoch = data.get("epoch")
     if epoch is not None and (not _is_finite_number(epoch) or not 0 <= epoch <= MAX_UNIX_TIME):
         yield ("epoch",), f"epoch must be a Unix timestamp, got {epoch!r}"
-    last: dict[str, tuple[float, str]] = {}
+    last_interval_by_component: dict[str, tuple[float, str]] = {}
     if not isinstance(data["intervals"], list):
         yield ("intervals",), "the timeline's intervals must be a list"
         return
@@ -81,14 +81,14 @@ def _find_problems(data: dict[str, Any]) -> Iterator[tuple[JsonPath, str]]:
                 json_path,
                 f"{name}: the interval {start:g} to {end:g} s is outside the {horizon:g} s recording",
             )
-        previous = last.get(name)
+        previous = last_interval_by_component.get(name)
         if previous is not None and start < previous[0] - 1e-9 and end >= start:
             yield (
                 json_path,
                 f"intervals overlap: {name} is {row.get('state')} from {start:g} s, but {previous[1]} until "
                 f"{previous[0]:g} s",
             )
-        last[name] = (max(end, previous[0] if previous else end), str(row.get("state")))
+        last_interval_by_component[name] = (max(end, previous[0] if previous else end), str(row.get("state")))
     all_series = data.get("series", ())
     for index, series in enumerate(all_series if isinstance(all_series, list) else ()):
         times = series.get("times_s", ()) if isinstance(series, dict) else ()

@@ -54,7 +54,15 @@ def list_recovery_actions(
     if status.up and len(status.up) < status.group.quorum:
         candidates.append(_plan_rebuild(topology, parameters, status))
     return tuple(
-        sorted(candidates, key=lambda a: (not a.keeps_data, -a.after, *_get_risk_and_duration(a), a.what))
+        sorted(
+            candidates,
+            key=lambda candidate: (
+                not candidate.keeps_data,
+                -candidate.after,
+                *_get_risk_and_duration(candidate),
+                candidate.what,
+            ),
+        )
     )
 
 
@@ -72,10 +80,10 @@ def _restoring_improves_margin(topology: Topology, status: GroupQuorumStatus, co
 def _plan_restore(
     topology: Topology, parameters: Parameters, status: GroupQuorumStatus, component: str
 ) -> RecoveryAction:
-    part = topology[component]
+    failed_component = topology[component]
     restored_voters = [voter for voter, cause in status.lost.items() if cause == component]
     status_after = assess_quorum(topology, status.group, status.down - {component})
-    durations = [part.reliability.repair] if part.reliability else []
+    durations = [failed_component.reliability.repair] if failed_component.reliability else []
     if component == status.group.name:
         return _plan_group_repair(topology, parameters, status, status_after.margin)
     if not restored_voters:
@@ -87,12 +95,16 @@ def _plan_restore(
             estimate_exposure(durations, status.breakers),
             status_after.margin,
             True,
-            _format_repair_source(part),
+            _format_repair_source(failed_component),
             component,
         )
-    durations.append(max((topology.machine(v).boot for v in restored_voters), key=lambda boot: boot.mean))
+    durations.append(
+        max((topology.machine(voter).boot for voter in restored_voters), key=lambda boot: boot.mean)
+    )
     steps = [
-        f"restore {component}" if part.kind != "machine" else f"bring {component} back with its disk intact"
+        f"restore {component}"
+        if failed_component.kind != "machine"
+        else f"bring {component} back with its disk intact"
     ]
     if _is_sealed_after_restart(topology, status.group):
         durations.append(parameters.distribution("vault.unseal-by-people"))
@@ -109,7 +121,7 @@ def _plan_restore(
         estimate_exposure(durations, status.breakers),
         status_after.margin,
         True,
-        _format_repair_source(part),
+        _format_repair_source(failed_component),
         component,
     )
 
@@ -161,14 +173,18 @@ def _plan_replacement(
     zone = _choose_replacement_zone(topology, machine, status.down)
     if zone is None:
         return None
-    moved = _move_to_zone(topology, machine, zone)
-    status_after = assess_quorum(moved, moved.raft_group(status.group.name), status.down - {voter})
+    updated_topology = _move_to_zone(topology, machine, zone)
+    status_after = assess_quorum(
+        updated_topology, updated_topology.raft_group(status.group.name), status.down - {voter}
+    )
     if status.group.engine == "etcd":
-        remove = f"remove the failed member {voter} first (talosctl etcd remove-member on a healthy voter)"
-        join = "Talos adds the new member as a learner and promotes it once it has caught up"
+        remove_step = (
+            f"remove the failed member {voter} first (talosctl etcd remove-member on a healthy voter)"
+        )
+        join_step = "Talos adds the new member as a learner and promotes it once it has caught up"
     else:
-        remove = f"remove the failed peer {voter} first (raft remove-peer on the active node)"
-        join = "unseal and join an empty pod; autopilot promotes it after its stabilisation time"
+        remove_step = f"remove the failed peer {voter} first (raft remove-peer on the active node)"
+        join_step = "unseal and join an empty pod; autopilot promotes it after its stabilisation time"
     location = f" in {zone}" if zone != machine.zone else ""
     durations = [
         parameters.distribution(f"{_get_parameter_prefix(status.group)}.member-replace"),
@@ -180,7 +196,7 @@ def _plan_replacement(
         "replace",
         f"replace {voter} with a new machine{location}",
         "use this if the machine's disk is permanently lost",
-        (remove, f"launch a new control-plane node{location} with the same machine config", join),
+        (remove_step, f"launch a new control-plane node{location} with the same machine config", join_step),
         estimate_exposure(durations, status.breakers),
         status_after.margin,
         True,
@@ -236,8 +252,8 @@ def _choose_replacement_zone(topology: Topology, machine: Machine, down: frozens
     if machine.zone not in down:
         return machine.zone
     zones = [zone.name for zone in topology.zones if zone.site == machine.site and zone.name not in down]
-    load = {zone: sum(m.zone == zone for m in topology.control_plane) for zone in zones}
-    return min(zones, key=lambda zone: (load[zone], zone), default=None)
+    voter_counts = {zone: sum(m.zone == zone for m in topology.control_plane) for zone in zones}
+    return min(zones, key=lambda zone: (voter_counts[zone], zone), default=None)
 
 
 def _move_to_zone(topology: Topology, machine: Machine, zone: str) -> Topology:

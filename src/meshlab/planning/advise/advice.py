@@ -33,10 +33,10 @@ class Advice:
     def verdict(self) -> str:
         """A one-sentence summary for the on-call engineer."""
         status = self.now
-        voters = len(self.now.group.voters)
-        prefix = f"{self.group} has {len(status.up)} of {voters} voters"
+        voter_count = len(self.now.group.voters)
+        prefix = f"{self.group} has {len(status.up)} of {voter_count} voters"
         if self.group in status.down:
-            return f"{self.group} is unavailable, although {len(status.up)} of {voters} voter machines are up"
+            return f"{self.group} is unavailable, although {len(status.up)} of {voter_count} voter machines are up"
         if not status.serving and len(status.up) >= status.group.quorum:
             return f"{prefix}, but they cannot reach each other: unavailable"
         if not status.serving:

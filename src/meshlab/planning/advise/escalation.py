@@ -45,13 +45,13 @@ def list_escalations(
         Components that are running but unhealthy for another reason.
     """
     groups = tuple(groups)
-    needed = [(_find_responsible_role(topology, name), f"{name} is down", [name]) for name in down]
-    needed += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
+    responders = [(_find_responsible_role(topology, name), f"{name} is down", [name]) for name in down]
+    responders += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
     for advice in groups:
-        needed += _list_group_responders(topology, advice, sealed)
+        responders += _list_group_responders(topology, advice, sealed)
     reasons_by_role: dict[str, dict[str, None]] = {}
     components_by_role: dict[str, dict[str, None]] = {}
-    for role, reason, names in needed:
+    for role, reason, names in responders:
         reasons_by_role.setdefault(role, {})[reason] = None
         components_by_role.setdefault(role, {}).update(dict.fromkeys(names))
     is_urgent = any(group.full or group.now.margin <= 0 for group in groups)

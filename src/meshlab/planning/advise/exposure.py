@@ -1,4 +1,8 @@
-"""Estimate the duration of a recovery action and the probability of losing quorum during it."""
+"""Estimate the exposure of a recovery action for a Raft group.
+
+The exposure is the time that the action takes, together with the probability that another failure causes a loss
+of quorum during that time.
+"""
 
 from __future__ import annotations
 

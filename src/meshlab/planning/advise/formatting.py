@@ -7,8 +7,12 @@ from collections.abc import Iterable
 
 def join_names(names: Iterable[str], conjunction: str = "and") -> str:
     """Join names as "a, b and c"."""
-    listed = list(names)
-    return ", ".join(listed[:-1]) + f" {conjunction} " + listed[-1] if len(listed) > 1 else "".join(listed)
+    name_list = list(names)
+    return (
+        ", ".join(name_list[:-1]) + f" {conjunction} " + name_list[-1]
+        if len(name_list) > 1
+        else "".join(name_list)
+    )
 
 
 def join_alternatives(names: Iterable[str]) -> str:

@@ -33,15 +33,17 @@ def _prohibit_restarts(topology: Topology, status: GroupQuorumStatus) -> tuple[P
     if not status.serving:
         return ()
     critical_voters = [
-        v for v in status.up if not compute_raft_state(topology, status.group, status.down | {v}).serving
+        voter
+        for voter in status.up
+        if not compute_raft_state(topology, status.group, status.down | {voter}).serving
     ]
     if critical_voters:
         names = ", ".join(critical_voters)
-        remaining = len(status.up) - 1
+        remaining_voter_count = len(status.up) - 1
         return (
             Prohibition(
                 f"reboot, upgrade, drain or reset {names}",
-                f"{status.group.name} would have {remaining} of {len(status.group.voters)} voters "
+                f"{status.group.name} would have {remaining_voter_count} of {len(status.group.voters)} voters "
                 f"and needs {status.group.quorum}; talosctl upgrade does not check this",
             ),
         )
@@ -61,16 +63,19 @@ def _prohibit_additions(status: GroupQuorumStatus) -> tuple[Prohibition, ...]:
     """Prohibit adding a voter while one is down: quorum rises to (n + 1) // 2 + 1 before the new voter can vote."""
     if not status.lost:
         return ()
-    total = len(status.group.voters) + 1
-    quorum = total // 2 + 1
+    voter_count = len(status.group.voters) + 1
+    quorum = voter_count // 2 + 1
     if status.serving and len(status.up) < quorum:
         reason = (
-            f"{total} voters need a quorum of {quorum} and {len(status.up)} are up, "
+            f"{voter_count} voters need a quorum of {quorum} and {len(status.up)} are up, "
             f"so {status.group.name} is unavailable "
             "until the new voter catches up (permanently if it never does)"
         )
     elif status.serving:
-        reason = f"quorum would rise to {quorum} of {total} with {len(status.lost)} down; remove failed voters first"
+        reason = (
+            f"quorum would rise to {quorum} of {voter_count} with {len(status.lost)} down; "
+            "remove failed voters first"
+        )
     else:
         reason = "a membership change hangs without quorum"
     return (Prohibition("add a voter before removing the failed one", reason),)
@@ -78,12 +83,12 @@ def _prohibit_additions(status: GroupQuorumStatus) -> tuple[Prohibition, ...]:
 
 def _prohibit_removals(status: GroupQuorumStatus) -> tuple[Prohibition, ...]:
     if status.serving and status.lost:
-        total = len(status.group.voters) - 1
+        voter_count = len(status.group.voters) - 1
         return (
             Prohibition(
                 f"remove {join_alternatives(status.up)} from {status.group.name}",
-                f"removing a healthy voter leaves {len(status.up) - 1} of {total} up, "
-                f"and quorum needs {total // 2 + 1}",
+                f"removing a healthy voter leaves {len(status.up) - 1} of {voter_count} up, "
+                f"and quorum needs {voter_count // 2 + 1}",
             ),
         )
     return ()

@@ -24,12 +24,12 @@ class CriticalComponent:
 
 @dataclass(frozen=True)
 class GroupQuorumStatus:
-    """The status of one Raft group with some components down.
+    """The status of one Raft group while the components in ``down`` have failed.
 
     ``up`` lists the voters whose machine is running. ``lost`` maps each other voter to the failed component
     that contains it. ``margin`` is the number of further voters, chosen arbitrarily, that can fail without
     losing quorum; a negative margin counts the missing voters. ``breakers`` are the remaining single points of
-    failure.
+    failure: components whose failure would break the quorum.
     """
 
     group: RaftGroup
@@ -47,7 +47,7 @@ class GroupQuorumStatus:
     @property
     def rate(self) -> float:
         """The combined failure rate, per second, of the single points of failure."""
-        return sum(b.reliability.rate for b in self.breakers)
+        return sum(critical.reliability.rate for critical in self.breakers)
 
 
 def assess_quorum(topology: Topology, group: RaftGroup, down: frozenset[str]) -> GroupQuorumStatus:
@@ -58,16 +58,18 @@ def assess_quorum(topology: Topology, group: RaftGroup, down: frozenset[str]) ->
     UnknownComponent
         A name in `down` is not in the topology.
     """
-    lost = {voter: cause for voter in group.voters if (cause := _find_failed_domain(topology, voter, down))}
-    up = tuple(voter for voter in group.voters if voter not in lost)
+    lost_voters = {
+        voter: cause for voter in group.voters if (cause := _find_failed_domain(topology, voter, down))
+    }
+    live_voters = tuple(voter for voter in group.voters if voter not in lost_voters)
     state = compute_raft_state(topology, group, down)
     return GroupQuorumStatus(
         group,
         down,
         state,
-        up,
-        lost,
-        _compute_margin(topology, group, down, up, state),
+        live_voters,
+        lost_voters,
+        _compute_margin(topology, group, down, live_voters, state),
         _find_critical_components(topology, group, down) if state.serving else (),
     )
 
@@ -92,8 +94,8 @@ def _compute_margin(
         if comb(len(up), failure_count) > _MAX_COMBINATIONS:
             return max(len(up) - group.quorum, failure_count - 1)
         if any(
-            not compute_raft_state(topology, group, down | set(chosen)).serving
-            for chosen in combinations(up, failure_count)
+            not compute_raft_state(topology, group, down | set(failing_voters)).serving
+            for failing_voters in combinations(up, failure_count)
         ):
             return failure_count - 1
     return len(up)

@@ -46,21 +46,21 @@ class WorkloadAdvice:
 
 def advise_workloads(topology: Topology, down: Iterable[str]) -> tuple[WorkloadAdvice, ...]:
     """Return one piece of advice per cause for the ordinary workloads that stay down or degraded."""
-    ordinary = {workload.name for workload in topology.applications}
-    groups: dict[str, list[WorkloadState]] = {cause: [] for cause in _REMEDIES}
-    for affected in sorted(
-        compute_workload_states(topology, down) if ordinary else (), key=lambda w: w.state.serving
+    application_names = {workload.name for workload in topology.applications}
+    workloads_by_cause: dict[str, list[WorkloadState]] = {cause: [] for cause in _REMEDIES}
+    for workload in sorted(
+        compute_workload_states(topology, down) if application_names else (), key=lambda w: w.state.serving
     ):
-        if affected.name in ordinary and affected.cause in groups:
-            groups[affected.cause].append(affected)
+        if workload.name in application_names and workload.cause in workloads_by_cause:
+            workloads_by_cause[workload.cause].append(workload)
     return tuple(
         WorkloadAdvice(
             cause,
-            tuple(affected.name for affected in group if not affected.state.serving),
-            tuple(affected.name for affected in group if affected.state.serving),
-            f"{group[0].name}: {group[0].detail}" if len(group) > 1 else group[0].detail,
+            tuple(workload.name for workload in workloads if not workload.state.serving),
+            tuple(workload.name for workload in workloads if workload.state.serving),
+            f"{workloads[0].name}: {workloads[0].detail}" if len(workloads) > 1 else workloads[0].detail,
             _REMEDIES[cause],
         )
-        for cause, group in groups.items()
-        if group
+        for cause, workloads in workloads_by_cause.items()
+        if workloads
     )

@@ -1,4 +1,8 @@
-"""Sample the current usage and daily growth of each limited resource."""
+"""Sample the current usage and daily growth of each limited resource, as input to the capacity forecast.
+
+Limited resources include disk space, CPU, memory, bandwidth and etcd's database quota. The Monte Carlo samples
+are drawn from measurements where they exist, and otherwise from the rows of the growth table.
+"""
 
 from __future__ import annotations
 
@@ -47,9 +51,10 @@ WIREGUARD_RATE_BPS = 3e9
 
 @dataclass(frozen=True)
 class ResourceConsumption:
-    """Samples of the current usage (`used`) and `daily` growth of one limited resource, in `unit`.
+    """Samples of the current usage (`used`) and the growth per day (`daily`) of one limited resource, in `unit`.
 
-    ``source`` cites the usage, and ``growth_sources`` cites each row that `daily` is sampled from.
+    ``subject`` is the component that has the resource, and ``users`` are the workloads that consume it.
+    ``source`` cites the usage, and ``growth_sources`` cites each row that the growth is sampled from.
     """
 
     subject: str
@@ -101,51 +106,67 @@ def sample_consumption(
     """
     from meshlab.model.scheduling import place
 
-    needs = RequirementCalculator(topology, sampler.day)
+    calculator = RequirementCalculator(topology, sampler.day)
     placement = place(topology)
     consumers_by_name = {
-        w.name: ResourceConsumer(w.name, build_row_selector(w, topology)) for w in topology.all_workloads
+        workload.name: ResourceConsumer(workload.name, build_row_selector(workload, topology))
+        for workload in topology.all_workloads
     }
-    measured: dict[tuple[str, str], list[Measurement]] = {}
+    measurements_by_resource: dict[tuple[str, str], list[Measurement]] = {}
     for measurement in list_measurements(topology):
-        measured.setdefault((measurement.subject, measurement.resource), []).append(measurement)
+        measurements_by_resource.setdefault((measurement.subject, measurement.resource), []).append(
+            measurement
+        )
         yield from _sample_measured_resource(topology, measurement, sampler)
     for machine in topology.machines:
         pods = [
-            topology.workload(name) for name, n in placement.pods_on(machine.name).items() for _ in range(n)
+            topology.workload(name)
+            for name, pod_count in placement.pods_on(machine.name).items()
+            for _ in range(pod_count)
         ]
-        consumers = [consumers_by_name[w.name] for w in pods if not w.group]
-        local = [consumers_by_name[w.name] for w in pods if not w.group and w.volume == "local"]
-        yield from _sample_disk_space(machine, local, sampler, measured)
-        writers = [w for w in consumers if sampler.has_rows(w.kind, "writes")]
+        consumers = [consumers_by_name[workload.name] for workload in pods if not workload.group]
+        local_volume_consumers = [
+            consumers_by_name[workload.name]
+            for workload in pods
+            if not workload.group and workload.volume == "local"
+        ]
+        yield from _sample_disk_space(machine, local_volume_consumers, sampler, measurements_by_resource)
+        writers = [workload for workload in consumers if sampler.has_rows(workload.kind, "writes")]
         disk = find_data_disk(machine)
         if writers and disk is not None and disk.endurance:
             yield _sample_disk_endurance(machine, disk, writers, sampler)
-        senders = [w for w in consumers if sampler.has_rows(w.kind, "traffic")]
+        senders = [workload for workload in consumers if sampler.has_rows(workload.kind, "traffic")]
         if senders and machine.network_rate:
             yield _sample_traffic(machine.name, "network", machine.network_rate, senders, sampler)
         for resource in ("cores", "memory"):
             if not any(
-                measurement.trend.fitted for measurement in measured.get((machine.name, resource), ())
+                measurement.trend.fitted
+                for measurement in measurements_by_resource.get((machine.name, resource), ())
             ):
-                growing = [
-                    w for w in pods if not any(m.trend.fitted for m in measured.get((w.name, resource), ()))
+                unmeasured_pods = [
+                    workload
+                    for workload in pods
+                    if not any(
+                        measurement.trend.fitted
+                        for measurement in measurements_by_resource.get((workload.name, resource), ())
+                    )
                 ]
                 yield from _sample_requests(
                     machine,
                     resource,
                     pods,
-                    {w.name: consumers_by_name[w.name] for w in growing},
+                    {workload.name: consumers_by_name[workload.name] for workload in unmeasured_pods},
                     sampler,
-                    needs,
+                    calculator,
                 )
     yield from _sample_uplinks(topology, sampler, consumers_by_name)
     yield from _sample_wireguard_load(topology, sampler, traffic_sampler)
-    for claim in _sample_databases_and_volumes(topology, sampler, consumers_by_name):
+    for consumption in _sample_databases_and_volumes(topology, sampler, consumers_by_name):
         if not any(
-            measurement.part in ("", "data") for measurement in measured.get((claim.subject, "storage"), ())
+            measurement.part in ("", "data")
+            for measurement in measurements_by_resource.get((consumption.subject, "storage"), ())
         ):
-            yield claim
+            yield consumption
 
 
 def _sample_data_size(
@@ -178,8 +199,10 @@ def _sample_data_size(
         )
     if not sampler.has_rows(selector, "size"):
         return None
-    daily = sampler(selector, "growth") if rows else np.zeros(sampler.count)
-    return _UsageSamples(sampler(selector, "size"), daily, sampler.format_sources(selector, "size"), sources)
+    daily_growth = sampler(selector, "growth") if rows else np.zeros(sampler.count)
+    return _UsageSamples(
+        sampler(selector, "size"), daily_growth, sampler.format_sources(selector, "size"), sources
+    )
 
 
 def _sample_measured_resource(
@@ -187,16 +210,18 @@ def _sample_measured_resource(
 ) -> Iterator[ResourceConsumption]:
     limit = get_effective_limit(topology, measurement)
     component = find_component(topology, measurement.subject)
-    use = _sample_data_size(RowSelector(measurement.subject), sampler, measurement) if limit else None
-    if use is None:
+    usage = _sample_data_size(RowSelector(measurement.subject), sampler, measurement) if limit else None
+    if usage is None:
         return
     if (
         evaluate_trend(measurement.trend, sampler.day)[0] <= limit
     ):  # a wide interval is not a present shortage
-        use = use._replace(used=use.used.clip(max=limit))
-    effect = _NOSPACE if isinstance(component, RaftGroup) else _VOLUME_FULL
-    effect = _NODE_FULL[measurement.resource] if isinstance(component, Machine) else effect
-    yield use.to_consumption(measurement.subject, format_resource_name(topology, measurement), limit, effect)
+        usage = usage._replace(used=usage.used.clip(max=limit))
+    consequence = _NOSPACE if isinstance(component, RaftGroup) else _VOLUME_FULL
+    consequence = _NODE_FULL[measurement.resource] if isinstance(component, Machine) else consequence
+    yield usage.to_consumption(
+        measurement.subject, format_resource_name(topology, measurement), limit, consequence
+    )
 
 
 def _sample_disk_space(
@@ -209,33 +234,44 @@ def _sample_disk_space(
     disk = find_data_disk(machine)
     if disk is None or not disk.size or not is_specified(machine, "disks"):
         return
-    if any(disk.system or m.part not in ("/", "/var") for m in measured.get((machine.name, "storage"), ())):
+    if any(
+        disk.system or measurement.part not in ("/", "/var")
+        for measurement in measured.get((machine.name, "storage"), ())
+    ):
         return
-    uses = []
+    usage_by_consumer = []
     for consumer in consumers:
-        volumes = (m for m in measured.get((consumer.name, "storage"), ()) if m.part != SHARED_FILE_SYSTEM)
-        largest = max(volumes, key=lambda m: m.trend.level, default=None)
-        if use := _sample_data_size(consumer.kind, sampler, largest):
-            uses.append((consumer.name, use))
-    if machine_use := _sample_data_size(RowSelector(machine.name, user_rows_only=True), sampler):
-        uses = [(machine.name, machine_use)]
-    if uses:
-        first, *rest = parts = [use for _, use in uses]
-        total = _UsageSamples(
-            sum((use.used for use in rest), start=first.used),
-            sum((use.daily for use in rest), start=first.daily),
-            "; ".join(use.source for use in parts),
-            tuple(dict.fromkeys(text for use in parts for text in use.growth_sources)),
-            all(use.measured for use in parts),
+        volumes = (
+            measurement
+            for measurement in measured.get((consumer.name, "storage"), ())
+            if measurement.part != SHARED_FILE_SYSTEM
         )
-        has_chain_node = any(is_managed_role(consumer.kind.role) for consumer in consumers)
-        effect = (
+        largest_volume = max(volumes, key=lambda measurement: measurement.trend.level, default=None)
+        if usage := _sample_data_size(consumer.kind, sampler, largest_volume):
+            usage_by_consumer.append((consumer.name, usage))
+    if machine_use := _sample_data_size(RowSelector(machine.name, user_rows_only=True), sampler):
+        usage_by_consumer = [(machine.name, machine_use)]
+    if usage_by_consumer:
+        first_usage, *other_usages = usages = [usage for _, usage in usage_by_consumer]
+        total = _UsageSamples(
+            sum((usage.used for usage in other_usages), start=first_usage.used),
+            sum((usage.daily for usage in other_usages), start=first_usage.daily),
+            "; ".join(usage.source for usage in usages),
+            tuple(dict.fromkeys(text for usage in usages for text in usage.growth_sources)),
+            all(usage.measured for usage in usages),
+        )
+        has_blockchain_node = any(is_managed_role(consumer.kind.role) for consumer in consumers)
+        consequence = (
             "the chain node stops and must be resynced on a larger disk"
-            if has_chain_node
+            if has_blockchain_node
             else _NODE_FULL["storage"]
         )
         yield total.to_consumption(
-            machine.name, "disk space", get_data_disk_bytes(machine), effect, list(dict(uses))
+            machine.name,
+            "disk space",
+            get_data_disk_bytes(machine),
+            consequence,
+            list(dict(usage_by_consumer)),
         )
 
 
@@ -271,33 +307,40 @@ def _sample_requests(
 
     quantity = f"{resource}-growth"
     limit = float(getattr(machine, resource))
-    growing = [
-        consumers_by_name[w.name]
-        for w in pods
-        if w.name in consumers_by_name and sampler.has_rows(consumers_by_name[w.name].kind, quantity)
+    growing_consumers = [
+        consumers_by_name[workload.name]
+        for workload in pods
+        if workload.name in consumers_by_name
+        and sampler.has_rows(consumers_by_name[workload.name].kind, quantity)
     ]
-    if not growing or not limit or not is_specified(machine, resource):
+    if not growing_consumers or not limit or not is_specified(machine, resource):
         return
-    requirements = {w.name: needs.for_workload(w, resource) for w in pods}
-    used = needs.for_system(machine, resource).effective + sum(requirements[w.name].effective for w in pods)
+    requirements = {workload.name: needs.for_workload(workload, resource) for workload in pods}
+    used = needs.for_system(machine, resource).effective + sum(
+        requirements[workload.name].effective for workload in pods
+    )
     rates = (
         sampler.sample_daily_growth(entry.kind, quantity, requirements[entry.name].effective)
-        for entry in growing
+        for entry in growing_consumers
     )
     minimum_sources = [
         text for entry in requirements.values() if entry.least > entry.asked for text in entry.sources
     ]
-    sources = _collect_sources(sampler, growing, quantity)
-    chain_effects = {
+    sources = _collect_sources(sampler, growing_consumers, quantity)
+    blockchain_consequences = {
         "cores": "the chain node falls behind",
         "memory": "the chain node is OOM-killed and must catch up",
     }
-    is_chain = any(w.is_blockchain for w in pods)
-    effect = chain_effects[resource] if is_chain else "pods move to another node or stay Pending"
-    daily = sum(rates, start=np.zeros(sampler.count))
+    has_blockchain_node = any(workload.is_blockchain for workload in pods)
+    consequence = (
+        blockchain_consequences[resource]
+        if has_blockchain_node
+        else "pods move to another node or stay Pending"
+    )
+    daily_growth = sum(rates, start=np.zeros(sampler.count))
     source = "; ".join(dict.fromkeys([*minimum_sources, *sources]))
-    yield _UsageSamples(np.full(sampler.count, used), daily, source, sources).to_consumption(
-        machine.name, resource, limit, effect, list(requirements)
+    yield _UsageSamples(np.full(sampler.count, used), daily_growth, source, sources).to_consumption(
+        machine.name, resource, limit, consequence, list(requirements)
     )
 
 
@@ -306,16 +349,20 @@ def _sample_traffic(
 ) -> ResourceConsumption:
     import numpy as np
 
-    growing = [consumer for consumer in consumers if sampler.has_rows(consumer.kind, "traffic-growth")]
-    daily = np.zeros(sampler.count)
-    for consumer in growing:
-        daily = daily + sampler(consumer.kind, "traffic") * sampler(consumer.kind, "traffic-growth")
+    growing_consumers = [
+        consumer for consumer in consumers if sampler.has_rows(consumer.kind, "traffic-growth")
+    ]
+    daily_growth = np.zeros(sampler.count)
+    for consumer in growing_consumers:
+        daily_growth = daily_growth + sampler(consumer.kind, "traffic") * sampler(
+            consumer.kind, "traffic-growth"
+        )
     return ResourceConsumption(
         subject,
         resource,
         "bps",
         _sum_quantity(sampler, consumers, "traffic"),
-        daily,
+        daily_growth,
         limit,
         "the chain nodes fall behind"
         if any(is_managed_role(consumer.kind.role) for consumer in consumers)
@@ -323,31 +370,31 @@ def _sample_traffic(
         tuple(dict.fromkeys(consumer.name for consumer in consumers)),
         "; ".join(sampler.format_sources(consumer.kind, "traffic") for consumer in consumers),
         # Growth is a fraction of the traffic, so the forecast depends on both rows.
-        _collect_sources(sampler, growing, "traffic", "traffic-growth"),
+        _collect_sources(sampler, growing_consumers, "traffic", "traffic-growth"),
     )
 
 
 def _sample_uplinks(
     topology: Topology, sampler: GrowthSampler, consumers_by_name: Mapping[str, ResourceConsumer]
 ) -> Iterator[ResourceConsumption]:
-    """Yield each data centre's uplink, assuming that its fastest external link also carries the chain traffic."""
+    """Yield each data centre's uplink, assuming that its fastest external link carries the blockchain traffic."""
     for site in topology.sites:
         if site.place != "datacentre":
             continue
         bandwidths = [
             link.bandwidth for link in topology.links if site.name in (link.a, link.b) and link.a != link.b
         ]
-        site_machines = {m.name for m in topology.machines if m.site == site.name}
+        site_machines = {machine.name for machine in topology.machines if machine.site == site.name}
         # Count every replica at the site, since each one syncs the chain independently.
         consumers = [
-            consumers_by_name[w.name]
-            for w in topology.workloads
-            for name in w.machines[: w.replicas]
-            if name in site_machines and sampler.has_rows(consumers_by_name[w.name].kind, "traffic")
+            consumers_by_name[workload.name]
+            for workload in topology.workloads
+            for name in workload.machines[: workload.replicas]
+            if name in site_machines and sampler.has_rows(consumers_by_name[workload.name].kind, "traffic")
         ]
-        fastest = max(bandwidths, default=0.0)
-        if consumers and fastest:
-            yield _sample_traffic(site.name, "uplink", fastest, consumers, sampler)
+        max_bandwidth_bps = max(bandwidths, default=0.0)
+        if consumers and max_bandwidth_bps:
+            yield _sample_traffic(site.name, "uplink", max_bandwidth_bps, consumers, sampler)
 
 
 def _sample_wireguard_load(
@@ -355,7 +402,7 @@ def _sample_wireguard_load(
 ) -> Iterator[ResourceConsumption]:
     """Yield the WireGuard load of a control-plane node that leads every Raft group and serves every watch.
 
-    Chain traffic bypasses the tunnel.
+    Blockchain traffic bypasses the tunnel.
     """
     import numpy as np
 
@@ -364,20 +411,20 @@ def _sample_wireguard_load(
         return
     from meshlab.planning.cost.traffic import sample_leader_rate, sample_watch_rate
 
-    groups = [g for g in topology.raft_groups if control_plane[0].name in g.voters]
-    bits = 8 * sum(
-        (sample_leader_rate(topology, g, traffic_sampler) for g in groups),
+    groups = [group for group in topology.raft_groups if control_plane[0].name in group.voters]
+    traffic_bps = 8 * sum(
+        (sample_leader_rate(topology, group, traffic_sampler) for group in groups),
         start=sample_watch_rate(topology, traffic_sampler),
     )
     yield ResourceConsumption(
         control_plane[0].name,
         "WireGuard, one core",
         "bps",
-        bits,
+        traffic_bps,
         np.zeros(sampler.count),
         WIREGUARD_RATE_BPS,
         "encryption delays Raft and watch traffic",
-        tuple(g.name for g in groups),
+        tuple(group.name for group in groups),
         f"E.wireguard kernel_throughput_per_core [E]: 3 Gbit/s; {load_traffic_table()['etcd-entry'].source}",
         (),
     )
@@ -389,28 +436,40 @@ def _sample_databases_and_volumes(
     import numpy as np
 
     for group in topology.raft_groups:
-        if group.engine == "etcd" and (use := _sample_data_size(ETCD, sampler)):
+        if group.engine == "etcd" and (usage := _sample_data_size(ETCD, sampler)):
             if size := group.database_size:
-                daily = sampler.sample_daily_growth(ETCD, "growth", size)
-                use = _UsageSamples(
-                    np.full(sampler.count, size), daily, "`database-size` [T]", use.growth_sources
+                daily_growth = sampler.sample_daily_growth(ETCD, "growth", size)
+                usage = _UsageSamples(
+                    np.full(sampler.count, size), daily_growth, "`database-size` [T]", usage.growth_sources
                 )
-            quota = "configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"
-            use = use._replace(source=f"{use.source}; {quota}")
-            yield use.to_consumption(group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE)
+            quota_source = "configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"
+            usage = usage._replace(source=f"{usage.source}; {quota_source}")
+            yield usage.to_consumption(
+                group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE
+            )
     for workload in topology.all_workloads:
-        # A chain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
-        bounded = workload.group or not workload.is_managed or workload.volume != "local"
+        # A blockchain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
+        is_limited_by_claim = workload.group or not workload.is_managed or workload.volume != "local"
         limit = workload.claims[0].size if workload.claims else 0.0
-        if bounded and limit and (use := _sample_data_size(consumers_by_name[workload.name].kind, sampler)):
-            effect = "writes fail because Raft cannot append to its log" if workload.group else _VOLUME_FULL
-            yield use.to_consumption(workload.name, "volume", limit, effect)
+        if (
+            is_limited_by_claim
+            and limit
+            and (usage := _sample_data_size(consumers_by_name[workload.name].kind, sampler))
+        ):
+            consequence = (
+                "writes fail because Raft cannot append to its log" if workload.group else _VOLUME_FULL
+            )
+            yield usage.to_consumption(workload.name, "volume", limit, consequence)
 
 
 def _sum_quantity(sampler: GrowthSampler, consumers: Sequence[ResourceConsumer], quantity: str) -> Samples:
     import numpy as np
 
-    values = (sampler(w.kind, quantity) for w in consumers if sampler.has_rows(w.kind, quantity))
+    values = (
+        sampler(consumer.kind, quantity)
+        for consumer in consumers
+        if sampler.has_rows(consumer.kind, quantity)
+    )
     return sum(values, start=np.zeros(sampler.count))
 
 
@@ -419,6 +478,9 @@ def _collect_sources(
 ) -> tuple[str, ...]:
     """Return the distinct sources of these quantities for these workloads."""
     sources = (
-        text for w in consumers for quantity in quantities for text in sampler.list_sources(w.kind, quantity)
+        text
+        for consumer in consumers
+        for quantity in quantities
+        for text in sampler.list_sources(consumer.kind, quantity)
     )
     return tuple(dict.fromkeys(sources))

@@ -60,28 +60,31 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     {True}
     """
     results: list[Fit] = []
-    needs = RequirementCalculator(topology, day)
-    media = load_disk_table()
+    calculator = RequirementCalculator(topology, day)
+    disk_performance = load_disk_table()
     placement = place_on_ready_nodes(topology)
-    loads = {
-        m.name: [(topology.workload(name), count) for name, count in placement.pods_on(m.name).items()]
-        for m in topology.machines
+    workloads_by_machine = {
+        machine.name: [
+            (topology.workload(name), count) for name, count in placement.pods_on(machine.name).items()
+        ]
+        for machine in topology.machines
     }
     for machine in topology.machines:
-        local_loads = loads[machine.name]
+        workload_counts = workloads_by_machine[machine.name]
         machine_fits = [
-            _check_cpu_or_memory(machine, local_loads, resource, needs) for resource in ("cores", "memory")
+            _check_cpu_or_memory(machine, workload_counts, resource, calculator)
+            for resource in ("cores", "memory")
         ]
         machine_fits += [
-            *_check_storage(machine, local_loads, needs),
-            *_check_disk_io(machine, local_loads, topology, needs, media),
+            *_check_storage(machine, workload_counts, calculator),
+            *_check_disk_io(machine, workload_counts, topology, calculator, disk_performance),
         ]
         results += [_flag_assumed_size(machine, fit) for fit in machine_fits]
         results += _check_other_requests(machine, placement)
     return (
         *results,
         *_check_pending_pods(topology, placement),
-        *_check_network(topology, loads, needs),
+        *_check_network(topology, workloads_by_machine, calculator),
         *_check_node_count(topology),
     )
 
@@ -115,46 +118,56 @@ def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fi
         if pending.pinned or scope.reasons(NODES):  # neither proves a shortage
             continue
         workload = topology.workload(pending.workload)
-        wanted = len(placement.nodes[workload.name])
-        running = placement.running(workload.name)
+        desired_pods = len(placement.nodes[workload.name])
+        running_pods = placement.running(workload.name)
         for resource in pending.insufficient or ("pods",):
-            per_pod = workload.requests[resource]
+            request_per_pod = workload.requests[resource]
             yield Fit(
                 workload.name,
                 resource,
-                per_pod * wanted,
-                per_pod * running,
+                request_per_pod * desired_pods,
+                request_per_pod * running_pods,
                 False,
                 f"cannot schedule {pending}",
             )
-    sizes = [
-        f"storage of {w.name}"
-        for w in topology.applications
-        if w.volume == "local" and not is_specified(w, "storage")
+    assumed_sizes = [
+        f"storage of {workload.name}"
+        for workload in topology.applications
+        if workload.volume == "local" and not is_specified(workload, "storage")
     ]
     if scope.missing:
-        unread = "the part of the cluster that was not imported; read it with `meshlab init --from-cluster`"
-        yield Fit(topology.name, "workloads", 0.0, 0.0, True, "", unread)
-    if assumed := [text for text in (*placement.assumptions, *sizes) if text not in UNREAD.values()]:
+        missing_input = (
+            "the part of the cluster that was not imported; read it with `meshlab init --from-cluster`"
+        )
+        yield Fit(topology.name, "workloads", 0.0, 0.0, True, "", missing_input)
+    if assumptions := [
+        text for text in (*placement.assumptions, *assumed_sizes) if text not in UNREAD.values()
+    ]:
         yield Fit(
-            topology.name, "workloads", 0.0, 0.0, True, "", f"{first_few(assumed, 6)}; state them in the spec"
+            topology.name,
+            "workloads",
+            0.0,
+            0.0,
+            True,
+            "",
+            f"{first_few(assumptions, 6)}; state them in the spec",
         )
 
 
 def _flag_assumed_size(machine: Machine, fit: Fit) -> Fit:
     """Mark a result as uncertain if the machine's size was assumed during import."""
-    sizes = {"cores": "cores", "memory": "memory"}
-    assumed = sizes.get(fit.resource, "disks")
-    if is_specified(machine, assumed) or not getattr(machine, assumed):
+    fields_by_resource = {"cores": "cores", "memory": "memory"}
+    size_field = fields_by_resource.get(fit.resource, "disks")
+    if is_specified(machine, size_field) or not getattr(machine, size_field):
         return fit
     if fit.reason:
         return replace(fit, reason=f"{fit.reason} (size assumed during import)")
-    unknown = (
-        f"{_SIZE_LABELS[fit.resource]} (assumed); set `{assumed}` in the spec"
+    missing_input = (
+        f"{_SIZE_LABELS[fit.resource]} (assumed); set `{size_field}` in the spec"
         if fit.resource in _SIZE_LABELS
         else ""
     )
-    return replace(fit, unknown="; ".join(filter(None, (fit.unknown, unknown))), advice="")
+    return replace(fit, unknown="; ".join(filter(None, (fit.unknown, missing_input))), advice="")
 
 
 def get_data_disk_bytes(machine: Machine) -> float:
@@ -164,8 +177,8 @@ def get_data_disk_bytes(machine: Machine) -> float:
 
 def find_data_disk(machine: Machine) -> Disk | None:
     """Return the largest non-system disk, falling back to the system disk; None if there are no disks."""
-    data = [disk for disk in machine.disks if not disk.system] or list(machine.disks)
-    return max(data, key=lambda disk: disk.size, default=None)
+    data_disks = [disk for disk in machine.disks if not disk.system] or list(machine.disks)
+    return max(data_disks, key=lambda disk: disk.size, default=None)
 
 
 def format_users_need(users: Sequence[str]) -> str:
@@ -195,16 +208,20 @@ def _check_cpu_or_memory(
     available = float(getattr(machine, resource))
     if not available:
         return _make_unknown_fit(machine.name, resource, _SIZE_LABELS[resource], resource)
-    unsized = [requirement.name for requirement in requirements if not requirement.known]
-    system = needs.for_system(machine, resource)
+    unsized_workloads = [requirement.name for requirement in requirements if not requirement.known]
+    system_requirement = needs.for_system(machine, resource)
     if machine.role == "control-plane":
         # Talos' recommendation allows for add-ons such as CoreDNS, but not for Vault or a blockchain.
         add_ons = sum(requirement.effective for requirement in requirements if not requirement.advised)
-        system = replace(system, advised=needs.get_talos_recommendation(machine, resource) - add_ons)
-    unlisted = system if machine.role == "worker" and requirements else None
-    total = _compare_with_capacity(machine.name, resource, available, [system, *requirements], unlisted)
+        system_requirement = replace(
+            system_requirement, advised=needs.get_talos_recommendation(machine, resource) - add_ons
+        )
+    unlisted_requirement = system_requirement if machine.role == "worker" and requirements else None
+    total_fit = _compare_with_capacity(
+        machine.name, resource, available, [system_requirement, *requirements], unlisted_requirement
+    )
     minimum = needs.get_talos_minimum(machine, resource)
-    reasons = [total.reason] if total.reason and total.used >= minimum else []
+    reasons = [total_fit.reason] if total_fit.reason and total_fit.used >= minimum else []
     if not reasons and available < minimum:
         reasons.append(
             f"Talos needs {format_resource_amount(resource, minimum)}, "
@@ -214,12 +231,23 @@ def _check_cpu_or_memory(
         f"{requirement.name} requests {format_resource_amount(resource, requirement.asked)} "
         f"but needs {format_resource_value(resource, requirement.least)}"
         for requirement in requirements
-        if 0 < requirement.asked < requirement.least and not total.reason
+        if 0 < requirement.asked < requirement.least and not total_fit.reason
     ]
-    unknown = f"{resource} used by {first_few(unsized, 6)}; set `{resource}` in the spec" if unsized else ""
-    used = max(total.used, minimum) if available < minimum else total.used
+    missing_input = (
+        f"{resource} used by {first_few(unsized_workloads, 6)}; set `{resource}` in the spec"
+        if unsized_workloads
+        else ""
+    )
+    used = max(total_fit.used, minimum) if available < minimum else total_fit.used
     return Fit(
-        machine.name, resource, used, available, not reasons, "; ".join(reasons), unknown, total.advice
+        machine.name,
+        resource,
+        used,
+        available,
+        not reasons,
+        "; ".join(reasons),
+        missing_input,
+        total_fit.advice,
     )
 
 
@@ -230,7 +258,7 @@ def _compare_with_capacity(
     requirements: Sequence[ResourceRequirement],
     unlisted: ResourceRequirement | None = None,
 ) -> Fit:
-    """Compare total requirements with capacity. `unlisted` is a minor consumer that messages leave out."""
+    """Compare total requirements with capacity. `unlisted_requirement` is counted but left out of messages."""
     used = round(sum(requirement.effective for requirement in requirements), 6)
     users = [
         requirement.name
@@ -269,36 +297,40 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
     volumes = [needs.for_storage(workload) for workload, _ in loads]
     requirements = []
     for (workload, count), requirement in zip(loads, volumes, strict=True):
-        unclaimed = (
+        unclaimed_bytes = (
             max(requirement.effective, needs.for_workload(workload, "disk").least) - requirement.asked
             if workload.volume == "local"
             else 0.0
         )
         requirements.append(
-            ResourceRequirement(workload.name, workload.local_storage(count) + count * unclaimed, 0.0, 0.0)
+            ResourceRequirement(
+                workload.name, workload.local_storage(count) + count * unclaimed_bytes, 0.0, 0.0
+            )
         )
     disk = find_data_disk(machine)
-    system = next((d for d in machine.disks if d.system), None)
+    system_disk = next((d for d in machine.disks if d.system), None)
     talos_requirement = needs.for_system(machine, "disk")
     if disk is None:
         yield _make_unknown_fit(machine.name, "storage", _SIZE_LABELS["storage"], "disks")
         return
-    shared = [talos_requirement] if disk.system or system is None else []
+    system_requirements = [talos_requirement] if disk.system or system_disk is None else []
     # Provisioning puts a profile's volumes on one disk; other volumes can use any data disk.
-    largest = max(
+    largest_claim_bytes = max(
         (c.size for workload, _ in loads for c in workload.claims if c.type == "local"), default=0.0
     )
-    pooled = 0 < largest <= disk.size and not any(workload.is_managed for workload, _ in loads)
-    available = sum(member.size for member in find_data_disks(machine)) if pooled else disk.size
-    fit = _compare_with_capacity(machine.name, "storage", available, [*shared, *requirements])
+    can_use_all_disks = 0 < largest_claim_bytes <= disk.size and not any(
+        workload.is_managed for workload, _ in loads
+    )
+    available = sum(member.size for member in find_data_disks(machine)) if can_use_all_disks else disk.size
+    fit = _compare_with_capacity(machine.name, "storage", available, [*system_requirements, *requirements])
     reasons = [fit.reason] if fit.reason else []
-    if system is not None and system is not disk and system.size < talos_requirement.least:
+    if system_disk is not None and system_disk is not disk and system_disk.size < talos_requirement.least:
         reasons.append(
             f"Talos needs {humanize_bytes(talos_requirement.least)}, "
-            f"{machine.name}'s {system.name} has {humanize_bytes(system.size)}"
+            f"{machine.name}'s {system_disk.name} has {humanize_bytes(system_disk.size)}"
         )
     recommendations = []
-    unsized = []
+    unsized_workloads = []
     for (workload, _), requirement in zip(loads, volumes, strict=True):
         if 0 < requirement.asked < requirement.least:
             recommendations.append(
@@ -315,10 +347,16 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
                 f"recommended for {requirement.name}: {PROFILES[workload.role].disk_advice}"
             )
         if workload.role and not requirement.sources:
-            unsized.append(requirement.name)
-    unknown = f"data size of {', '.join(unsized)}; add it to the growth table" if unsized else ""
+            unsized_workloads.append(requirement.name)
+    missing_input = (
+        f"data size of {', '.join(unsized_workloads)}; add it to the growth table"
+        if unsized_workloads
+        else ""
+    )
     advice = "" if reasons else "; ".join(recommendations)
-    yield Fit(machine.name, "storage", fit.used, available, not reasons, "; ".join(reasons), unknown, advice)
+    yield Fit(
+        machine.name, "storage", fit.used, available, not reasons, "; ".join(reasons), missing_input, advice
+    )
 
 
 def _check_disk_io(
@@ -329,16 +367,18 @@ def _check_disk_io(
     media: DiskPerformanceTable,
 ) -> Iterator[Fit]:
     """Check IOPS and throughput. etcd writes to the system disk, and workloads to the data disk."""
-    system = next((d for d in machine.disks if d.system), None)
-    data = find_data_disk(machine)
+    system_disk = next((d for d in machine.disks if d.system), None)
+    data_disk = find_data_disk(machine)
     runs_etcd = any(g.engine == "etcd" and machine.name in g.voters for g in topology.raft_groups)
-    for disk in dict.fromkeys(d for d in (system, data) if d):
+    for disk in dict.fromkeys(d for d in (system_disk, data_disk) if d):
         for resource in ("iops", "throughput"):
-            requirements = [needs.for_etcd(resource)] if runs_etcd and disk is (system or data) else []
+            requirements = (
+                [needs.for_etcd(resource)] if runs_etcd and disk is (system_disk or data_disk) else []
+            )
             requirements += [
                 needs.for_workload(workload, resource, count)
                 for workload, count in loads
-                if disk is data and workload.volume == "local"
+                if disk is data_disk and workload.volume == "local"
             ]
             requirements = [requirement for requirement in requirements if requirement.effective]
             if not requirements:
@@ -366,12 +406,16 @@ def _check_network(
         yield from _check_bandwidth(machine.name, "network", machine.network_rate, loads[machine.name], needs)
     for site in topology.sites:
         if site.place == "datacentre":
-            inside = {site.name, *(zone.name for zone in topology.zones if zone.site == site.name)}
-            uplinks = [link.bandwidth for link in topology.links if (link.a in inside) != (link.b in inside)]
-            local_loads = [
+            site_locations = {site.name, *(zone.name for zone in topology.zones if zone.site == site.name)}
+            uplinks = [
+                link.bandwidth
+                for link in topology.links
+                if (link.a in site_locations) != (link.b in site_locations)
+            ]
+            site_workloads = [
                 load for machine in topology.machines_in(site.name) for load in loads[machine.name]
             ]
-            yield from _check_bandwidth(site.name, "uplink", max(uplinks, default=0.0), local_loads, needs)
+            yield from _check_bandwidth(site.name, "uplink", max(uplinks, default=0.0), site_workloads, needs)
 
 
 def _check_bandwidth(
@@ -382,8 +426,8 @@ def _check_bandwidth(
     requirements = [
         (workload, requirement)
         for workload, count in loads
-        for q in quantities
-        if (requirement := needs.for_workload(workload, q, count)).known
+        for quantity in quantities
+        if (requirement := needs.for_workload(workload, quantity, count)).known
     ]
     if not available and (requirements or any(workload.is_blockchain for workload, _ in loads)):
         description, key = (
@@ -398,8 +442,8 @@ def _check_bandwidth(
         )
         modes = sorted({needs.get_assumed_mode(workload) for workload, _ in requirements} - {""})
         if modes and not fit.fits:
-            unknown = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
-            fit = replace(fit, fits=True, reason="", unknown=unknown)
+            missing_input = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
+            fit = replace(fit, fits=True, reason="", unknown=missing_input)
         yield fit
 
 

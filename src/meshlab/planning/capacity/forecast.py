@@ -60,18 +60,18 @@ class Resource:
         if self.fits:
             return ""
 
-        def show(value: float) -> str:
+        def format_amount(value: float) -> str:
             if self.unit == "B":
                 return humanize_bytes(value)
             return f"{value / 1e6:.4g} Mbps" if self.unit == "bps" else f"{value:.4g}"
 
         preposition = "" if self.unit == self.resource else "of "
 
-        low, used, high = (show(value) for value in (self.used.low, self.used.mid, self.used.high))
+        low, used, high = (format_amount(value) for value in (self.used.low, self.used.mid, self.used.high))
         used += "" if low == high else f" ({low} to {high})"
         return (
             f"{format_users_need(self.users)} {used} {preposition}{self.resource}, "
-            f"{self.subject} has {show(self.limit)}"
+            f"{self.subject} has {format_amount(self.limit)}"
         )
 
     def to_dict(self) -> dict[str, Any]:
@@ -222,8 +222,10 @@ def find_first_exhausted(
     if not consumptions:
         return np.full(sampler.count, np.inf), "nothing"
     days = np.array([_compute_days_left(consumption) for consumption in consumptions])
-    first = np.bincount(days.argmin(axis=0), minlength=len(consumptions)).argmax()
-    return days.min(axis=0), f"{consumptions[first].subject}'s {consumptions[first].resource}"
+    most_frequent_index = np.bincount(days.argmin(axis=0), minlength=len(consumptions)).argmax()
+    return days.min(
+        axis=0
+    ), f"{consumptions[most_frequent_index].subject}'s {consumptions[most_frequent_index].resource}"
 
 
 def _compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
@@ -247,9 +249,9 @@ def _build_forecast(consumption: ResourceConsumption, method: str) -> SampledFor
 
 
 def _summarise_usage(samples: NDArray[np.float64], method: str) -> Estimate:
-    first = float(samples[0])
+    first_sample = float(samples[0])
     if float(samples.min()) == float(samples.max()):
-        return Estimate(first, first, first, 0.9, "from the spec")
+        return Estimate(first_sample, first_sample, first_sample, 0.9, "from the spec")
     return Estimate.from_samples(samples, method=method)
 
 

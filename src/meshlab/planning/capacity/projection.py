@@ -1,4 +1,7 @@
-"""Project the workloads' demand to a date, and find the date on which the cluster loses N+1."""
+"""Project the workloads' demand to a date, and find the date on which the cluster loses N+1 capacity.
+
+A cluster has N+1 capacity if all pods still fit after the loss of any one failure domain (node, host or zone).
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,10 @@ DOMAINS = ("node", "host", "zone")
 
 
 class Demand(NamedTuple):
-    """A workload's ``replicas``, or its ``cores`` or ``memory`` per pod: today's level and the growth per day."""
+    """A workload's ``replicas``, or its ``cores`` or ``memory`` per pod: today's level and the growth per day.
+
+    ``basis`` names the origin of the growth rate, such as ``measured`` or ``bundled``.
+    """
 
     workload: str
     resource: str
@@ -105,43 +111,47 @@ def iter_growing_demands(topology: Topology, day: Date, quantile: float = 0.5) -
     from meshlab.model.scheduling import place
 
     table = tables.load_growth_table(topology)
-    needs = RequirementCalculator(topology, day)
-    z = quantile_to_score(quantile)
-    measured = {(m.subject, m.resource): m for m in topology.inputs.measurements if m.trend.fitted}
+    calculator = RequirementCalculator(topology, day)
+    z_score = quantile_to_score(quantile)
+    measurements = {(m.subject, m.resource): m for m in topology.inputs.measurements if m.trend.fitted}
     node_growth_rates = {}
     for resource in ("cores", "memory"):
         machines = topology.machines if topology.settings.allow_scheduling else topology.workers
-        trends = [measured[m.name, resource].trend for m in machines if (m.name, resource) in measured]
+        trends = [
+            measurements[m.name, resource].trend for m in machines if (m.name, resource) in measurements
+        ]
         total = sum(trend.level for trend in trends)
-        if total and not any((w.name, resource) in measured for w in topology.all_workloads):
-            node_growth_rates[resource] = sum(evaluate_trend(trend, day, z)[1] for trend in trends) / total
+        if total and not any((w.name, resource) in measurements for w in topology.all_workloads):
+            node_growth_rates[resource] = (
+                sum(evaluate_trend(trend, day, z_score)[1] for trend in trends) / total
+            )
     for workload in topology.all_workloads:
         name = workload.name
         selector = build_row_selector(workload, topology)
-        scalable = workload.controller in ("deployment", "statefulset") and not workload.is_managed
-        for resource in ("cores", "memory", *(("replicas",) if scalable else ())):
+        is_scalable = workload.controller in ("deployment", "statefulset") and not workload.is_managed
+        for resource in ("cores", "memory", *(("replicas",) if is_scalable else ())):
             rows = [row for _, row in selector.select_rows(table, f"{resource}-growth")]
-            stated = any(row.origin for row in rows)
+            has_user_rows = any(row.origin for row in rows)
             level = (
                 workload.replicas
                 if resource == "replicas"
-                else needs.for_workload(workload, resource).effective
+                else calculator.for_workload(workload, resource).effective
             )
-            if measurement := measured.get((name, resource)):
-                per_node = workload.controller == "daemonset"
-                pods = max(len(place(topology).nodes[name] if per_node else workload.bound), 1)
-                used, daily = evaluate_trend(measurement.trend, day, z)
-                yield Demand(name, resource, used / pods, daily / pods, "measured")
-            elif level and resource in node_growth_rates and not stated:
+            if measurement := measurements.get((name, resource)):
+                is_daemonset = workload.controller == "daemonset"
+                pod_count = max(len(place(topology).nodes[name] if is_daemonset else workload.bound), 1)
+                used, daily_growth = evaluate_trend(measurement.trend, day, z_score)
+                yield Demand(name, resource, used / pod_count, daily_growth / pod_count, "measured")
+            elif level and resource in node_growth_rates and not has_user_rows:
                 yield Demand(name, resource, level, level * node_growth_rates[resource], "measured on nodes")
             elif rows and (level or rows[0].unit != RELATIVE_GROWTH_UNIT):
-                daily = sum(
+                daily_growth = sum(
                     float(triangular_quantile(np.array(quantile), row.low, row.mid, row.high))
                     * UNIT_SCALE[row.unit]
                     * (level if row.unit == RELATIVE_GROWTH_UNIT else 1)
                     for row in rows
                 )
-                yield Demand(name, resource, level, daily, "stated" if stated else "bundled")
+                yield Demand(name, resource, level, daily_growth, "stated" if has_user_rows else "bundled")
 
 
 def project_topology(
@@ -166,20 +176,25 @@ def project_topology(
 
 
 def _apply_growth(topology: Topology, growing_demands: Sequence[Demand], days: float) -> Topology:
-    changed: dict[str, Workload] = {}
-    slots = sum(machine.max_pods for machine in topology.machines)
-    for name, resource, level, daily, _ in growing_demands:
-        workload = changed.get(name) or topology.workload(name)
-        value = level + max(daily, 0.0) * days
+    grown_workloads: dict[str, Workload] = {}
+    max_pods = sum(machine.max_pods for machine in topology.machines)
+    for name, resource, level, daily_growth, _ in growing_demands:
+        workload = grown_workloads.get(name) or topology.workload(name)
+        value = level + max(daily_growth, 0.0) * days
         if value <= getattr(workload, resource):
             continue
         fields: dict[str, Any] = {resource: value}
         if resource == "replicas":
-            added = min(math.floor(value + 1e-9) - workload.replicas, slots)
-            fields = {"replicas": workload.replicas + added, "unscheduled": workload.unscheduled + added}
-        changed[name] = replace(workload, **fields)
+            added_replicas = min(math.floor(value + 1e-9) - workload.replicas, max_pods)
+            fields = {
+                "replicas": workload.replicas + added_replicas,
+                "unscheduled": workload.unscheduled + added_replicas,
+            }
+        grown_workloads[name] = replace(workload, **fields)
     return (
-        replace(topology, components=tuple(changed.get(c.name, c) for c in topology)) if changed else topology
+        replace(topology, components=tuple(grown_workloads.get(c.name, c) for c in topology))
+        if grown_workloads
+        else topology
     )
 
 
@@ -200,21 +215,22 @@ def n_plus_one_date(
 
     day = day or today()
     scope = compute_scope(topology)
-    median = tuple(iter_growing_demands(topology, day))
-    current_losses = n_plus_one(_apply_growth(topology, median, 0), domains)
-    kinds = " or ".join(dict.fromkeys(loss.domain for loss in current_losses))
-    success_text = f"N+1 capacity for the loss of any one {kinds} holds"
-    requesting = [w.name for w in topology.all_workloads if w.cores or w.memory]
-    unknown = tuple(dict.fromkeys(text for loss in current_losses for text in loss.unknown))
-    failed = [loss for loss in current_losses if loss.has_capacity is False]
-    if failed:
-        domain, pending, reason = _explain_shortfall(_apply_growth(topology, median, 0), domains)
+    median_demands = tuple(iter_growing_demands(topology, day))
+    current_losses = n_plus_one(_apply_growth(topology, median_demands, 0), domains)
+    domain_kinds = " or ".join(dict.fromkeys(loss.domain for loss in current_losses))
+    success_text = f"N+1 capacity for the loss of any one {domain_kinds} holds"
+    workloads_with_requests = [w.name for w in topology.all_workloads if w.cores or w.memory]
+    unknown_inputs = tuple(dict.fromkeys(text for loss in current_losses for text in loss.unknown))
+    losses_without_capacity = [loss for loss in current_losses if loss.has_capacity is False]
+    if losses_without_capacity:
+        domain, pending, reason = _explain_shortfall(_apply_growth(topology, median_demands, 0), domains)
         exceeds_requests = any(
-            d.basis == "measured" and d.level > getattr(topology[d.workload], d.resource) for d in median
+            demand.basis == "measured" and demand.level > getattr(topology[demand.workload], demand.resource)
+            for demand in median_demands
         )
         summary = f"No N+1 capacity today{' at measured use' if exceeds_requests else ''}: {reason}"
         headroom = Headroom("lost", summary, day, day, day, 0.0, domain, pending)
-        if all(loss.domain != "node" for loss in failed):
+        if all(loss.domain != "node" for loss in losses_without_capacity):
             headroom = replace(
                 headroom,
                 nodes=n_plus_one_date(
@@ -223,10 +239,10 @@ def n_plus_one_date(
             )
     elif scope.missing:
         headroom = Headroom("unknown", f"N+1 capacity is unknown: {scope.missing[0]}")
-    elif unknown or not (requesting or median):
-        missing = first_few(unknown) or "workloads with CPU or memory requests"
+    elif unknown_inputs or not (workloads_with_requests or median_demands):
+        missing = first_few(unknown_inputs) or "workloads with CPU or memory requests"
         headroom = Headroom("unknown", f"N+1 capacity is unknown: the spec lacks {missing}")
-    elif not median:
+    elif not median_demands:
         headroom = Headroom(
             "no-growth-data", f"{success_text} today; there is no CPU or memory growth data to date its end"
         )
@@ -235,20 +251,31 @@ def n_plus_one_date(
         steps = StepCounter(3 * (last_day.bit_length() + 1), progress)  # at most three bisections
         headroom = _search_end_date(topology, day, last_day, growth, domains, success_text, steps)
         steps.end()
-    proven = [loss for loss in current_losses if loss.all_nodes_known]
-    quorum_lost = tuple(loss.name for loss in proven if not loss.quorum)
+    conclusive_losses = [loss for loss in current_losses if loss.all_nodes_known]
+    quorum_lost = tuple(loss.name for loss in conclusive_losses if not loss.quorum)
     unavailable = tuple(
-        sorted({name for loss in proven if loss.has_capacity is not False for name in loss.unavailable})
+        sorted(
+            {
+                name
+                for loss in conclusive_losses
+                if loss.has_capacity is not False
+                for name in loss.unavailable
+            }
+        )
     )
     sentences = [f"etcd does not survive the loss of {first_few(quorum_lost)}"] if quorum_lost else []
     sentences.append(headroom.summary)
     if unavailable:
         sentences.append(f"Regardless of capacity, a single loss takes down {first_few(unavailable)}")
-    autoscaling = "" if failed else check_autoscaling_capacity(_apply_growth(topology, median, 0), domains)
+    autoscaling = (
+        ""
+        if losses_without_capacity
+        else check_autoscaling_capacity(_apply_growth(topology, median_demands, 0), domains)
+    )
     if autoscaling:
         sentences.append(autoscaling)
     sentences += [note.removesuffix(".") for note in scope.not_ready_notes()]
-    growing = {demand.workload for demand in median}
+    growing_workloads = {demand.workload for demand in median_demands}
     return replace(
         headroom,
         summary=". ".join(sentences),
@@ -256,8 +283,8 @@ def n_plus_one_date(
         autoscaling=autoscaling,
         quorum_lost=quorum_lost,
         unavailable=unavailable,
-        basis=tuple(sorted({demand.basis for demand in median})),
-        without_growth=tuple(name for name in requesting if name not in growing),
+        basis=tuple(sorted({demand.basis for demand in median_demands})),
+        without_growth=tuple(name for name in workloads_with_requests if name not in growing_workloads),
     )
 
 
@@ -303,17 +330,21 @@ def _find_first_failure(
     domains: Sequence[str],
     steps: StepCounter,
 ) -> int:
-    """Return the first day without N+1, or ``last + 1``."""
+    """Return the first day without N+1 capacity, or ``last_day + 1`` if there is none."""
     from meshlab.model.scheduling import survives
 
-    def fails(days: int) -> bool:
+    def lacks_capacity_after(days: int) -> bool:
         steps.begin(f"N+1 in {days} days")
         return (
             survives(_apply_growth(topology, growing_demands, growth * days), domains, capacity_only=True)
             is False
         )
 
-    return bisect_left(range(last_day), True, key=fails) if fails(last_day) else last_day + 1
+    return (
+        bisect_left(range(last_day), True, key=lacks_capacity_after)
+        if lacks_capacity_after(last_day)
+        else last_day + 1
+    )
 
 
 def describe_no_loss(topology: Topology) -> str:
@@ -332,11 +363,11 @@ def _explain_shortfall(topology: Topology, domains: Sequence[str]) -> tuple[str,
         pods for pods in place_on_ready_nodes(topology, reschedule=True).pending if pods in unschedulable
     ]
     names = tuple(dict.fromkeys(pods.workload for pods in already_pending or unschedulable))
-    lacking = " and ".join(
+    insufficient_resources = " and ".join(
         dict.fromkeys(resource for pods in already_pending or unschedulable for resource in pods.insufficient)
     )
     condition = describe_no_loss(topology) if already_pending else f"if {loss.domain} {loss.name} is lost"
-    reason = f"insufficient {lacking}" if lacking else "no eligible node"
+    reason = f"insufficient {insufficient_resources}" if insufficient_resources else "no eligible node"
     return (
         "" if already_pending else loss.name,
         names,

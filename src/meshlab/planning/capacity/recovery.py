@@ -1,4 +1,4 @@
-"""Estimate catch-up times for chain nodes after an outage or disk loss, and for Raft voters after disk loss."""
+"""Estimate catch-up times: of blockchain nodes after an outage or disk loss, and of Raft voters after disk loss."""
 
 from __future__ import annotations
 
@@ -19,9 +19,11 @@ HOUR_S = 3_600.0
 
 @dataclass(frozen=True)
 class Recovery:
-    """Seconds until a chain node or Raft voter has caught up; `way` is the faster method in most samples.
+    """The time until a blockchain node or Raft voter has caught up.
 
-    ``never`` is the fraction of samples in which replay cannot outpace the chain, so a snapshot is required.
+    ``after`` describes the failure, such as "a lost disk". ``way`` is the recovery method that is faster in
+    most samples. ``never`` is the fraction of samples in which new blocks arrive faster than the node can
+    replay them, so that a snapshot is required.
     """
 
     workload: str
@@ -43,14 +45,15 @@ def recoveries(
     samples: int = DEFAULT_SAMPLE_COUNT,
     seed: int = 0,
 ) -> tuple[Recovery, ...]:
-    """Estimate catch-up times: of chain nodes after `outages` (seconds) or disk loss, of voters after disk loss.
+    """Estimate the catch-up time of every blockchain node and Raft group.
 
-    After an outage, a chain node replays the missed blocks at (replay rate - chain rate) or restores a snapshot,
-    whichever is faster. Disk loss costs a replacement and a full resync.
+    `outages` are durations in seconds. After an outage, a blockchain node replays the missed blocks at (replay
+    rate - block rate) or restores a snapshot, whichever is faster. Disk loss costs a replacement and a full
+    resync. For Raft voters, only disk loss is estimated.
     """
     import numpy as np
 
-    resolved = parameters or Parameters.for_topology(topology)
+    effective_parameters = parameters or Parameters.for_topology(topology)
     method = f"{samples} samples, seed {seed}"
     results = []
     for position, workload in enumerate(topology.workloads):
@@ -58,10 +61,10 @@ def recoveries(
             continue
         role = workload.role
         rng = np.random.Generator(np.random.Philox(key=[seed, 1000 + position]))
-        replay_rate = np.asarray(resolved.distribution(f"{role}.catch-up").sample(rng, samples))
-        resync_s = np.asarray(resolved.distribution(f"{role}.resync").sample(rng, samples))
-        disk_swap_s = np.asarray(resolved.distribution("disk.replace").sample(rng, samples))
-        block_rate = 1 / resolved.value(f"{role}.block-time")
+        replay_rate = np.asarray(effective_parameters.distribution(f"{role}.catch-up").sample(rng, samples))
+        resync_s = np.asarray(effective_parameters.distribution(f"{role}.resync").sample(rng, samples))
+        disk_swap_s = np.asarray(effective_parameters.distribution("disk.replace").sample(rng, samples))
+        block_rate = 1 / effective_parameters.value(f"{role}.block-time")
         net_rate = replay_rate - block_rate
         for outage in outages:
             with np.errstate(divide="ignore"):
@@ -75,7 +78,7 @@ def recoveries(
                     Estimate.from_samples(fastest_s, method=method),
                     strategy,
                     float(np.mean(net_rate <= 0)),
-                    resolved[f"{role}.catch-up"].source,
+                    effective_parameters[f"{role}.catch-up"].source,
                 )
             )
         results.append(
@@ -85,10 +88,10 @@ def recoveries(
                 Estimate.from_samples(disk_swap_s + resync_s, method=method),
                 "snapshot",
                 0.0,
-                f"{resolved['disk.replace'].source}; {resolved[f'{role}.resync'].source}",
+                f"{effective_parameters['disk.replace'].source}; {effective_parameters[f'{role}.resync'].source}",
             )
         )
-    return (*results, *_estimate_voter_recoveries(topology, resolved, samples, seed))
+    return (*results, *_estimate_voter_recoveries(topology, effective_parameters, samples, seed))
 
 
 def _estimate_voter_recoveries(
@@ -108,8 +111,8 @@ def _estimate_voter_recoveries(
             if group.engine == "etcd"
             else [build_row_selector(w, topology) for w in topology.workloads if w.group == group.name]
         )
-        sized = [selector for selector in selectors if sampler.has_rows(selector, "size")]
-        if len(group.voters) < 2 or not sized:
+        size_selectors = [selector for selector in selectors if sampler.has_rows(selector, "size")]
+        if len(group.voters) < 2 or not size_selectors:
             continue
         leader = group.voters[0]
         voter = topology.machine(group.voters[-1])
@@ -118,7 +121,9 @@ def _estimate_voter_recoveries(
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])
         boot_s = np.asarray(parameters.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
         transfer_s = (
-            8 * (group.database_size or sampler(sized[0], "size")) / min(rate for rate in rates if rate)
+            8
+            * (group.database_size or sampler(size_selectors[0], "size"))
+            / min(rate for rate in rates if rate)
         )
         yield Recovery(
             group.name,
@@ -126,5 +131,5 @@ def _estimate_voter_recoveries(
             Estimate.from_samples(boot_s + transfer_s, method=f"{samples} samples, seed {seed}"),
             "the leader's copy",
             0.0,
-            f"{parameters[f'machine.{voter.name}.boot'].source}; {sampler.format_sources(sized[0], 'size')}",
+            f"{parameters[f'machine.{voter.name}.boot'].source}; {sampler.format_sources(size_selectors[0], 'size')}",
         )

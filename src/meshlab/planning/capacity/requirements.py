@@ -1,4 +1,4 @@
-"""Resource requirements of workloads: the larger of the spec's request and the client's minimum."""
+"""Resource requirements of workloads: the larger of the request in the spec and the minimum that the software needs."""
 
 from __future__ import annotations
 
@@ -76,21 +76,25 @@ class RequirementCalculator:
     def for_storage(self, workload: Workload) -> ResourceRequirement:
         """Return one pod's data volume: its claim, its measured or projected data size, and the size advised."""
         disk = self.for_workload(workload, "disk")
-        if measured := self._measured.get(workload.name):
+        if measurement := self._measured.get(workload.name):
             return ResourceRequirement(
-                workload.name, workload.storage, measured.trend.level, disk.advised, (measured.source,)
+                workload.name, workload.storage, measurement.trend.level, disk.advised, (measurement.source,)
             )
         selector = self._selectors[workload.name]
         rates = {key.workload: row for key, row in selector.select_rows(self._growth, "growth")}
-        size = 0.0
+        size_bytes = 0.0
         sources = []
         for key, row in selector.select_rows(self._growth, "size"):
-            level = row.mid * UNIT_SCALE[row.unit]
+            initial_bytes = row.mid * UNIT_SCALE[row.unit]
             rate = rates.get(key.workload)
-            daily = rate.mid * UNIT_SCALE[rate.unit] * (level if rate.unit == "/y" else 1.0) if rate else 0.0
-            size += level + daily * ((self.day - row.day).days if row.day else 0)
+            daily_growth = (
+                rate.mid * UNIT_SCALE[rate.unit] * (initial_bytes if rate.unit == "/y" else 1.0)
+                if rate
+                else 0.0
+            )
+            size_bytes += initial_bytes + daily_growth * ((self.day - row.day).days if row.day else 0)
             sources.append(row.source)
-        return ResourceRequirement(workload.name, workload.storage, size, disk.advised, tuple(sources))
+        return ResourceRequirement(workload.name, workload.storage, size_bytes, disk.advised, tuple(sources))
 
     def for_etcd(self, resource: str) -> ResourceRequirement:
         """Return the disk performance that an etcd member needs."""
@@ -101,11 +105,13 @@ class RequirementCalculator:
 
         The vendor's minimum for CPU and memory applies to the machine as a whole; see `get_talos_minimum`.
         """
-        vendor = self._build_requirement("Talos", 0.0, RowSelector(f"talos/{machine.role}"), resource)
+        talos_requirement = self._build_requirement(
+            "Talos", 0.0, RowSelector(f"talos/{machine.role}"), resource
+        )
         if resource not in ("cores", "memory"):
-            return vendor
+            return talos_requirement
         overhead = get_reserved_amount(machine, resource) + self._system_pods[machine.name][resource]
-        return ResourceRequirement("Talos", 0.0, overhead, 0.0, vendor.sources)
+        return ResourceRequirement("Talos", 0.0, overhead, 0.0, talos_requirement.sources)
 
     def get_talos_recommendation(self, machine: Machine, resource: str) -> float:
         """Return the size that Talos recommends for a machine of this role."""

@@ -14,7 +14,11 @@ _FIT_RESOURCE_NAMES = {"disk space": "storage"}
 
 @dataclass(frozen=True)
 class CapacitySummary:
-    """Sentences on shortfalls (`short`), `unknown` inputs and sizes below the recommendation (`scarce`)."""
+    """The result of the capacity checks, as sentences for the user.
+
+    ``short`` describes resources that are insufficient. ``unknown`` describes missing inputs. ``scarce``
+    describes resources that meet the minimum but not the recommended amount.
+    """
 
     short: tuple[str, ...]
     unknown: tuple[str, ...]

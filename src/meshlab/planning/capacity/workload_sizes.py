@@ -42,12 +42,12 @@ class WorkloadSize:
 def list_workload_sizes(topology: Topology, day: date | None = None) -> tuple[WorkloadSize, ...]:
     """Return the requirements of every workload on `day` (default: today)."""
     sizes = []
-    needs = RequirementCalculator(topology, day)
+    calculator = RequirementCalculator(topology, day)
     for workload in topology.workloads:
         software = " + ".join(
             program.describe() for program in build_row_selector(workload, topology).programs
         )
-        cores, memory = (needs.for_workload(workload, resource) for resource in ("cores", "memory"))
-        storage = needs.for_storage(workload)
+        cores, memory = (calculator.for_workload(workload, resource) for resource in ("cores", "memory"))
+        storage = calculator.for_storage(workload)
         sizes.append(WorkloadSize(workload.name, software or workload.role, cores, memory, storage))
     return tuple(sizes)

@@ -30,19 +30,27 @@ if TYPE_CHECKING:
 
 def price_aws(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the bill lines for machines on AWS and their traffic."""
-    machines = [m for m in topology.machines if get_billing_category(m, topology) == "aws"]
-    at_list_price = find_list_priced_machines(topology, "aws", sampler)
-    yield from _price_instances(at_list_price, topology, sampler)
-    yield from _price_volumes([m for m in at_list_price if is_specified(m, "disks")], topology, sampler)
-    yield from _list_unpriced_volumes(at_list_price, sampler)
-    public_count = sum(m.public_address for m in machines)
+    machines = [machine for machine in topology.machines if get_billing_category(machine, topology) == "aws"]
+    list_priced_machines = find_list_priced_machines(topology, "aws", sampler)
+    yield from _price_instances(list_priced_machines, topology, sampler)
+    yield from _price_volumes(
+        [machine for machine in list_priced_machines if is_specified(machine, "disks")], topology, sampler
+    )
+    yield from _list_unpriced_volumes(list_priced_machines, sampler)
+    public_count = sum(machine.public_address for machine in machines)
     if public_count:
         yield make_hourly_line("public IPv4 addresses", "public-ipv4", public_count, sampler)
-    private_zones = {(m.zone, get_price_region(m, topology)) for m in machines if not m.public_address}
+    private_zones = {
+        (machine.zone, get_price_region(machine, topology))
+        for machine in machines
+        if not machine.public_address
+    }
     for region, count in sorted(Counter(region for _, region in private_zones).items()):
         yield make_hourly_line("NAT gateways, one for each zone", "nat-gateway", count, sampler, region)
-    balancers = sum(balancer.technology == "aws-nlb" for balancer in topology.get_components(LoadBalancer))
-    if count := balancers or int(".elb." in topology.networks.endpoint):
+    load_balancer_count = sum(
+        balancer.technology == "aws-nlb" for balancer in topology.get_components(LoadBalancer)
+    )
+    if count := load_balancer_count or int(".elb." in topology.networks.endpoint):
         yield make_hourly_line("network load balancer", "nlb", count, sampler, topology.aws_region)
         yield make_hourly_line(
             "network load balancer, capacity units", "nlb-capacity", count, sampler, topology.aws_region
@@ -58,8 +66,11 @@ def _price_instances(
     machines: Sequence[Machine], topology: Topology, sampler: PriceSampler
 ) -> Iterator[BillLine]:
     counts = Counter(
-        (m.instance_type if is_specified(m, "instance-type") else "", get_price_region(m, topology))
-        for m in machines
+        (
+            machine.instance_type if is_specified(machine, "instance-type") else "",
+            get_price_region(machine, topology),
+        )
+        for machine in machines
     )
     is_multi_region = len({region for _, region in counts}) > 1
     for (instance_type, region), count in sorted(counts.items()):
@@ -85,10 +96,10 @@ def _price_volumes(
     """Price EBS volumes and provisioned performance. gp3 includes 3,000 IOPS and 125 MiB/s; io2 includes none."""
     for medium in EBS_TYPES:
         disks_with_region = [
-            (d, get_price_region(m, topology))
-            for m in machines
-            for d in m.disks
-            if d.medium == medium and d.size
+            (disk, get_price_region(machine, topology))
+            for machine in machines
+            for disk in machine.disks
+            if disk.medium == medium and disk.size
         ]
         is_multi_region = len({region for _, region in disks_with_region}) > 1
         for region in sorted({region for _, region in disks_with_region}):
@@ -96,28 +107,34 @@ def _price_volumes(
             size_gib = sum(disk.size for disk in volumes) / GIB
             name = f"EBS {medium}{f', {region}' if is_multi_region else ''}"
             if sampler.has_price(medium, region):
-                monthly = sampler.sample_price(medium, region) * size_gib
-                yield BillLine(name, size_gib, "GiB", monthly, sampler.format_price_source(medium, region))
+                monthly_usd = sampler.sample_price(medium, region) * size_gib
+                yield BillLine(
+                    name, size_gib, "GiB", monthly_usd, sampler.format_price_source(medium, region)
+                )
             else:
                 yield make_unpriced_line(
                     name, size_gib, "GiB", f"add {medium} to {USER_PRICES_LABEL}", sampler
                 )
-            extras = {"gp3": _price_gp3_extras, "io1": _price_io1_iops, "io2": _price_io2_iops}
-            if medium in extras:
-                yield from extras[medium](volumes, sampler)
+            performance_pricers = {"gp3": _price_gp3_extras, "io1": _price_io1_iops, "io2": _price_io2_iops}
+            if medium in performance_pricers:
+                yield from performance_pricers[medium](volumes, sampler)
 
 
 def _list_unpriced_volumes(machines: Sequence[Machine], sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield disks without an EBS type or a size. NVMe data disks are instance store, which is included."""
-    other = [
-        d for m in machines for d in m.disks if d.medium not in EBS_TYPES and (d.system or d.medium != "nvme")
+    untyped_disks = [
+        disk
+        for machine in machines
+        for disk in machine.disks
+        if disk.medium not in EBS_TYPES and (disk.system or disk.medium != "nvme")
     ]
-    if amount := sum(disk.size for disk in other) / GIB:
+    if amount := sum(disk.size for disk in untyped_disks) / GIB:
         yield make_unpriced_line(
             "EBS volumes of unknown type", amount, "GiB", "set the disks' `medium` in the spec", sampler
         )
     if count := sum(
-        not (is_specified(m, "disks") and m.disks and all(d.size for d in m.disks)) for m in machines
+        not (is_specified(machine, "disks") and machine.disks and all(disk.size for disk in machine.disks))
+        for machine in machines
     ):
         yield make_unpriced_line(
             "EBS volumes of unknown size", count, "piece", "set the machines' `disks` in the spec", sampler
@@ -142,47 +159,51 @@ def _price_io1_iops(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterator[
 def _price_io2_iops(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterator[BillLine]:
     """Price io2 IOPS, using the ``io2-provisioned`` row for volumes whose IOPS the spec omits."""
     unspecified_count = sum(not disk.iops for disk in volumes)
-    provisioned = sampler.zeros() + sum(disk.iops for disk in volumes)
+    provisioned_iops = sampler.zeros() + sum(disk.iops for disk in volumes)
     rows = ["io2-iops"]
     if unspecified_count:
-        provisioned = provisioned + unspecified_count * sampler.sample_price("io2-provisioned")
+        provisioned_iops = provisioned_iops + unspecified_count * sampler.sample_price("io2-provisioned")
         rows = [*rows, "io2-provisioned"]
-    monthly = provisioned * sampler.sample_price("io2-iops")
+    monthly_usd = provisioned_iops * sampler.sample_price("io2-iops")
     sources = sampler.format_sources("price", *rows)
-    yield BillLine("EBS io2, provisioned IOPS", float(provisioned.mean()), "IOPS", monthly, sources)
+    yield BillLine("EBS io2, provisioned IOPS", float(provisioned_iops.mean()), "IOPS", monthly_usd, sources)
 
 
 def _price_gp3_extras(volumes: Sequence[Disk], sampler: PriceSampler) -> Iterator[BillLine]:
     table = load_disk_table()
-    included = {
+    included_performance = {
         quantity: row.mid * UNIT_SCALE[row.unit]
         for (medium, quantity), row in table.items()
         if medium == "gp3"
     }
-    extra_iops = sum(max(0.0, disk.iops - included["iops"]) for disk in volumes)
+    extra_iops = sum(max(0.0, disk.iops - included_performance["iops"]) for disk in volumes)
     if extra_iops:
         source = sampler.format_sources("price", "gp3-iops")
         yield BillLine(
             "EBS gp3, more IOPS", extra_iops, "IOPS", sampler.sample_price("gp3-iops") * extra_iops, source
         )
-    extra_mib_per_s = sum(max(0.0, disk.throughput - included["throughput"]) for disk in volumes) / 2**20
+    extra_mib_per_s = (
+        sum(max(0.0, disk.throughput - included_performance["throughput"]) for disk in volumes) / 2**20
+    )
     if extra_mib_per_s:
-        monthly = sampler.sample_price("gp3-throughput") * extra_mib_per_s
+        monthly_usd = sampler.sample_price("gp3-throughput") * extra_mib_per_s
         source = sampler.format_sources("price", "gp3-throughput")
-        yield BillLine("EBS gp3, more throughput", extra_mib_per_s, "MiB/s", monthly, source)
+        yield BillLine("EBS gp3, more throughput", extra_mib_per_s, "MiB/s", monthly_usd, source)
 
 
 def _price_transfer(flow: Flow, sampler: PriceSampler) -> BillLine:
     import numpy as np
 
-    item, across = {
+    item, boundary_label = {
         "zones": ("inter-az", "between zones"),
         "regions": ("inter-region", "between regions"),
         "internet": ("egress", "out of the region"),
     }[flow.crosses]
-    monthly = flow.bytes / GB * sampler.sample_price(item)
+    monthly_usd = flow.bytes / GB * sampler.sample_price(item)
     source = f"{flow.source}; {sampler.format_sources('price', item)}"
-    return BillLine(f"{flow.name}, {across}", float(np.median(flow.bytes)) / GB, "GB", monthly, source)
+    return BillLine(
+        f"{flow.name}, {boundary_label}", float(np.median(flow.bytes)) / GB, "GB", monthly_usd, source
+    )
 
 
 def _price_nat_traffic(
@@ -192,7 +213,7 @@ def _price_nat_traffic(
     import numpy as np
 
     egress = [flow for flow in traffic_flows if flow.crosses == "internet"]
-    private_fraction = sum(not m.public_address for m in machines) / len(machines)
+    private_fraction = sum(not machine.public_address for machine in machines) / len(machines)
     processed_gb = private_fraction * sum((flow.bytes for flow in egress), start=sampler.zeros()) / GB
     source = f"{sampler.format_sources('price', 'nat-gb')}; assumes equal traffic per instance"
     return BillLine(

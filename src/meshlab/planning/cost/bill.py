@@ -46,10 +46,10 @@ class CostItem:
 
     def to_dict(self) -> dict[str, Any]:
         """Return JSON-compatible data; an unknown price becomes None."""
-        unknown = self.missing and not self.monthly.high
+        is_price_unknown = self.missing and not self.monthly.high
         return {
             **asdict(self),
-            "monthly": None if unknown else asdict(self.monthly),
+            "monthly": None if is_price_unknown else asdict(self.monthly),
             "missing": list(self.missing),
         }
 
@@ -132,8 +132,8 @@ def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator
                     f"host {component.name}", 1, "piece", "set its `monthly-cost` in the spec", sampler
                 )
     for (kind, price), members in names_by_price.items():
-        listed = join_names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
-        label = f"{kind}{'s' if len(members) > 1 else ''} {listed}"
+        member_names = join_names(members if len(members) < 5 else [*members[:3], f"{len(members) - 3} more"])
+        label = f"{kind}{'s' if len(members) > 1 else ''} {member_names}"
         yield BillLine(label, len(members), "piece", sampler.zeros() + price * len(members), "the spec")
 
 

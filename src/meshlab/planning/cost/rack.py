@@ -32,7 +32,11 @@ def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[M
     They have no price, at least 16 cores and 64 GiB, and a site with a stated uplink. The estimate would be far off
     for anything smaller.
     """
-    uplinks = [x for x in topology.links if x.a != x.b and x.bandwidth and is_specified(x, "bandwidth")]
+    uplinks = [
+        link
+        for link in topology.links
+        if link.a != link.b and link.bandwidth and is_specified(link, "bandwidth")
+    ]
     sites = {end for link in uplinks for end in (link.a, link.b)}
     return [
         machine
@@ -47,14 +51,14 @@ def find_colocated_machines(topology: Topology, sampler: PriceSampler) -> list[M
 
 def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the lines for on-premises machines without an explicit price, switches, uplinks and transit."""
-    racked = find_colocated_machines(topology, sampler)
-    estimated = {machine.name for machine in racked}
-    others = Counter(
+    colocated_machines = find_colocated_machines(topology, sampler)
+    colocated_names = {machine.name for machine in colocated_machines}
+    other_counts_by_type = Counter(
         m.instance_type
         for m in find_list_priced_machines(topology, "rack", sampler)
-        if m.name not in estimated
+        if m.name not in colocated_names
     )
-    for instance_type, count in sorted(others.items()):
+    for instance_type, count in sorted(other_counts_by_type.items()):
         name = f"on-premises {instance_type or 'machines'}"
         if sampler.has_price(instance_type):
             yield make_hourly_line(name, instance_type, count, sampler)
@@ -62,12 +66,16 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             yield make_unpriced_line(
                 name, count, "piece", "set the machines' `monthly-cost` in the spec", sampler
             )
-    for size, machines in _group_by_size(racked).items():
+    for size, machines in _group_by_size(colocated_machines).items():
         yield from _price_servers(size, machines, sampler)
-    if racked:
-        monthly = len(racked) * sampler.sample_price("remote-hands")
+    if colocated_machines:
+        monthly_usd = len(colocated_machines) * sampler.sample_price("remote-hands")
         yield BillLine(
-            "remote hands", len(racked), "server", monthly, sampler.format_sources("price", "remote-hands")
+            "remote hands",
+            len(colocated_machines),
+            "server",
+            monthly_usd,
+            sampler.format_sources("price", "remote-hands"),
         )
     if any(get_billing_category(m, topology) == "rack" for m in topology.machines):
         for item, line in (
@@ -75,7 +83,7 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             *_price_transit(topology, sampler),
             *_price_switches(topology, sampler),
         ):
-            is_priced = racked or sampler.has_user_price(item)
+            is_priced = colocated_machines or sampler.has_user_price(item)
             yield (
                 line
                 if is_priced
@@ -88,11 +96,11 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
 def _price_switches(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
     switches = [group for group in topology.get_components(MachineGroup) if group.technology == "switch"]
     if switches:
-        monthly = len(switches) * sampler.sample_price("tor-switch") / sampler.sample_price("server-life")
+        monthly_usd = len(switches) * sampler.sample_price("tor-switch") / sampler.sample_price("server-life")
         sources = sampler.format_sources("price", "tor-switch", "server-life")
         yield (
             "tor-switch",
-            BillLine("top-of-rack switches, depreciation", len(switches), "piece", monthly, sources),
+            BillLine("top-of-rack switches, depreciation", len(switches), "piece", monthly_usd, sources),
         )
 
 
@@ -114,28 +122,28 @@ def _price_servers(size: str, machines: Sequence[Machine], sampler: PriceSampler
         hint = "set the machines' `monthly-cost` in the spec"
         yield make_unpriced_line(name, count, "piece", hint, sampler)
         return
-    monthly = count * sampler.sample_price(purchase_item) / sampler.sample_price("server-life")
+    monthly_usd = count * sampler.sample_price(purchase_item) / sampler.sample_price("server-life")
     yield BillLine(
         f"{name}, depreciation",
         count,
         "piece",
-        monthly,
+        monthly_usd,
         sampler.format_sources("price", purchase_item, "server-life"),
     )
-    monthly = count * sampler.sample_price(power_item) * sampler.sample_price("colocation")
+    monthly_usd = count * sampler.sample_price(power_item) * sampler.sample_price("colocation")
     yield BillLine(
         f"{name}, colocation",
         count,
         "piece",
-        monthly,
+        monthly_usd,
         sampler.format_sources("price", power_item, "colocation"),
     )
-    included = INCLUDED_MEMORY_BYTES.get(size, INCLUDED_MEMORY_BYTES["32-cores"])
-    extra_gib = sum(max(0.0, machine.memory - included) for machine in machines) / GIB
+    included_bytes = INCLUDED_MEMORY_BYTES.get(size, INCLUDED_MEMORY_BYTES["32-cores"])
+    extra_gib = sum(max(0.0, machine.memory - included_bytes) for machine in machines) / GIB
     if extra_gib:
-        monthly = extra_gib * sampler.sample_price("server-memory") / sampler.sample_price("server-life")
+        monthly_usd = extra_gib * sampler.sample_price("server-memory") / sampler.sample_price("server-life")
         sources = sampler.format_sources("price", "server-memory", "server-life")
-        yield BillLine(f"more memory in {name}", extra_gib, "GiB", monthly, sources)
+        yield BillLine(f"more memory in {name}", extra_gib, "GiB", monthly_usd, sources)
 
 
 def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
@@ -165,12 +173,15 @@ def _price_uplinks(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[
 
 
 def _price_transit(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[str, BillLine]]:
-    """Price IP transit for the traffic of on-premises chain nodes."""
-    racked = {m.name for m in topology.machines if get_billing_category(m, topology) == "rack"}
+    """Price IP transit for the traffic of on-premises blockchain nodes."""
+    on_premises_names = {m.name for m in topology.machines if get_billing_category(m, topology) == "rack"}
     replicas = [
-        w for w in topology.workloads for name in w.machines[: w.replicas] if name in racked and not w.group
+        workload
+        for workload in topology.workloads
+        for name in workload.machines[: workload.replicas]
+        if name in on_premises_names and not workload.group
     ]
-    egress = [sample_chain_egress_rate(w, topology, sampler) for w in replicas]
+    egress = [sample_chain_egress_rate(workload, topology, sampler) for workload in replicas]
     if any(sources for _, sources in egress):
         rate = sum((rate for rate, _ in egress), start=sampler.zeros()) * 8 / 1e6
         traffic_sources = dict.fromkeys(text for _, sources in egress for text in sources)

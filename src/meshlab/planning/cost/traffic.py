@@ -1,4 +1,8 @@
-"""Estimate billable traffic: Raft replication, API watches, idle KubeSpan tunnels and chain peering."""
+"""Estimate the traffic that AWS bills by volume.
+
+It consists of Raft replication, Kubernetes API watches, idle tunnels of KubeSpan (Talos' WireGuard mesh) and
+the peer traffic of blockchain nodes.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ class Flow:
 
 
 def list_billable_flows(topology: Topology, sampler: PriceSampler) -> tuple[Flow, ...]:
-    """Return every flow that is billed by volume: control plane, mesh and chain nodes in the cloud.
+    """Return every flow that is billed by volume: control plane, mesh and blockchain nodes in the cloud.
 
     Notes
     -----
@@ -45,19 +49,19 @@ def list_billable_flows(topology: Topology, sampler: PriceSampler) -> tuple[Flow
     traffic is the traffic to followers outside the leader's zone, averaged over all possible leaders. An API
     server uses the etcd member on the same machine, so that traffic is free.
     """
-    billable = []
+    flows = []
     for group in topology.raft_groups:
-        billable += list(_estimate_consensus(topology, group, sampler))
-        billable += list(_estimate_member_sync(topology, group, sampler))
-    billable += list(_estimate_watches(topology, sampler))
-    billable += list(_estimate_idle_tunnels(topology, sampler))
-    billable += list(_estimate_chain_egress(topology, sampler))
-    return tuple(billable)
+        flows += list(_estimate_consensus(topology, group, sampler))
+        flows += list(_estimate_member_sync(topology, group, sampler))
+    flows += list(_estimate_watches(topology, sampler))
+    flows += list(_estimate_idle_tunnels(topology, sampler))
+    flows += list(_estimate_chain_egress(topology, sampler))
+    return tuple(flows)
 
 
 def _estimate_consensus(topology: Topology, group: RaftGroup, sampler: PriceSampler) -> Iterator[Flow]:
     prefix = "etcd" if group.engine == "etcd" else "vault"
-    per_follower = _sample_follower_rate(topology, group, sampler)
+    follower_rate = _sample_follower_rate(topology, group, sampler)
     for boundary in ("zones", "regions", "internet"):
         follower_count = _count_followers_across(topology, group, boundary)
         if follower_count:
@@ -65,7 +69,7 @@ def _estimate_consensus(topology: Topology, group: RaftGroup, sampler: PriceSamp
             yield Flow(
                 f"{group.name} consensus",
                 boundary,
-                follower_count * per_follower * MONTH_S,
+                follower_count * follower_rate * MONTH_S,
                 sampler.format_sources("traffic", *rows),
             )
 
@@ -85,9 +89,9 @@ def _estimate_member_sync(topology: Topology, group: RaftGroup, sampler: PriceSa
     for boundary in ("zones", "regions", "internet"):
         follower_count = _count_followers_across(topology, group, boundary)
         if follower_count:
-            monthly = follower_count * size * sampler.sample_traffic("member-sync") / 12
+            monthly_bytes = follower_count * size * sampler.sample_traffic("member-sync") / 12
             source = f"{sampler.format_sources('traffic', 'member-sync')}; {rows[0].source}"
-            yield Flow(f"{group.name} members made anew", boundary, monthly, source)
+            yield Flow(f"{group.name} members made anew", boundary, monthly_bytes, source)
 
 
 def _estimate_idle_tunnels(topology: Topology, sampler: PriceSampler) -> Iterator[Flow]:
@@ -102,15 +106,17 @@ def _estimate_idle_tunnels(topology: Topology, sampler: PriceSampler) -> Iterato
             if origin != target and (boundary := _find_boundary(origin, target, aws_site_names)):
                 billable_pairs[boundary] += origin_count * target_count
     for boundary, directions in sorted(billable_pairs.items()):
-        monthly = directions * sampler.sample_traffic("tunnel-idle") * MONTH_S
-        yield Flow("KubeSpan at rest", boundary, monthly, sampler.format_sources("traffic", "tunnel-idle"))
+        monthly_bytes = directions * sampler.sample_traffic("tunnel-idle") * MONTH_S
+        yield Flow(
+            "KubeSpan at rest", boundary, monthly_bytes, sampler.format_sources("traffic", "tunnel-idle")
+        )
 
 
 def _estimate_chain_egress(topology: Topology, sampler: PriceSampler) -> Iterator[Flow]:
-    """Yield the traffic from chain nodes on AWS to their peers. Ingress is free."""
+    """Yield the traffic from blockchain nodes on AWS to their peers. Ingress is free."""
     for workload in topology.workloads:
-        placed = [topology.machine(name) for name in workload.machines[: workload.replicas]]
-        count = sum(get_billing_category(machine, topology) == "aws" for machine in placed)
+        machines = [topology.machine(name) for name in workload.machines[: workload.replicas]]
+        count = sum(get_billing_category(machine, topology) == "aws" for machine in machines)
         rate, sources = sample_chain_egress_rate(workload, topology, sampler)
         if count and sources and not workload.group:
             source = "; ".join(sources)
@@ -120,7 +126,7 @@ def _estimate_chain_egress(topology: Topology, sampler: PriceSampler) -> Iterato
 def sample_chain_egress_rate(
     workload: Workload, topology: Topology, sampler: PriceSampler
 ) -> tuple[NDArray[np.float64], tuple[str, ...]]:
-    """Return the bytes per second that one chain node sends, and the sources (empty if the rate is unknown)."""
+    """Return the bytes per second that one blockchain node sends, and the sources (empty if the rate is unknown)."""
     rows = build_row_selector(workload, topology).select_rows(load_growth_table(topology), "traffic")
     part_rates = (sampler.sample_row(f"{key.workload}/traffic", row) * 1e6 / 8 for key, row in rows)
     return sum(part_rates, start=sampler.zeros()), tuple(row.source for _, row in rows)
@@ -193,8 +199,10 @@ def _estimate_watches(topology: Topology, sampler: PriceSampler) -> Iterator[Flo
     aws_site_names = list_aws_sites(topology)
     if not any(machine.site in aws_site_names for machine in topology.control_plane):
         return
-    outside = [machine for machine in topology.workers if machine.site not in aws_site_names]
-    if outside:
-        per_worker = sampler.sample_traffic("watch-stream") + sampler.sample_traffic("packet-overhead")
+    workers_outside_aws = [machine for machine in topology.workers if machine.site not in aws_site_names]
+    if workers_outside_aws:
+        worker_rate = sampler.sample_traffic("watch-stream") + sampler.sample_traffic("packet-overhead")
         source = sampler.format_sources("traffic", "watch-stream", "packet-overhead")
-        yield Flow("API to the data centre", "internet", len(outside) * per_worker * MONTH_S, source)
+        yield Flow(
+            "API to the data centre", "internet", len(workers_outside_aws) * worker_rate * MONTH_S, source
+        )

@@ -77,7 +77,11 @@ def _count_violations(exploration: Exploration, constraint: str, text: str) -> C
     return ConstraintSummary(
         constraint,
         text,
-        violations=sum(constraint in violated for violated in violated_by_design),
-        rejections=sum(violated[:1] == [constraint] for violated in violated_by_design),
-        sole_violations=sum(violated == [constraint] for violated in violated_by_design),
+        violations=sum(constraint in violated_constraints for violated_constraints in violated_by_design),
+        rejections=sum(
+            violated_constraints[:1] == [constraint] for violated_constraints in violated_by_design
+        ),
+        sole_violations=sum(
+            violated_constraints == [constraint] for violated_constraints in violated_by_design
+        ),
     )

@@ -15,35 +15,41 @@ def with_control_plane_count(topology: Topology, value: str) -> Topology:
     New nodes copy the existing ones in turn, including their zones and their membership of etcd and services.
     Vault's pods do not move.
     """
-    wanted = int(value)
-    existing = topology.control_plane
-    if wanted < len(existing):
-        return topology.without(*(m.name for m in existing[wanted:]))
-    changed = topology
-    for position in range(len(existing), wanted):
-        changed = _add_control_plane_node(changed, existing[position % len(existing)])
-    return changed
+    target_count = int(value)
+    current_nodes = topology.control_plane
+    if target_count < len(current_nodes):
+        return topology.without(*(m.name for m in current_nodes[target_count:]))
+    variant = topology
+    for position in range(len(current_nodes), target_count):
+        variant = _add_control_plane_node(variant, current_nodes[position % len(current_nodes)])
+    return variant
 
 
 def _add_control_plane_node(topology: Topology, template: Machine) -> Topology:
-    new = replace(
+    new_node = replace(
         template,
         name=find_unused_name(topology, template.name.rstrip("0123456789") or "master-"),
         address=find_free_address(topology, template),
         not_ready=False,
     )
-    changed = insert_machine(topology, new, after=topology.control_plane[-1].name)
+    variant = insert_machine(topology, new_node, after=topology.control_plane[-1].name)
     for component in topology:
         match component:
             case RaftGroup(engine="etcd") if template.name in component.voters:
-                changed = changed.with_component(replace(component, voters=(*component.voters, new.name)))
+                variant = variant.with_component(
+                    replace(component, voters=(*component.voters, new_node.name))
+                )
             case Service() if template.name in component.members:
-                changed = changed.with_component(replace(component, members=(*component.members, new.name)))
+                variant = variant.with_component(
+                    replace(component, members=(*component.members, new_node.name))
+                )
             case MachineGroup() | Firewall() if template.name in component.machines:
-                changed = changed.with_component(replace(component, machines=(*component.machines, new.name)))
+                variant = variant.with_component(
+                    replace(component, machines=(*component.machines, new_node.name))
+                )
             case _:
                 pass
-    return changed
+    return variant
 
 
 def spread_over_zones(topology: Topology, count: int) -> Topology:
@@ -56,10 +62,10 @@ def spread_over_zones(topology: Topology, count: int) -> Topology:
             f"site {site} has only {len(zones)} zones",
             "omit this --vary value, or add zones to the site in the spec",
         )
-    changed = topology
+    variant = topology
     for position, machine in enumerate(topology.control_plane):
-        changed = _move_to_zone(changed, machine, zones[position % count])
-    return changed
+        variant = _move_to_zone(variant, machine, zones[position % count])
+    return variant
 
 
 def _move_to_zone(topology: Topology, machine: Machine, zone: Zone) -> Topology:
@@ -73,7 +79,7 @@ def _move_to_zone(topology: Topology, machine: Machine, zone: Zone) -> Topology:
 
 def with_system_disk(topology: Topology, medium: str) -> Topology:
     """Switch the control plane's disks between gp3 and io2, scaling fsync latency by ``data/explore.csv``."""
-    changed = topology
+    variant = topology
     io2_ratio = load_exploration_table()["io2-fsync"]
     for machine in topology.control_plane:
         disks = []
@@ -83,8 +89,8 @@ def with_system_disk(topology: Topology, medium: str) -> Topology:
                 fsync = replace(disk.fsync.scaled(factor), source=f"{disk.fsync.source}; {io2_ratio.source}")
                 disk = replace(disk, medium=medium, fsync=fsync)  # type: ignore[arg-type]
             disks.append(disk)
-        changed = changed.with_component(replace(machine, disks=tuple(disks)))
-    return changed
+        variant = variant.with_component(replace(machine, disks=tuple(disks)))
+    return variant
 
 
 def insert_machine(topology: Topology, machine: Machine, *, after: str) -> Topology:
@@ -105,12 +111,12 @@ def find_unused_name(topology: Topology, stem: str) -> str:
 
 def find_free_address(topology: Topology, machine: Machine, subnet: str = "") -> str:
     """Return the first free address, starting at the machine's, or at host 11 if it is outside `subnet`."""
-    taken = {m.address for m in topology.machines}
+    used_addresses = {m.address for m in topology.machines}
     if not machine.address:
         return ""
     candidate = ip_address(machine.address)
     if subnet and candidate not in ip_network(subnet):
         candidate = ip_network(subnet)[11]
-    while str(candidate) in taken:
+    while str(candidate) in used_addresses:
         candidate += 1
     return str(candidate)

@@ -1,4 +1,7 @@
-"""Design changes to the data centre: Vault placement, chain replicas, switches, uplinks, memory and spares."""
+"""Changes to the data centre that the design explorer can try. Each ``with_*`` function returns a new topology.
+
+They cover Vault's placement, blockchain node replicas, switches, uplinks, worker memory and spare workers.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ _SAMPLES = 20_000
 
 def with_vault_on(topology: Topology, role: str) -> Topology:
     """Move Vault's pods to the first control-plane nodes (``masters``) or workers, keeping their number."""
-    changed = topology
+    variant = topology
     machines = topology.control_plane if role == "masters" else topology.workers
     for group in topology.raft_groups:
         if group.engine != "hashicorp":
@@ -30,27 +33,27 @@ def with_vault_on(topology: Topology, role: str) -> Topology:
                 "add nodes or omit this value from --vary",
             )
         names = tuple(m.name for m in machines[: len(group.voters)])
-        changed = changed.with_component(replace(group, voters=names))
+        variant = variant.with_component(replace(group, voters=names))
         for workload in topology.workloads:
             if workload.group == group.name:
-                changed = changed.with_component(replace(workload, machines=names))
-    return changed
+                variant = variant.with_component(replace(workload, machines=names))
+    return variant
 
 
 def with_chain_replicas(topology: Topology, value: str) -> Topology:
-    """Set the replica count of each chain, adding a copy of its first machine for each new replica."""
-    changed = topology
-    wanted = int(value)
+    """Set the replica count of each blockchain node, adding a copy of its first machine for each new replica."""
+    variant = topology
+    replica_count = int(value)
     for workload in list_chain_workloads(topology):
-        placed = list(workload.machines[:wanted])
-        for _ in range(wanted - len(placed)):
-            template = changed.machine(workload.machines[0])
-            changed, name = add_worker(changed, template)
-            placed.append(name)
-        changed = changed.with_component(
-            replace(workload, machines=tuple(placed), replicas=min(wanted, len(placed)))
+        machine_names = list(workload.machines[:replica_count])
+        for _ in range(replica_count - len(machine_names)):
+            template = variant.machine(workload.machines[0])
+            variant, name = add_worker(variant, template)
+            machine_names.append(name)
+        variant = variant.with_component(
+            replace(workload, machines=tuple(machine_names), replicas=min(replica_count, len(machine_names)))
         )
-    return changed
+    return variant
 
 
 def with_switches(topology: Topology, value: str) -> Topology:
@@ -59,7 +62,7 @@ def with_switches(topology: Topology, value: str) -> Topology:
     The spec models the switch as a link from the site to itself, whose failure only partitions the machines.
     Here, a failed switch makes its machines unavailable. The link keeps its latency but does not fail.
     """
-    changed = topology
+    variant = topology
     for site in topology.sites:
         site_machines = [m.name for m in topology.machines if m.site == site.name]
         if site.place != "datacentre" or not site_machines:
@@ -71,10 +74,10 @@ def with_switches(topology: Topology, value: str) -> Topology:
             else _load_switch_reliability()
         )
         if local_link is not None:
-            changed = changed.with_component(replace(local_link, reliability=None))
+            variant = variant.with_component(replace(local_link, reliability=None))
         machine_sets = [site_machines] if value == "shared" else [[name] for name in site_machines]
         for number, machines in enumerate(machine_sets, 1):
-            changed = changed.with_component(
+            variant = variant.with_component(
                 MachineGroup(
                     name=f"tor-{site.name}" if value == "shared" else f"tor-{site.name}-{number}",
                     technology="switch",
@@ -83,7 +86,7 @@ def with_switches(topology: Topology, value: str) -> Topology:
                     source=local_link.source if local_link is not None else reliability.source,
                 )
             )
-    return changed
+    return variant
 
 
 def _load_switch_reliability() -> Reliability:
@@ -101,11 +104,11 @@ def _load_switch_reliability() -> Reliability:
 def with_uplink_bandwidth(topology: Topology, value: str) -> Topology:
     """Set the bandwidth of every data centre uplink, keeping its latency and failure rate."""
     data_centres = {site.name for site in topology.sites if site.place == "datacentre"}
-    changed = topology
+    variant = topology
     for link in topology.links:
         if link.a != link.b and {link.a, link.b} & data_centres:
-            changed = changed.with_component(replace(link, bandwidth=parse_with_unit(value, "rate")))
-    return changed
+            variant = variant.with_component(replace(link, bandwidth=parse_with_unit(value, "rate")))
+    return variant
 
 
 def get_uplink_bandwidth(topology: Topology) -> str | None:
@@ -120,18 +123,18 @@ def get_uplink_bandwidth(topology: Topology) -> str | None:
 
 
 def with_worker_memory(topology: Topology, value: str) -> Topology:
-    """Multiply the memory of workers that run chain nodes by a factor such as ``1.5x``."""
-    changed = topology
+    """Multiply the memory of workers that run blockchain nodes by a factor such as ``1.5x``."""
+    variant = topology
     factor = float(value.removesuffix("x"))
-    chain_machines = {name for workload in list_chain_workloads(topology) for name in workload.machines}
+    blockchain_machines = {name for workload in list_chain_workloads(topology) for name in workload.machines}
     for machine in topology.workers:
-        if machine.name in chain_machines:
-            changed = changed.with_component(replace(machine, memory=factor * machine.memory))
-    return changed
+        if machine.name in blockchain_machines:
+            variant = variant.with_component(replace(machine, memory=factor * machine.memory))
+    return variant
 
 
 def with_spare_workers(topology: Topology, value: str) -> Topology:
-    """Add idle copies of the largest worker, to which a chain node can fail over.
+    """Add idle copies of the largest worker, to which a blockchain node can fail over.
 
     Notes
     -----
@@ -143,16 +146,16 @@ def with_spare_workers(topology: Topology, value: str) -> Topology:
     only this mean. A Vault pod on the failed worker is assumed to be recreated on the spare in the same time.
     """
     count = int(value)
-    used = [
+    blockchain_machines = [
         topology.machine(name) for w in list_chain_workloads(topology) for name in w.machines[: w.replicas]
     ]
-    hosts = [m for m in dict.fromkeys(used) if m.reliability]
+    hosts = [m for m in dict.fromkeys(blockchain_machines) if m.reliability]
     if not count or not hosts:
         return topology
     offered_load = sum(m.reliability.rate * m.reliability.repair.mean for m in hosts if m.reliability)
     blocking_probability = erlang_loss(count, offered_load)
     parameters = Parameters.for_topology(topology)
-    changed = topology
+    variant = topology
     for workload in list_chain_workloads(topology):
         for name in workload.machines[: workload.replicas]:
             machine = topology.machine(name)
@@ -162,11 +165,11 @@ def with_spare_workers(topology: Topology, value: str) -> Topology:
                     workload.role, machine.reliability.repair, resync, blocking_probability
                 )
                 reliability = replace(machine.reliability, repair=repair)
-                changed = changed.with_component(replace(machine, reliability=reliability))
-    largest = max(topology.workers, key=lambda m: (m.cores, m.memory))
+                variant = variant.with_component(replace(machine, reliability=reliability))
+    largest_worker = max(topology.workers, key=lambda m: (m.cores, m.memory))
     for _ in range(count):
-        changed, _name = add_worker(changed, largest)
-    return changed
+        variant, _name = add_worker(variant, largest_worker)
+    return variant
 
 
 def erlang_loss(servers: int, offered_load: float) -> float:
@@ -198,7 +201,7 @@ def _fit_repair_with_spare(
 
 
 def list_chain_workloads(topology: Topology) -> tuple[Workload, ...]:
-    """Return the chain nodes, which are the workloads outside any Raft group."""
+    """Return the blockchain nodes, which are the workloads outside any Raft group."""
     return tuple(w for w in topology.workloads if not w.group)
 
 

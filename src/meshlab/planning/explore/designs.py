@@ -1,4 +1,8 @@
-"""Generate a topology for every combination of the chosen dimension values."""
+"""Generate the cluster variants (designs) that the explorer compares.
+
+A dimension is one design choice, such as the number of workers. There is one design for every combination of
+the chosen dimension values.
+"""
 
 from __future__ import annotations
 
@@ -52,40 +56,46 @@ def generate_designs(
     and is skipped otherwise. New workers are placed as in `fix`. A worker size that is not `explicit` applies
     only to the machines that `fix` resizes.
     """
-    count = 1
+    combination_count = 1
     for values in varied.values():
-        count *= len(values)
-    if count > MAX_DESIGNS:
+        combination_count *= len(values)
+    if combination_count > MAX_DESIGNS:
         raise InputError.single(
             "--vary",
-            f"{count:,} combinations exceed the limit of {MAX_DESIGNS:,} designs per search",
+            f"{combination_count:,} combinations exceed the limit of {MAX_DESIGNS:,} designs per search",
             "pass fewer dimensions or values to --vary",
         )
-    current = {name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied}
-    refining = [name for name in varied if _refines_spec(name, current[name], topology)]
+    current_choices = {
+        name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied
+    }
+    refining_dimensions = [name for name in varied if _refines_spec(name, current_choices[name], topology)]
     fix = fix or WorkerChange()
     changes = {name: dimension.change for name, dimension in DIMENSIONS.items()}
     changes["workers"] = partial(with_count, like=fix.added)
     changes["worker-size"] = partial(with_size, only=() if explicit else fix.resized)
-    by_name = {CURRENT_DESIGN_NAME: Design(CURRENT_DESIGN_NAME, current, topology)}
-    if refining:
-        name = ", ".join(f"{key}={current[key]}" for key in refining)
-        refinement = "; ".join(DIMENSIONS[key].says for key in refining)
-        by_name[name] = Design(name, current, _apply_choices(topology, current, changes), refinement)
+    designs_by_name = {CURRENT_DESIGN_NAME: Design(CURRENT_DESIGN_NAME, current_choices, topology)}
+    if refining_dimensions:
+        name = ", ".join(f"{key}={current_choices[key]}" for key in refining_dimensions)
+        refinement = "; ".join(DIMENSIONS[key].says for key in refining_dimensions)
+        designs_by_name[name] = Design(
+            name, current_choices, _apply_choices(topology, current_choices, changes), refinement
+        )
     for combination in product(*varied.values()):
         choices = dict(zip(varied, combination, strict=True))
-        changed = [key for key, value in choices.items() if value != current[key]]
+        changed_dimensions = [key for key, value in choices.items() if value != current_choices[key]]
         name = ", ".join(
-            f"{key}={value}" for key, value in choices.items() if key in changed or key in refining
+            f"{key}={value}"
+            for key, value in choices.items()
+            if key in changed_dimensions or key in refining_dimensions
         )
-        if not changed or name in by_name:
+        if not changed_dimensions or name in designs_by_name:
             continue
         try:
-            by_name[name] = Design(name, choices, _apply_choices(topology, choices, changes))
+            designs_by_name[name] = Design(name, choices, _apply_choices(topology, choices, changes))
         except InputError:
             if explicit:
                 raise
-    return tuple(by_name.values())
+    return tuple(designs_by_name.values())
 
 
 def _refines_spec(name: str, value: str, topology: Topology) -> bool:

@@ -1,4 +1,4 @@
-"""The design dimensions that can be varied, and the parsing of ``--vary``."""
+"""The design choices (dimensions) that the explorer can vary, and the parsing of the ``--vary`` option."""
 
 from __future__ import annotations
 
@@ -65,11 +65,11 @@ def _get_disk_type(topology: Topology) -> str | None:
 
 
 def _get_spare_count(topology: Topology) -> str | None:
-    """Return the number of idle workers, or None if there are no chain nodes."""
+    """Return the number of idle workers, or None if there are no blockchain nodes."""
     if not data_centre.list_chain_workloads(topology):
         return None
-    busy = {name for w in topology.workloads for name in w.machines}
-    return str(sum(m.name not in busy for m in topology.workers))
+    busy_machines = {name for w in topology.workloads for name in w.machines}
+    return str(sum(m.name not in busy_machines for m in topology.workers))
 
 
 def _get_worker_count(topology: Topology) -> str | None:
@@ -178,13 +178,15 @@ def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[st
     InputError
         A dimension or value is unknown, or a dimension does not apply to the topology.
     """
-    chosen: dict[str, tuple[str, ...]] = {}
+    values_by_dimension: dict[str, tuple[str, ...]] = {}
     problems: list[Problem] = []
     for argument in varied:
-        name, requested = _parse_vary_argument(argument, problems)
+        name, requested_values = _parse_vary_argument(argument, problems)
         if name:
-            chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *requested)))
-    for name in chosen:
+            values_by_dimension[name] = tuple(
+                dict.fromkeys((*values_by_dimension.get(name, ()), *requested_values))
+            )
+    for name in values_by_dimension:
         if DIMENSIONS[name].today(topology) is None:
             hint = "omit this dimension from --vary"
             problems.append(
@@ -192,8 +194,8 @@ def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[st
             )
     if problems:
         raise InputError(problems)
-    if chosen:
-        return {name: chosen[name] for name in DIMENSIONS if name in chosen}
+    if values_by_dimension:
+        return {name: values_by_dimension[name] for name in DIMENSIONS if name in values_by_dimension}
     return {
         name: _list_values(dimension, topology)[: _DEFAULT_VALUE_COUNTS.get(name)]
         for name, dimension in DIMENSIONS.items()
@@ -219,23 +221,29 @@ def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, t
         hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(DIMENSIONS)}"
         problems.append(Problem(location, 0, 0, f"unknown dimension {name!r}", hint))
         return "", ()
-    valid = DIMENSIONS[name].values
-    requested = tuple(value.strip() for value in values.split(",") if value.strip())
-    if not separator or not requested:
-        problems.append(Problem(location, 0, 0, "no values given", f"use {name}={','.join(valid)}"))
+    valid_values = DIMENSIONS[name].values
+    requested_values = tuple(value.strip() for value in values.split(",") if value.strip())
+    if not separator or not requested_values:
+        problems.append(Problem(location, 0, 0, "no values given", f"use {name}={','.join(valid_values)}"))
         return "", ()
     if accepts := DIMENSIONS[name].accepts:
-        hint = f"give the {DIMENSIONS[name].meaning}: {name}={','.join(valid)}"
+        hint = f"give the {DIMENSIONS[name].meaning}: {name}={','.join(valid_values)}"
         problems += [
-            Problem(location, 0, 0, f"invalid {name} value {v!r}", hint) for v in requested if not accepts(v)
+            Problem(location, 0, 0, f"invalid {name} value {v!r}", hint)
+            for v in requested_values
+            if not accepts(v)
         ]
-        return name, tuple(filter(accepts, requested))
-    for value in requested:
-        if value not in valid:
-            suggestions = get_close_matches(value, valid, n=1)
-            hint = f"did you mean {suggestions[0]!r}?" if suggestions else f"choose from {', '.join(valid)}"
+        return name, tuple(filter(accepts, requested_values))
+    for value in requested_values:
+        if value not in valid_values:
+            suggestions = get_close_matches(value, valid_values, n=1)
+            hint = (
+                f"did you mean {suggestions[0]!r}?"
+                if suggestions
+                else f"choose from {', '.join(valid_values)}"
+            )
             problems.append(Problem(location, 0, 0, f"unknown {name} value {value!r}", hint))
-    return name, tuple(value for value in requested if value in valid)
+    return name, tuple(value for value in requested_values if value in valid_values)
 
 
 def _is_applicable(dimension: Dimension, topology: Topology) -> bool:

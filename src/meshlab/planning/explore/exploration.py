@@ -197,71 +197,85 @@ def explore(
             "for example --load 200",
         )
     _validate_service(topology, service)
-    if unreachable := [
+    if unreachable_machines := [
         machine.name for machine in topology.machines if cannot_join_cluster(topology, machine)
     ]:
-        message = f"cannot compare designs: {unreachable[0]} cannot reach any control-plane node"
+        message = f"cannot compare designs: {unreachable_machines[0]} cannot reach any control-plane node"
         raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
-    measure = DesignMeasurer(samples, seed, load, day, topology)
-    coarse = measure(topology)
-    precise = DesignMeasurer(worlds, seed, load, day, topology).measure_with_all_clients(
-        topology, coarse.downtime
+    measurer = DesignMeasurer(samples, seed, load, day, topology)
+    coarse_metrics = measurer(topology)
+    precise_metrics = DesignMeasurer(worlds, seed, load, day, topology).measure_with_all_clients(
+        topology, coarse_metrics.downtime
     )
     arguments = tuple(varied)
     choices = select_dimensions(topology, arguments) if arguments else {}
     horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
     sizing = size_workers(topology, horizon=horizon, day=day, seed=seed)
     sizes = choices.get("worker-size", ("1x",))
-    fix = next((option for option in sizing.options if not arguments or option.size in sizes), None)
-    choices = choices or _select_default_dimensions(topology, precise, asked, fix)
+    n_plus_one_fix = next(
+        (option for option in sizing.options if not arguments or option.size in sizes), None
+    )
+    choices = choices or _select_default_dimensions(topology, precise_metrics, asked, n_plus_one_fix)
     if (
         not arguments
         and "tor" in choices
-        and measure.count_unpriced(with_switches(topology, "shared")) != precise.unpriced
+        and measurer.count_unpriced(with_switches(topology, "shared")) != precise_metrics.unpriced
     ):
         del choices["tor"]  # every variant would include the unpriced switch and be rejected for it
-    chosen = generate_designs(topology, choices, explicit=bool(arguments), fix=fix)
-    steps = StepCounter(len(chosen), progress)
-    measured: list[DesignMetrics] = []
-    shift = SamplingCorrection(precise, coarse)
-    for design in chosen:
+    designs = generate_designs(topology, choices, explicit=bool(arguments), fix=n_plus_one_fix)
+    steps = StepCounter(len(designs), progress)
+    design_metrics: list[DesignMetrics] = []
+    correction = SamplingCorrection(precise_metrics, coarse_metrics)
+    for design in designs:
         steps.begin(design.name)
-        metrics = apply_correction(shift, coarse if design.is_today else measure(design.topology))
-        unpriced = {**metrics.unpriced, **count_unbilled_capacity(topology, design.topology, measure.prices)}
-        measured.append(replace(metrics, unpriced=unpriced))
-        _validate_latency_limits(measured[-1], asked)
-    steps.end()
-    baseline_index = next((i for i, design in enumerate(chosen) if design.refinement), 0)
-    services = _select_compared_services(measured[baseline_index:], service)
-    if fix:  # a change needed for N+1 is not rejected for lack of a price
-        fixed = fix.apply(topology)
-        required = {
-            **measure.count_unpriced(fixed),
-            **count_unbilled_capacity(topology, fixed, measure.prices),
-        }
-        precise = replace(precise, unpriced={**precise.unpriced, **required})
-    violations = [
-        (*find_violations(d.topology, m, asked, precise, day), *sizing.find_violations(d.topology))
-        for d, m in zip(chosen, measured, strict=True)
-    ]
-    front, dominated_by = _find_pareto_front(chosen, measured, violations, services, baseline_index)
-    evaluated = tuple(
-        EvaluatedDesign(
-            d, m, violated, on_front, name, max(services, key=lambda s: (m.downtime[s].point, s), default="")
+        metrics = apply_correction(
+            correction, coarse_metrics if design.is_today else measurer(design.topology)
         )
-        for d, m, violated, on_front, name in zip(
-            chosen, measured, violations, front, dominated_by, strict=True
+        unpriced = {**metrics.unpriced, **count_unbilled_capacity(topology, design.topology, measurer.prices)}
+        design_metrics.append(replace(metrics, unpriced=unpriced))
+        _validate_latency_limits(design_metrics[-1], asked)
+    steps.end()
+    baseline_index = next((i for i, design in enumerate(designs) if design.refinement), 0)
+    services = _select_compared_services(design_metrics[baseline_index:], service)
+    if n_plus_one_fix:  # a change needed for N+1 is not rejected for lack of a price
+        fixed_topology = n_plus_one_fix.apply(topology)
+        required_unpriced_items = {
+            **measurer.count_unpriced(fixed_topology),
+            **count_unbilled_capacity(topology, fixed_topology, measurer.prices),
+        }
+        precise_metrics = replace(
+            precise_metrics, unpriced={**precise_metrics.unpriced, **required_unpriced_items}
+        )
+    violations = [
+        (
+            *find_violations(design.topology, metrics, asked, precise_metrics, day),
+            *sizing.find_violations(design.topology),
+        )
+        for design, metrics in zip(designs, design_metrics, strict=True)
+    ]
+    front, dominated_by = _find_pareto_front(designs, design_metrics, violations, services, baseline_index)
+    evaluated_designs = tuple(
+        EvaluatedDesign(
+            design,
+            metrics,
+            design_violations,
+            on_front,
+            name,
+            max(services, key=lambda s: (metrics.downtime[s].point, s), default=""),
+        )
+        for design, metrics, design_violations, on_front, name in zip(
+            designs, design_metrics, violations, front, dominated_by, strict=True
         )
     )
-    recommendation = recommend(chosen, measured, violations, front, services, asked)
+    recommendation = recommend(designs, design_metrics, violations, front, services, asked)
     method = (
         f"exact availability; {samples} samples of latency, growth and prices shared by all designs, seed {seed}; "
         f"differences are added to the current design's results from {worlds} samples"
     )
     if load:
         method += f"; p99 at {load:g} requests per second, one request type at a time"
-    return Exploration(evaluated, services, asked, recommendation, method, load, sizing)
+    return Exploration(evaluated_designs, services, asked, recommendation, method, load, sizing)
 
 
 def _find_pareto_front(
@@ -275,13 +289,19 @@ def _find_pareto_front(
 
     The current design takes the result of the refined baseline, if any, because its spec is less detailed.
     """
-    feasible = [i for i, violated in enumerate(violations) if not violated and i >= baseline_index]
+    feasible_indices = [
+        index
+        for index, design_violations in enumerate(violations)
+        if not design_violations and index >= baseline_index
+    ]
     points = compute_objectives(measured, services)
     front = [False] * len(chosen)
     dominated_by = cast("list[str | None]", [None] * len(chosen))
-    for i, dominator in zip(feasible, find_dominators([points[i] for i in feasible]), strict=True):
-        front[i] = dominator is None
-        dominated_by[i] = None if dominator is None else chosen[feasible[dominator]].name
+    for index, dominator in zip(
+        feasible_indices, find_dominators([points[index] for index in feasible_indices]), strict=True
+    ):
+        front[index] = dominator is None
+        dominated_by[index] = None if dominator is None else chosen[feasible_indices[dominator]].name
     if baseline_index and not violations[0]:
         front[0], dominated_by[0] = front[baseline_index], dominated_by[baseline_index]
     return front, dominated_by
@@ -325,8 +345,10 @@ def _select_compared_services(measured: Sequence[DesignMetrics], service: str) -
     names = list(measured[0].downtime)
     if service:
         return (service,)
-    changed = [n for n in names if len({round(m.downtime[n].point, 15) for m in measured}) > 1]
-    return tuple(changed or names)
+    affected_services = [
+        name for name in names if len({round(metrics.downtime[name].point, 15) for metrics in measured}) > 1
+    ]
+    return tuple(affected_services or names)
 
 
 def _latency_to_dict(latency: TailLatency) -> dict[str, Any]:

@@ -78,10 +78,10 @@ def format_design_row(candidate: EvaluatedDesign, exploration: Exploration) -> l
         verdict = f"rejected: {candidate.rejected.constraint}"
     if candidate.design.name == exploration.recommendation.design:
         verdict = "recommended"
-    down = metrics.downtime[candidate.worst].point * MINUTES_PER_YEAR if candidate.worst else 0.0
+    downtime_minutes = metrics.downtime[candidate.worst].point * MINUTES_PER_YEAR if candidate.worst else 0.0
     return [
         candidate.design.name,
-        f"{candidate.worst} {down:,.3g}",
+        f"{candidate.worst} {downtime_minutes:,.3g}",
         *(_format_p99(metrics.latency[kind]) if kind in metrics.latency else "" for kind in kinds),
         f"{_format_months(metrics.exhaustion_quantile(0.5))} (p10: {_format_months(metrics.exhaustion_quantile(0.1))})",
         _format_cost(candidate),
@@ -197,15 +197,15 @@ def format_baseline_notes(exploration: Exploration) -> list[str]:
     """Explain how the refined baseline differs from the spec, if there is one."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
-    base = exploration.base
-    today = exploration.today
-    if not base.design.refinement:
+    baseline = exploration.base
+    current_design = exploration.today
+    if not baseline.design.refinement:
         return []
-    dollars = base.measures.cost_mid - today.measures.cost_mid
-    baseline_downtime = base.measures.downtime
+    cost_change_usd = baseline.measures.cost_mid - current_design.measures.cost_mid
+    baseline_downtime = baseline.measures.downtime
     differences = {
         name: baseline_downtime[name].point - current.point
-        for name, current in today.measures.downtime.items()
+        for name, current in current_design.measures.downtime.items()
     }
     service = max(differences, key=lambda name: abs(differences[name]), default="")
     minutes = differences.get(service, 0.0) * MINUTES_PER_YEAR
@@ -215,9 +215,9 @@ def format_baseline_notes(exploration: Exploration) -> list[str]:
         else ""
     )
     return [
-        f"the baseline {base.design.name} is the current design in more detail: {base.design.refinement}. "
-        f"This alone changes the cost by {dollars:+,.0f} USD per month{downtime_note}",
-        f"differences and the recommendation are relative to {base.design.name}",
+        f"the baseline {baseline.design.name} is the current design in more detail: {baseline.design.refinement}. "
+        f"This alone changes the cost by {cost_change_usd:+,.0f} USD per month{downtime_note}",
+        f"differences and the recommendation are relative to {baseline.design.name}",
     ]
 
 

@@ -114,25 +114,31 @@ def find_violations(
     Capacity shortfalls, added unpriced items and overloads come first, in that order, because they make the
     other metrics unreliable. The rest are sorted by their excess relative to the limit.
     """
-    unfit = next((fit for fit in fits(topology, day) if not fit.fits), None)
+    shortfall = next((fit for fit in fits(topology, day) if not fit.fits), None)
     violations = []
-    if unfit:
-        excess = max(0.0, unfit.used / unfit.available - 1) if unfit.available else float("inf")
+    if shortfall:
+        excess = max(0.0, shortfall.used / shortfall.available - 1) if shortfall.available else float("inf")
         violations.append(
-            ConstraintViolation("fits", unfit.used, unfit.available, f"does not fit: {unfit.reason}", excess)
+            ConstraintViolation(
+                "fits", shortfall.used, shortfall.available, f"does not fit: {shortfall.reason}", excess
+            )
         )
     for item, count in measures.unpriced.items():
-        existing = current.unpriced.get(item, 0.0)
-        if count > existing:
-            reason = f"cost unknown: the design adds {count - existing:g} of an unpriced item ({item})"
+        existing_count = current.unpriced.get(item, 0.0)
+        if count > existing_count:
+            reason = f"cost unknown: the design adds {count - existing_count:g} of an unpriced item ({item})"
             violations.append(
                 ConstraintViolation(
-                    "price", count, existing, reason, count / existing - 1 if existing else float("inf")
+                    "price",
+                    count,
+                    existing_count,
+                    reason,
+                    count / existing_count - 1 if existing_count else float("inf"),
                 )
             )
     for checks in (_check_load(measures), _check_limits(measures, constraints)):
-        failed = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])
-        violations += [replace(violation, by=excess) for excess, violation in failed]
+        failed_checks = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])
+        violations += [replace(violation, by=excess) for excess, violation in failed_checks]
     return tuple(violations)
 
 
@@ -169,15 +175,16 @@ def _check_limits(
 ) -> Iterable[tuple[float, ConstraintViolation]]:
     """Yield each limit's relative excess, which is positive if violated, and the violation to report."""
     for service, minimum in constraints.availability.items():
-        down = measures.downtime[service].point
-        max_down = 1 - minimum
+        unavailability = measures.downtime[service].point
+        max_unavailability = 1 - minimum
         reason = (
-            f"{service} availability is {1 - down:.5%} ({down * MINUTES_PER_YEAR:,.0f} minutes of downtime per year), "
-            f"below the required {minimum:.5%} ({max_down * MINUTES_PER_YEAR:,.0f} minutes)"
+            f"{service} availability is {1 - unavailability:.5%} "
+            f"({unavailability * MINUTES_PER_YEAR:,.0f} minutes of downtime per year), "
+            f"below the required {minimum:.5%} ({max_unavailability * MINUTES_PER_YEAR:,.0f} minutes)"
         )
         yield (
-            down / max_down - 1,
-            ConstraintViolation(f"min-availability {service}", 1 - down, minimum, reason),
+            unavailability / max_unavailability - 1,
+            ConstraintViolation(f"min-availability {service}", 1 - unavailability, minimum, reason),
         )
     for kind, limit in constraints.latency.items():
         if measures.latency[kind].saturated:
@@ -192,10 +199,11 @@ def _check_limits(
         reason = f"costs {value:,.0f} USD per month (median), above the budget of {constraints.budget:,.0f}"
         yield value / constraints.budget - 1, ConstraintViolation("budget", value, constraints.budget, reason)
     months = measures.exhaustion_quantile(1 - CONFIDENCE)
-    first = measures.first_exhausted
+    first_exhausted_resource = measures.first_exhausted
     if months < constraints.horizon:
         reason = (
-            f"{first} has a {1 - CONFIDENCE:.0%} chance of running out within {months:.1f} months, before the "
+            f"{first_exhausted_resource} has a {1 - CONFIDENCE:.0%} chance of running out "
+            f"within {months:.1f} months, before the "
             f"{constraints.horizon:.4g}-month horizon"
         )
         if suggestion := suggest_dimension(measures, constraints):

@@ -1,4 +1,8 @@
-"""Measure a design's downtime, p99 latency, time to exhaustion and cost, retaining samples for paired comparison."""
+"""Measure a cluster design: its downtime, p99 latency, time until a resource runs out, and cost.
+
+All designs are measured with the same random numbers. Their samples are retained, so that two designs can be
+compared sample by sample.
+"""
 
 from __future__ import annotations
 
@@ -206,13 +210,15 @@ class DesignMeasurer:
     def _measure(
         self, topology: Topology, latency_topology: Topology, downtime: dict[str, Downtime]
     ) -> DesignMetrics:
-        exhausted, first = find_first_exhausted(topology, self.growth, self.prices)
+        days_until_exhausted, first_exhausted_resource = find_first_exhausted(
+            topology, self.growth, self.prices
+        )
         cost, unpriced = sample_monthly_total(topology, self.prices)
         return DesignMetrics(
             downtime,
             self._measure_latencies(latency_topology),
-            exhausted / DAYS_PER_MONTH,
-            first,
+            days_until_exhausted / DAYS_PER_MONTH,
+            first_exhausted_resource,
             cost,
             unpriced,
         )
@@ -223,21 +229,21 @@ class DesignMeasurer:
         from meshlab.availability.exact.evaluate import evaluate_probabilities
         from meshlab.availability.exact.services import compile_service
 
-        point = to_unavailabilities(collect_rates(topology))
+        point_estimates = to_unavailabilities(collect_rates(topology))
         samples = sample_unavailabilities(topology, seed=self.seed)
         downtime = {}
         for name, formula in structure(topology).items():
             diagrams = compile_service(formula)
-            key = tuple((event, point.get(event, 0.0)) for event in diagrams.events)
+            key = tuple((event, point_estimates.get(event, 0.0)) for event in diagrams.events)
             cached = self._downtime_cache.get(formula)
             if cached is None or cached[0] != key:
                 count = next((values.size for values in samples.values()), 1)
                 unavailability = np.zeros((len(diagrams.events), 1 + count))
                 for i, event in enumerate(diagrams.events):
                     if event in samples:
-                        unavailability[i, 0], unavailability[i, 1:] = point[event], samples[event]
-                down = evaluate_probabilities(diagrams, unavailability)
-                cached = key, Downtime(float(down[0]), down[1:])
+                        unavailability[i, 0], unavailability[i, 1:] = point_estimates[event], samples[event]
+                service_unavailability = evaluate_probabilities(diagrams, unavailability)
+                cached = key, Downtime(float(service_unavailability[0]), service_unavailability[1:])
                 self._downtime_cache[formula] = cached
             downtime[name] = cached[1]
         return downtime
@@ -275,9 +281,13 @@ class DesignMeasurer:
 def _without_idle_workers(topology: Topology) -> Topology:
     if topology.applications:
         return topology
-    used = {name for w in topology.workloads for name in w.machines}
-    idle = [m.name for m in topology.workers if m.name not in used]
-    return topology.without(*idle) if idle and len(idle) < len(topology.workers) else topology
+    busy_machines = {name for w in topology.workloads for name in w.machines}
+    idle_workers = [m.name for m in topology.workers if m.name not in busy_machines]
+    return (
+        topology.without(*idle_workers)
+        if idle_workers and len(idle_workers) < len(topology.workers)
+        else topology
+    )
 
 
 def _make_latency_key(topology: Topology) -> tuple[object, ...]:

@@ -1,4 +1,4 @@
-"""Find the Pareto front of a set of designs."""
+"""Find the Pareto front of a set of designs: those that no other design beats without being worse in some respect."""
 
 from __future__ import annotations
 
@@ -46,16 +46,16 @@ def find_dominators(points: Sequence[Objectives]) -> list[int | None]:
     import numpy as np
 
     table = np.array(points, dtype=float)
-    best: list[int | None] = []
+    dominators: list[int | None] = []
     for position, point in enumerate(table):
-        better = np.flatnonzero((table <= point).all(axis=1) & (table < point).any(axis=1))
-        best.append(_pick_largest_gain(table, position, better.tolist()))
-    front = {position for position, dominator in enumerate(best) if dominator is None}
-    for position, dominator in enumerate(best):
+        dominating_indices = np.flatnonzero((table <= point).all(axis=1) & (table < point).any(axis=1))
+        dominators.append(_pick_largest_gain(table, position, dominating_indices.tolist()))
+    front = {position for position, dominator in enumerate(dominators) if dominator is None}
+    for position, dominator in enumerate(dominators):
         if dominator is not None and dominator not in front:
             candidates = [index for index in sorted(front) if dominates(points[index], points[position])]
-            best[position] = _pick_largest_gain(table, position, candidates)
-    return best
+            dominators[position] = _pick_largest_gain(table, position, candidates)
+    return dominators
 
 
 def _pick_largest_gain(table: object, position: int, candidates: list[int]) -> int | None:

@@ -34,9 +34,11 @@ _PHRASES: dict[str, Callable[[str], str]] = {
 
 def describe_design(exploration: Exploration, candidate: EvaluatedDesign) -> str:
     """Describe how a design differs from the current one, with the ``--vary`` values in parentheses."""
-    current = exploration.base.design.choices
-    changed = {name: value for name, value in candidate.design.choices.items() if current[name] != value}
-    if not changed:
+    current_choices = exploration.base.design.choices
+    changed_choices = {
+        name: value for name, value in candidate.design.choices.items() if current_choices[name] != value
+    }
+    if not changed_choices:
         return "the current design"
-    description = ", ".join(_PHRASES[name](value) for name, value in changed.items())
-    return f"{description} ({', '.join(f'{name}={value}' for name, value in changed.items())})"
+    description = ", ".join(_PHRASES[name](value) for name, value in changed_choices.items())
+    return f"{description} ({', '.join(f'{name}={value}' for name, value in changed_choices.items())})"

@@ -220,64 +220,80 @@ def recommend(
     Differences are relative to the refined baseline, if there is one.
     """
     rejections = [next(iter(violated), None) for violated in violations]
-    current = next(i for i, d in enumerate(designs) if d.is_today)
-    baseline = next((i for i, d in enumerate(designs) if d.refinement), current)
+    current_index = next(index for index, design in enumerate(designs) if design.is_today)
+    baseline_index = next((index for index, design in enumerate(designs) if design.refinement), current_index)
     comparisons = [
-        compare_with_baseline(d.name, m, measured[baseline], services)
-        for d, m in zip(designs, measured, strict=True)
+        compare_with_baseline(design.name, metrics, measured[baseline_index], services)
+        for design, metrics in zip(designs, measured, strict=True)
     ]
     # The refined baseline is the current design, so it is not a candidate for change.
-    feasible = [
-        i for i, reason in enumerate(rejections) if reason is None and (i == current or i != baseline)
+    feasible_indices = [
+        index
+        for index, reason in enumerate(rejections)
+        if reason is None and (index == current_index or index != baseline_index)
     ]
-    if not feasible:
+    if not feasible_indices:
         closest = _find_closest(designs, measured, violations)
         return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST_RULE, closest)
-    regressions = [_find_regression(m, measured[baseline], services, constraints) for m in measured]
-    violation = rejections[current]
+    regressions = [
+        _find_regression(metrics, measured[baseline_index], services, constraints) for metrics in measured
+    ]
+    violation = rejections[current_index]
     if violation is not None:
-        harmless = [i for i in feasible if not regressions[i]]
-        chosen = min(
-            harmless or feasible,
-            key=lambda i: (round(measured[i].cost_mid), -comparisons[i].saved_in_all.mid, i),
+        regression_free_indices = [index for index in feasible_indices if not regressions[index]]
+        chosen_index = min(
+            regression_free_indices or feasible_indices,
+            key=lambda index: (round(measured[index].cost_mid), -comparisons[index].saved_in_all.mid, index),
         )
         rule = _CHEAPEST_RULE
         reason = f"the current design misses a requirement: {violation.reason}"
-        if not harmless:
-            regression = regressions[chosen]
+        if not regression_free_indices:
+            regression = regressions[chosen_index]
             reason += (
                 f"; every design that meets the requirements has a regression, in this case: {regression}"
             )
     else:
         rule = _BEST_VALUE_RULE
-        better = [
-            i
-            for i in feasible
-            if i != current
-            and front[i]
-            and comparisons[i].sure >= MIN_IMPROVEMENT_PROBABILITY
-            and comparisons[i].saved_in_all.mid >= MIN_SAVED_MINUTES
-            and not regressions[i]
+        improvements = [
+            index
+            for index in feasible_indices
+            if index != current_index
+            and front[index]
+            and comparisons[index].sure >= MIN_IMPROVEMENT_PROBABILITY
+            and comparisons[index].saved_in_all.mid >= MIN_SAVED_MINUTES
+            and not regressions[index]
         ]
-        free = [i for i in better if comparisons[i].costs.mid <= 0]
-        if free:
-            chosen = max(free, key=lambda i: (comparisons[i].saved_in_all.mid, -i))
+        free_improvements = [index for index in improvements if comparisons[index].costs.mid <= 0]
+        if free_improvements:
+            chosen_index = max(
+                free_improvements, key=lambda index: (comparisons[index].saved_in_all.mid, -index)
+            )
             reason = "it reduces downtime at no extra cost and without regressions"
-        elif better:
-            chosen = max(better, key=lambda i: (comparisons[i].per_dollar or 0.0, -i))
+        elif improvements:
+            chosen_index = max(improvements, key=lambda index: (comparisons[index].per_dollar or 0.0, -index))
             reason = "it gives the best uptime per dollar without regressions"
         else:
-            chosen = current
+            chosen_index = current_index
             reason = (
                 "no other design that meets the requirements reliably reduces downtime without regressions"
             )
-    if chosen == current:  # report no difference, even if the baseline is more detailed
-        comparisons[current] = replace(comparisons[baseline], design=designs[current].name)
-    others = _list_alternatives(
-        designs, measured, rejections, comparisons, regressions, baseline if chosen == current else chosen
+    if chosen_index == current_index:  # report no difference, even if the baseline is more detailed
+        comparisons[current_index] = replace(comparisons[baseline_index], design=designs[current_index].name)
+    alternatives = _list_alternatives(
+        designs,
+        measured,
+        rejections,
+        comparisons,
+        regressions,
+        baseline_index if chosen_index == current_index else chosen_index,
     )
     return Recommendation(
-        designs[chosen].name, reason, comparisons[chosen], others, rule, against=designs[baseline].name
+        designs[chosen_index].name,
+        reason,
+        comparisons[chosen_index],
+        alternatives,
+        rule,
+        against=designs[baseline_index].name,
     )
 
 
@@ -289,12 +305,12 @@ def _find_closest(
     """Return the design with the fewest, then smallest, violations. Ties favour the current design, then cost."""
     closest = min(
         range(len(designs)),
-        key=lambda i: (
-            len(violations[i]),
-            sum(violation.by for violation in violations[i]),
-            not designs[i].is_today,
-            measured[i].cost_mid,
-            i,
+        key=lambda index: (
+            len(violations[index]),
+            sum(violation.by for violation in violations[index]),
+            not designs[index].is_today,
+            measured[index].cost_mid,
+            index,
         ),
     )
     return ClosestDesign(
@@ -354,16 +370,18 @@ def _list_alternatives(
     """Explain the case against each design that differs from the recommended one in a single choice."""
     alternatives = []
     choices = designs[chosen].choices
-    for i, design in enumerate(designs):
-        different = [f"{k}={v}" for k, v in design.choices.items() if choices[k] != v]
-        if len(different) != 1 or (design.is_today and any(d.refinement for d in designs)):
+    for index, design in enumerate(designs):
+        differing_choices = [f"{k}={v}" for k, v in design.choices.items() if choices[k] != v]
+        if len(differing_choices) != 1 or (design.is_today and any(design.refinement for design in designs)):
             continue
-        rejection = rejections[i]
+        rejection = rejections[index]
         if rejection is not None:
-            alternatives.append(Alternative(design.name, different[0], f"rejected by {rejection.constraint}"))
+            alternatives.append(
+                Alternative(design.name, differing_choices[0], f"rejected by {rejection.constraint}")
+            )
             continue
-        minutes = options[i].saved_in_all.mid - options[chosen].saved_in_all.mid
-        dollars = measured[i].cost_mid - measured[chosen].cost_mid
+        minutes = options[index].saved_in_all.mid - options[chosen].saved_in_all.mid
+        dollars = measured[index].cost_mid - measured[chosen].cost_mid
         reason = f"{_format_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
         if abs(minutes) < 1e-6:
             reason = "same downtime"
@@ -371,15 +389,15 @@ def _list_alternatives(
         reason += (
             " at the same cost" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD {direction} per month"
         )
-        if measured[i].unpriced != measured[chosen].unpriced:
+        if measured[index].unpriced != measured[chosen].unpriced:
             reason += ", not counting unpriced items"
         elif minutes > 1e-6 and dollars >= 1:
             reason += f" ({minutes / dollars:.2g} minutes per dollar)"
-        if regressions[i]:
-            reason += f"; {regressions[i]}"
-        elif options[i].saved_in_all.mid > 0 and options[i].sure < MIN_IMPROVEMENT_PROBABILITY:
-            reason += f"; reduces downtime in only {options[i].sure:.0%} of samples"
-        alternatives.append(Alternative(design.name, different[0], reason))
+        if regressions[index]:
+            reason += f"; {regressions[index]}"
+        elif options[index].saved_in_all.mid > 0 and options[index].sure < MIN_IMPROVEMENT_PROBABILITY:
+            reason += f"; reduces downtime in only {options[index].sure:.0%} of samples"
+        alternatives.append(Alternative(design.name, differing_choices[0], reason))
     return tuple(alternatives)
 
 

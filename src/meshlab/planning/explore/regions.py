@@ -51,42 +51,47 @@ def spread_over_regions(topology: Topology) -> Topology:
     New regions and zones copy the failure rates of the home region and zone, and fail independently. The data
     centre reaches a remote region through its existing uplink and then the backbone.
     """
-    home = topology.control_plane[0].site
-    routes = load_backbones()
-    connected = {end for route in routes if home in (route.a, route.b) for end in (route.a, route.b)}
-    names = [home, *sorted(connected - {home})][:3]
+    home_region = topology.control_plane[0].site
+    backbones = load_backbones()
+    connected_regions = {
+        end
+        for backbone in backbones
+        if home_region in (backbone.a, backbone.b)
+        for end in (backbone.a, backbone.b)
+    }
+    names = [home_region, *sorted(connected_regions - {home_region})][:3]
     if len(names) < 3:
-        known = ", ".join(sorted({end for route in routes for end in (route.a, route.b)}))
+        known_regions = ", ".join(sorted({end for backbone in backbones for end in (backbone.a, backbone.b)}))
         raise InputError.single(
             "zones=regions",
-            f"data/regions.csv lacks round-trip times from {home} to two other regions",
-            f"add rows for {home}; the file covers {known}",
+            f"data/regions.csv lacks round-trip times from {home_region} to two other regions",
+            f"add rows for {home_region}; the file covers {known_regions}",
         )
-    changed = spread_over_zones(topology, 1)
-    zone_names = [changed.control_plane[0].zone]
+    variant = spread_over_zones(topology, 1)
+    zone_names = [variant.control_plane[0].zone]
     for number, name in enumerate(names[1:], 1):
-        changed = _with_region(changed, home, name, number)
+        variant = _with_region(variant, home_region, name, number)
         zone_names.append(f"{name}a")
-    for position, machine in enumerate(changed.control_plane):
-        zone = changed[zone_names[position % 3]]
+    for position, machine in enumerate(variant.control_plane):
+        zone = variant[zone_names[position % 3]]
         assert isinstance(zone, Zone)
-        moved = replace(machine, zone=zone.name, site=zone.site)
+        moved_machine = replace(machine, zone=zone.name, site=zone.site)
         if position % 3:
-            moved = replace(moved, address=_make_address(zone.subnet, position))
-        changed = changed.with_component(moved)
-    for a, b in combinations(names, 2):
-        changed = changed.with_component(_make_backbone_link(_find_backbone(routes, a, b)))
+            moved_machine = replace(moved_machine, address=_make_address(zone.subnet, position))
+        variant = variant.with_component(moved_machine)
+    for region_a, region_b in combinations(names, 2):
+        variant = variant.with_component(_make_backbone_link(_find_backbone(backbones, region_a, region_b)))
     for name in names[1:]:
         for link in topology.links:
-            if home in (link.a, link.b) and link.a != link.b:
-                changed = changed.with_component(
-                    _extend_link(link, home, name, _find_backbone(routes, home, name))
+            if home_region in (link.a, link.b) and link.a != link.b:
+                variant = variant.with_component(
+                    _extend_link(link, home_region, name, _find_backbone(backbones, home_region, name))
                 )
-    for group in changed.raft_groups:
+    for group in variant.raft_groups:
         if group.engine == "etcd":
-            heartbeat, election = advised(changed, group)
-            changed = changed.with_component(replace(group, heartbeat=heartbeat, election=election))
-    return changed
+            heartbeat, election = advised(variant, group)
+            variant = variant.with_component(replace(group, heartbeat=heartbeat, election=election))
+    return variant
 
 
 def _with_region(topology: Topology, home: str, name: str, number: int) -> Topology:
@@ -104,7 +109,7 @@ def _make_address(subnet: str, position: int) -> str:
 
 
 def _find_backbone(routes: tuple[Backbone, ...], a: str, b: str) -> Backbone:
-    return next(route for route in routes if {route.a, route.b} == {a, b})
+    return next(backbone for backbone in routes if {backbone.a, backbone.b} == {a, b})
 
 
 def _make_backbone_link(backbone: Backbone) -> Link:
@@ -122,7 +127,7 @@ def _make_backbone_link(backbone: Backbone) -> Link:
 
 def _extend_link(link: Link, home: str, name: str, backbone: Backbone) -> Link:
     """Return a copy of an access link that continues over the backbone to a remote region."""
-    other = link.b if link.a == home else link.a
+    far_end = link.b if link.a == home else link.a
     median = link.latency.quantile(0.5) + backbone.latency.quantile(0.5)
     latency = Distribution.lognormal(median, 0.1, source=f"{link.latency.source}; {backbone.source}")
-    return replace(link, name=f"{name}--{other}", a=name, b=other, latency=latency)
+    return replace(link, name=f"{name}--{far_end}", a=name, b=far_end, latency=latency)

@@ -1,4 +1,8 @@
-"""The cheapest change of worker count and size that keeps N+1 capacity until the horizon."""
+"""Find the cheapest change of worker count and size that keeps N+1 capacity until the planning horizon.
+
+A cluster has N+1 capacity if all pods still fit after the loss of any one failure domain (node, host or zone).
+A pool is a group of machines with the same size and taints.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +54,9 @@ class WorkerChange:
 
     def apply(self, topology: Topology) -> Topology:
         """Return the topology with this change."""
-        changed = workers.with_size(topology, self.size, self.resized)
-        count = len(changed.workers) + len(self.added)
-        return workers.rebalance(workers.with_count(changed, str(count), self.added))
+        resized_topology = workers.with_size(topology, self.size, self.resized)
+        count = len(resized_topology.workers) + len(self.added)
+        return workers.rebalance(workers.with_count(resized_topology, str(count), self.added))
 
     @property
     def price(self) -> str:
@@ -65,7 +69,9 @@ class WorkerChange:
             "description": self.description,
             "size": self.size,
             "resized": list(self.resized),
-            "added": [{"like": m.name, "zone": m.zone, "host": m.host} for m in self.added],
+            "added": [
+                {"like": machine.name, "zone": machine.zone, "host": machine.host} for machine in self.added
+            ],
             "added_cores": self.cores,
             "added_memory": self.memory,
             "costs_more_per_month": self.monthly,
@@ -107,10 +113,10 @@ class Sizing:
         """The result, one sentence per line."""
         lines = [self.headroom.summary]
         if fix := self.fix:
-            priced = [option.monthly is not None for option in self.options]
-            if all(priced):
+            has_price = [option.monthly is not None for option in self.options]
+            if all(has_price):
                 rank = "Cheapest"
-            elif any(priced):
+            elif any(has_price):
                 rank = "Cheapest priced"
             else:
                 rank = "Smallest"
@@ -134,14 +140,20 @@ class Sizing:
 
     def find_violations(self, topology: Topology) -> tuple[ConstraintViolation, ...]:
         """Return the N+1 requirement if a variant of the design misses it."""
-        later = project_topology(topology, self.end, day=self.day, quantile=CONFIDENCE)
-        loss = _find_failing_loss(later, self.domains)
+        future_topology = project_topology(topology, self.end, day=self.day, quantile=CONFIDENCE)
+        loss = _find_failing_loss(future_topology, self.domains)
         if loss is None:
             return ()
         unschedulable = _list_unschedulable(loss)
         names = first_few(list(dict.fromkeys(pending.workload for pending in unschedulable)))
-        always = set(unschedulable) <= set(place_on_ready_nodes(later, reschedule=True).pending)
-        condition = describe_no_loss(later) if always else f"if {loss.domain} {loss.name} is lost"
+        is_pending_without_loss = set(unschedulable) <= set(
+            place_on_ready_nodes(future_topology, reschedule=True).pending
+        )
+        condition = (
+            describe_no_loss(future_topology)
+            if is_pending_without_loss
+            else f"if {loss.domain} {loss.name} is lost"
+        )
         reason = f"by {self.end}, pods of {names} stay Pending {condition}"
         pods = sum(pending.pods for pending in unschedulable)
         return (ConstraintViolation("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
@@ -178,21 +190,27 @@ def size_workers(
     day = day or today()
     end = day + timedelta(min(int(horizon / 86_400), MAX_DAYS, (date.max - day).days))
     headroom = n_plus_one_date(topology, horizon=horizon, day=day, growth=growth, progress=progress)
-    later = project_topology(topology, end, day=day, quantile=CONFIDENCE, growth=growth)
-    present = tuple(d for d in DOMAINS if d == "node" or any(getattr(m, d) for m in topology.machines))
-    for count in range(len(present), 0, -1):
-        domains = present[:count]
+    future_topology = project_topology(topology, end, day=day, quantile=CONFIDENCE, growth=growth)
+    available_domains = tuple(
+        d for d in DOMAINS if d == "node" or any(getattr(machine, d) for machine in topology.machines)
+    )
+    for count in range(len(available_domains), 0, -1):
+        domains = available_domains[:count]
         unschedulable = {
-            pending.workload for loss in iter_losses(later, domains) for pending in _list_unschedulable(loss)
+            pending.workload
+            for loss in iter_losses(future_topology, domains)
+            for pending in _list_unschedulable(loss)
         }
         options = (
-            _price_changes(topology, list(_search_changes(later, domains, unschedulable, progress)), seed)
+            _price_changes(
+                topology, list(_search_changes(future_topology, domains, unschedulable, progress)), seed
+            )
             if unschedulable
             else ()
         )
         if options or not unschedulable:
-            return Sizing(headroom, day, end, domains, options, present[count:])
-    return Sizing(headroom, day, end, (), uncovered=present)
+            return Sizing(headroom, day, end, domains, options, available_domains[count:])
+    return Sizing(headroom, day, end, (), uncovered=available_domains)
 
 
 def _list_unschedulable(loss: Loss) -> list[Pending]:
@@ -219,22 +237,24 @@ def _list_usable_machines(topology: Topology, name: str) -> list[Machine]:
 def _search_changes(
     later: Topology, domains: Sequence[str], unschedulable: set[str], progress: Progress | None
 ) -> Iterator[WorkerChange]:
-    usable = {m.name for name in unschedulable for m in _list_usable_machines(later, name)}
-    machines = [m for m in later.machines if m.name in usable]
+    usable_machines = {
+        machine.name for name in unschedulable for machine in _list_usable_machines(later, name)
+    }
+    machines = [machine for machine in later.machines if machine.name in usable_machines]
     pools = workers.group_into_pools(machines)
     groups = [*pools[:_MAX_POOLS], *([machines] if len(pools) > 1 else [])]
     trials = [(group, size) for group in groups for size in ("1x", *workers.list_larger_sizes(group))]
     steps = StepCounter(len(trials), progress)
     for group, size in trials:
         steps.begin(f"N+1 with {group[0].name} at size {size}")
-        names = tuple(m.name for m in group)
+        names = tuple(machine.name for machine in group)
         try:
-            resized = workers.with_size(later, size, names)
+            resized_topology = workers.with_size(later, size, names)
         except InputError:
             continue
-        added = _find_workers_to_add(resized, domains, set(names))
-        if added is not None:
-            yield WorkerChange(size, () if size == "1x" else names, added)
+        added_workers = _find_workers_to_add(resized_topology, domains, set(names))
+        if added_workers is not None:
+            yield WorkerChange(size, () if size == "1x" else names, added_workers)
     steps.end()
 
 
@@ -242,62 +262,74 @@ def _find_workers_to_add(
     topology: Topology, domains: Sequence[str], preferred: set[str]
 ) -> tuple[Machine, ...] | None:
     """Return the machines to copy until every loss is survived; None if copies do not help."""
-    grown = topology
-    added = list[Machine]()
+    expanded_topology = topology
+    added_workers = list[Machine]()
     attempts: Counter[tuple[str, str, int]] = Counter()
-    while loss := _find_failing_loss(grown, domains):
+    while loss := _find_failing_loss(expanded_topology, domains):
         unschedulable = _list_unschedulable(loss)
         state = (loss.domain, loss.name, sum(pending.pods for pending in unschedulable))
         attempts[state] += 1
-        templates = _find_templates(topology, grown, loss, unschedulable[0].workload)
-        templates = [m for m in templates if m.name in preferred] or templates
+        templates = _find_templates(topology, expanded_topology, loss, unschedulable[0].workload)
+        templates = [machine for machine in templates if machine.name in preferred] or templates
         # Topology spread can need a node in every zone before one more pod is scheduled.
         if not templates or attempts[state] > 2 + len(topology.zones):
             return None
         capacity = allocatable(templates[0])
-        needed = max(
+        nodes_needed = max(
             sum(pending.pods * getattr(topology.workload(pending.workload), key) for pending in unschedulable)
             / max(capacity[key], 1e-3)
             for key in ("cores", "memory")
         )
-        if len(grown.workers) + max(needed, 1) > workers.MAX_WORKERS:
+        if len(expanded_topology.workers) + max(nodes_needed, 1) > workers.MAX_WORKERS:
             return None
-        for _ in range(max(1, math.floor(needed / 4))):
-            added.append(workers.pick_least_crowded(grown, templates))
-            grown = workers.add_worker(grown, added[-1])[0]
-    for template in dict.fromkeys(added if len(added) > 1 else ()):
-        while template in added:
-            fewer = list(added)
-            fewer.remove(template)
-            if _find_failing_loss(WorkerChange(added=tuple(fewer)).apply(topology), domains):
+        for _ in range(max(1, math.floor(nodes_needed / 4))):
+            added_workers.append(workers.pick_least_crowded(expanded_topology, templates))
+            expanded_topology = workers.add_worker(expanded_topology, added_workers[-1])[0]
+    for template in dict.fromkeys(added_workers if len(added_workers) > 1 else ()):
+        while template in added_workers:
+            remaining_workers = list(added_workers)
+            remaining_workers.remove(template)
+            if _find_failing_loss(WorkerChange(added=tuple(remaining_workers)).apply(topology), domains):
                 break
-            added = fewer
-    return tuple(added)
+            added_workers = remaining_workers
+    return tuple(added_workers)
 
 
 def _find_templates(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[Machine]:
     """Return the machines of which a copy could run a Pending pod of this workload."""
     workload = topology.workload(name)
-    usable = [
-        m
-        for m in _list_usable_machines(topology, name)
-        if all(allocatable(m)[key] >= getattr(workload, key) for key in ("cores", "memory"))
+    usable_machines = [
+        candidate
+        for candidate in _list_usable_machines(topology, name)
+        if all(allocatable(candidate)[key] >= getattr(workload, key) for key in ("cores", "memory"))
     ]
     if workload.mobility == "zone":
-        before = place_on_ready_nodes(grown, reschedule=True)
-        moves = (*before.moves, *before.after_loss(loss.machines).moves)
-        zones = {grown.machine(m.source).zone for m in moves if m.workload == name and not m.target}
-        usable = [m for m in usable if m.zone in zones] or usable
+        placement = place_on_ready_nodes(grown, reschedule=True)
+        moves = (*placement.moves, *placement.after_loss(loss.machines).moves)
+        zones = {
+            grown.machine(move.source).zone for move in moves if move.workload == name and not move.target
+        }
+        usable_machines = [
+            candidate for candidate in usable_machines if candidate.zone in zones
+        ] or usable_machines
     if loss.domain == "node":
-        return usable
-    elsewhere = [m for m in usable if getattr(m, loss.domain) != loss.name]
-    places = [(m.site, m.zone, m.host) for m in grown.machines if getattr(m, loss.domain) != loss.name]
-    places += [(z.site, z.name, "") for z in topology.zones if loss.domain == "zone" and z.name != loss.name]
-    return elsewhere or [
-        replace(m, zone=zone, host=host)
-        for m in usable
-        for site, zone, host in dict.fromkeys(places)
-        if site == m.site and bool(host) == bool(m.host)
+        return usable_machines
+    machines_outside_domain = [
+        candidate for candidate in usable_machines if getattr(candidate, loss.domain) != loss.name
+    ]
+    locations = [
+        (candidate.site, candidate.zone, candidate.host)
+        for candidate in grown.machines
+        if getattr(candidate, loss.domain) != loss.name
+    ]
+    locations += [
+        (z.site, z.name, "") for z in topology.zones if loss.domain == "zone" and z.name != loss.name
+    ]
+    return machines_outside_domain or [
+        replace(candidate, zone=zone, host=host)
+        for candidate in usable_machines
+        for site, zone, host in dict.fromkeys(locations)
+        if site == candidate.site and bool(host) == bool(candidate.host)
     ]
 
 
@@ -305,16 +337,20 @@ def count_unbilled_capacity(before: Topology, after: Topology, sampler: PriceSam
     """Count the added capacity that looks free in the bill only because its price is unknown."""
     import numpy as np
 
-    sizes = {m.name: (m.cores, m.memory) for m in before.machines}
-    changed = [m for m in after.machines if sizes.get(m.name) != (m.cores, m.memory)]
-    unsized = {host.name for host in after.hosts if not host.memory}
-    counts = {_ON_UNSIZED_HOST: float(sum(m.host in unsized for m in changed))}
-    if resized := {m.name: m for m in changed if m.name in sizes and not m.host}:
-        resized_only = replace(before, components=tuple(resized.get(c.name, c) for c in before))
+    sizes = {machine.name: (machine.cores, machine.memory) for machine in before.machines}
+    changed_machines = [
+        machine for machine in after.machines if sizes.get(machine.name) != (machine.cores, machine.memory)
+    ]
+    unsized_hosts = {host.name for host in after.hosts if not host.memory}
+    counts = {_ON_UNSIZED_HOST: float(sum(machine.host in unsized_hosts for machine in changed_machines))}
+    if resized_machines := {
+        machine.name: machine for machine in changed_machines if machine.name in sizes and not machine.host
+    }:
+        resized_topology = replace(before, components=tuple(resized_machines.get(c.name, c) for c in before))
         if np.array_equal(
-            sample_monthly_total(resized_only, sampler)[0], sample_monthly_total(before, sampler)[0]
+            sample_monthly_total(resized_topology, sampler)[0], sample_monthly_total(before, sampler)[0]
         ):
-            counts["the new size of resized machines"] = len(resized)
+            counts["the new size of resized machines"] = len(resized_machines)
     return {item: count for item, count in counts.items() if count}
 
 
@@ -326,56 +362,70 @@ def _price_changes(
 
     sampler = PriceSampler(_PRICE_SAMPLES, seed, topology=topology)
     cost, unpriced = sample_monthly_total(topology, sampler)
-    cores, memory = (sum(getattr(m, key) for m in topology.machines) for key in ("cores", "memory"))
+    cores, memory = (
+        sum(getattr(machine, key) for machine in topology.machines) for key in ("cores", "memory")
+    )
     by_description = {}
     for change in changes:
-        changed = change.apply(topology)
-        new_cost, new_unpriced = sample_monthly_total(changed, sampler)
+        variant = change.apply(topology)
+        new_cost, new_unpriced = sample_monthly_total(variant, sampler)
         extra_cost = float(np.median(new_cost - cost))
-        hidden = count_unbilled_capacity(topology, changed, sampler)
-        is_priced = new_unpriced == unpriced and not hidden
-        description = _describe(change, topology, changed)
-        if _ON_UNSIZED_HOST in hidden:
+        unbilled_capacity = count_unbilled_capacity(topology, variant, sampler)
+        is_priced = new_unpriced == unpriced and not unbilled_capacity
+        description = _describe(change, topology, variant)
+        if _ON_UNSIZED_HOST in unbilled_capacity:
             description += ", if the hosts have the memory for it"
         by_description[description] = replace(
             change,
             monthly=extra_cost if is_priced else None,
-            cores=sum(m.cores for m in changed.machines) - cores,
-            memory=sum(m.memory for m in changed.machines) - memory,
+            cores=sum(machine.cores for machine in variant.machines) - cores,
+            memory=sum(machine.memory for machine in variant.machines) - memory,
             description=description,
         )
 
-    def order(option: WorkerChange) -> tuple[float, float, int]:
+    def get_sort_key(option: WorkerChange) -> tuple[float, float, int]:
         price = math.inf if option.monthly is None else round(option.monthly)
         return price, round(option.cores / cores + option.memory / memory, 6), len(option.resized)
 
-    selected: list[WorkerChange] = []
-    for option in sorted(by_description.values(), key=order):
-        comparable = (
+    selected_options: list[WorkerChange] = []
+    for option in sorted(by_description.values(), key=get_sort_key):
+        comparable_options = (
             other
-            for other in selected
+            for other in selected_options
             if set(other.resized) <= set(option.resized) and len(other.added) <= len(option.added)
         )
-        if not any(other.cores <= option.cores and other.memory <= option.memory for other in comparable):
-            selected.append(option)
-    return tuple(selected)
+        if not any(
+            other.cores <= option.cores and other.memory <= option.memory for other in comparable_options
+        ):
+            selected_options.append(option)
+    return tuple(selected_options)
 
 
 def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:
-    def size(m: Machine) -> str:
+    def format_size(m: Machine) -> str:
         return m.instance_type or f"{m.cores} cores and {m.memory / 2**30:.4g} GiB"
 
-    parts = [
-        f"resize {first_few([m.name for m in pool])} to {size(pool[0])}"
+    phrases = [
+        f"resize {first_few([machine.name for machine in pool])} to {format_size(pool[0])}"
         for pool in workers.group_into_pools(map(after.machine, change.resized))
     ]
-    new = [m for m in after.machines if m.name not in before]
-    template = {m.name: like.name for m, like in zip(new, change.added, strict=True)}
-    for pool in workers.group_into_pools(new):
-        places = Counter(f"on {m.host}" if m.host else f"in {m.zone}" for m in pool if m.host or m.zone)
-        where = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
+    new_machines = [machine for machine in after.machines if machine.name not in before]
+    template_names = {
+        machine.name: original.name for machine, original in zip(new_machines, change.added, strict=True)
+    }
+    for pool in workers.group_into_pools(new_machines):
+        places = Counter(
+            f"on {machine.host}" if machine.host else f"in {machine.zone}"
+            for machine in pool
+            if machine.host or machine.zone
+        )
+        locations = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
         count = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
-        parts.append(", ".join([f"add {count} like {template[pool[0].name]} with {size(pool[0])}", *where]))
+        phrases.append(
+            ", ".join(
+                [f"add {count} like {template_names[pool[0].name]} with {format_size(pool[0])}", *locations]
+            )
+        )
     if hosts := [host.name for host in after.hosts if host.name not in before]:
-        parts.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
-    return "; ".join(parts)
+        phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
+    return "; ".join(phrases)

@@ -1,4 +1,4 @@
-"""Changes to the number and size of the workers."""
+"""Changes to the number and size of the worker nodes, for the design explorer. Each returns a new topology."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ def pick_least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Mac
 
 
 def add_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
-    """Add a worker that copies `like`, and return its name too. If the host is full, the host is copied as well."""
+    """Add a copy of `template` as a worker, and return its name too. If the host is full, it is copied as well."""
     stem = like.name.rstrip("0123456789") if like.role == "worker" else ""
     name = find_unused_name(topology, stem or "worker-")
     subnet = next((zone.subnet for zone in topology.zones if zone.name == like.zone), "")
-    new = replace(
+    new_worker = replace(
         like,
         name=name,
         role="worker",
@@ -59,14 +59,14 @@ def add_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
         not_ready=False,
         labels=tuple(pair for pair in like.labels if pair[0] != TOPOLOGY_KEYS["node"]),
     )
-    changed = insert_machine(topology, new, after=(topology.workers or topology.machines)[-1].name)
-    if like.host in _find_overcommitted_hosts(changed):
+    variant = insert_machine(topology, new_worker, after=(topology.workers or topology.machines)[-1].name)
+    if like.host in _find_overcommitted_hosts(variant):
         host = replace(topology[like.host], name=find_unused_name(topology, like.host.rstrip("0123456789")))
-        changed = changed.with_component(host).with_component(replace(new, host=host.name))
+        variant = variant.with_component(host).with_component(replace(new_worker, host=host.name))
     for group in topology if like.role == "worker" else ():
         if isinstance(group, MachineGroup | Firewall) and like.name in group.machines:
-            changed = changed.with_component(replace(group, machines=(*group.machines, name)))
-    return changed, name
+            variant = variant.with_component(replace(group, machines=(*group.machines, name)))
+    return variant, name
 
 
 def _find_overcommitted_hosts(topology: Topology) -> list[str]:
@@ -82,12 +82,15 @@ def rebalance(topology: Topology) -> Topology:
     if not topology.applications or not place(topology).overcommitted:
         return topology
     nodes = place_on_ready_nodes(topology, reschedule=True).nodes
-    moved = {
-        w.name: replace(w, machines=nodes[w.name], unscheduled=0)
-        for w in topology.applications
-        if w.machines and w.mobility != "none" and all(nodes[w.name]) and nodes[w.name] != w.bound
+    moved_workloads = {
+        workload.name: replace(workload, machines=nodes[workload.name], unscheduled=0)
+        for workload in topology.applications
+        if workload.machines
+        and workload.mobility != "none"
+        and all(nodes[workload.name])
+        and nodes[workload.name] != workload.bound
     }
-    return replace(topology, components=tuple(moved.get(c.name, c) for c in topology))
+    return replace(topology, components=tuple(moved_workloads.get(c.name, c) for c in topology))
 
 
 def is_count(value: str) -> bool:
@@ -108,16 +111,20 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
         topology, _ = add_worker(topology, replace(current, zone=template.zone, host=template.host))
     for _n in range(delta - len(like)):
         topology, _ = add_worker(topology, pick_least_crowded(topology, pool))
-    stateful = (w for w in topology.all_workloads if w.is_managed or any(c.type == "local" for c in w.claims))
-    protected = {n for w in stateful if w.controller != "daemonset" for n in w.machines}
-    protected |= {voter for group in topology.raft_groups for voter in group.voters}
+    stateful_workloads = (
+        w for w in topology.all_workloads if w.is_managed or any(c.type == "local" for c in w.claims)
+    )
+    protected_names = {n for w in stateful_workloads if w.controller != "daemonset" for n in w.machines}
+    protected_names |= {voter for group in topology.raft_groups for voter in group.voters}
     for _n in range(-delta):
-        removable = [m for m in reversed(topology.workers) if m.name not in protected]
-        if not removable:
+        removable_workers = [m for m in reversed(topology.workers) if m.name not in protected_names]
+        if not removable_workers:
             message = f"{len(topology.workers)} workers hold local data and cannot be removed"
             raise InputError.single(f"workers={value}", message, "use a higher count")
         count = Counter(m.place for m in topology.workers)
-        topology = topology.without(max(group_into_pools(removable)[0], key=lambda m: count[m.place]).name)
+        topology = topology.without(
+            max(group_into_pools(removable_workers)[0], key=lambda m: count[m.place]).name
+        )
     return topology
 
 
@@ -150,14 +157,21 @@ def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Top
     if value == "1x":
         return topology
     names = set(only) or {m.name for m in topology.workers or list_schedulable(topology)}
-    parts = (_resize_machine(c, value) if isinstance(c, Machine) and c.name in names else c for c in topology)
-    changed = replace(topology, components=tuple(parts))
-    grown = {m.host for m in changed.machines if m.memory > topology.machine(m.name).memory}
-    if full := [host for host in _find_overcommitted_hosts(changed) if host in grown]:
+    components = (
+        _resize_machine(component, value)
+        if isinstance(component, Machine) and component.name in names
+        else component
+        for component in topology
+    )
+    variant = replace(topology, components=tuple(components))
+    affected_hosts = {m.host for m in variant.machines if m.memory > topology.machine(m.name).memory}
+    if overcommitted_hosts := [host for host in _find_overcommitted_hosts(variant) if host in affected_hosts]:
         raise InputError.single(
-            f"worker-size={value}", f"host {full[0]} has too little memory", "use a smaller size"
+            f"worker-size={value}",
+            f"host {overcommitted_hosts[0]} has too little memory",
+            "use a smaller size",
         )
-    return changed
+    return variant
 
 
 def _resize_machine(machine: Machine, value: str) -> Machine:
@@ -165,11 +179,11 @@ def _resize_machine(machine: Machine, value: str) -> Machine:
     new_type = instance_type(value)
     fields: dict[str, Any]
     if new_type is None and current_type is None:
-        cpu, ram = _parse_factors(value)
+        cpu_factor, memory_factor = _parse_factors(value)
         fields = {
             "instance_type": "",
-            "cores": math.ceil(machine.cores * cpu),
-            "memory": machine.memory * ram,
+            "cores": math.ceil(machine.cores * cpu_factor),
+            "memory": machine.memory * memory_factor,
         }
     else:
         new_type = new_type or (current_type and _find_scaled_type(current_type, *_parse_factors(value)))
@@ -207,13 +221,15 @@ def list_larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
         return "1.5x-memory", "2x-memory", "2x-cpu", "1.5x", "2x", "4x"
     series = _get_series(current_type.name)
     # EC2's compute, general and memory series of one generation differ only in memory per vCPU.
-    related = {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}
-    larger = [
+    related_series = (
+        {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}
+    )
+    larger_types = [
         candidate.name
         for candidate in instance_types(current_type.provider)
-        if _get_series(candidate.name) in related
+        if _get_series(candidate.name) in related_series
         and candidate != current_type
         and candidate.cores >= current_type.cores
         and candidate.memory >= current_type.memory
     ]
-    return tuple(larger[:6])
+    return tuple(larger_types[:6])

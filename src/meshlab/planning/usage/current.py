@@ -1,4 +1,4 @@
-"""Current CPU and memory use, from the metrics API's records in a snapshot."""
+"""Read current CPU and memory use from the Kubernetes metrics API objects in a cluster snapshot."""
 
 from __future__ import annotations
 
@@ -26,19 +26,29 @@ def current_usage(snapshot: Snapshot, default_time: float) -> Usage:
     series: list[Series] = []
     notes = []
     for kind, noun in (("NodeMetrics", "node"), ("PodMetrics", "pod")):
-        measured = [list(_extract_series(record, sample_time)) for record in snapshot.get_records(kind)]
-        series += [sample for record_samples in measured for sample in record_samples]
-        if invalid := sum(len(record_samples) < len(_SERIES_NAMES[kind]) for record_samples in measured):
-            notes.append(f"{invalid} of {len(measured)} {kind} objects lack a valid CPU or memory value")
+        samples_by_record = [
+            list(_extract_series(record, sample_time)) for record in snapshot.get_records(kind)
+        ]
+        series += [sample for record_samples in samples_by_record for sample in record_samples]
+        if invalid_count := sum(
+            len(record_samples) < len(_SERIES_NAMES[kind]) for record_samples in samples_by_record
+        ):
+            notes.append(
+                f"{invalid_count} of {len(samples_by_record)} {kind} objects lack a valid CPU or memory value"
+            )
         if reason := snapshot.why_unread(kind):
-            notes.append(f"current use of {'some ' if measured else ''}{noun}s is unknown: {reason}")
-        elif not measured:
+            notes.append(f"current use of {'some ' if samples_by_record else ''}{noun}s is unknown: {reason}")
+        elif not samples_by_record:
             notes.append(
                 f"current use of {noun}s is unknown: no {kind} objects; is metrics-server installed?"
             )
     nodes = {sample.labels.get("node") for sample in series} - {None}
-    if nodes and (missing := [node.name for node in snapshot.get_records("Node") if node.name not in nodes]):
-        notes.append(f"the metrics API has no sample for {len(missing)} of the nodes, such as {missing[0]}")
+    if nodes and (
+        missing_nodes := [node.name for node in snapshot.get_records("Node") if node.name not in nodes]
+    ):
+        notes.append(
+            f"the metrics API has no sample for {len(missing_nodes)} of the nodes, such as {missing_nodes[0]}"
+        )
     return Usage(tuple(series), tuple(notes))
 
 
@@ -53,12 +63,12 @@ def _parse_timestamps(snapshot: Snapshot) -> Iterator[float]:
 def _extract_series(record: Record, sample_time: float) -> Iterator[Series]:
     if record.kind == "NodeMetrics":
         labels = {"node": record.name, "job": METRICS_API}
-        parts = [record.data]
+        usage_entries = [record.data]
     else:
         labels = {"namespace": record.namespace, "pod": record.name, "job": METRICS_API}
-        parts = as_mappings(record.get("containers"))
+        usage_entries = as_mappings(record.get("containers"))
     for resource, name in _SERIES_NAMES[record.kind].items():
-        amounts = [parse_kubernetes_quantity(dig(part, "usage", resource)) for part in parts]
-        valid = [amount for amount in amounts if amount is not None and amount >= 0]
-        if valid and len(valid) == len(amounts):
-            yield Series(name, labels, np.array([sample_time]), np.array([sum(valid)]), "metrics API")
+        amounts = [parse_kubernetes_quantity(dig(entry, "usage", resource)) for entry in usage_entries]
+        valid_amounts = [amount for amount in amounts if amount is not None and amount >= 0]
+        if valid_amounts and len(valid_amounts) == len(amounts):
+            yield Series(name, labels, np.array([sample_time]), np.array([sum(valid_amounts)]), "metrics API")

@@ -1,4 +1,4 @@
-"""Names and limits of measured resources."""
+"""Look up the capacity limit and the display name of a measured resource, such as a volume or a node's memory."""
 
 from __future__ import annotations
 

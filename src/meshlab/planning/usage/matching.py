@@ -1,4 +1,7 @@
-"""Match a time series to a component and resource by its metric name, labels or legend."""
+"""Match a time series to a component and resource by its metric name, labels or Grafana legend.
+
+Each series also gets a role, such as the used amount, the free amount or the limit of that resource.
+"""
 
 from __future__ import annotations
 
@@ -198,13 +201,14 @@ class SeriesMatcher:
         if is_node_metric and set(legend.split("-")) <= _VOCABULARY | {"node"}:
             return self._find_machine_by_path(Path(series.file))
         candidates: Mapping[str, Component] = self._machines if is_node_metric else self._all
-        unknown = [word for word in legend.split("-") if word not in _VOCABULARY]
-        name = _find_longest_phrase(legend if unknown else f"{legend}-{stem}", candidates)
+        distinctive_words = [word for word in legend.split("-") if word not in _VOCABULARY]
+        name = _find_longest_phrase(legend if distinctive_words else f"{legend}-{stem}", candidates)
         if name and not _is_inside_another_name(candidates[name], " ".join([series.name, *labels.values()])):
             return candidates[name]
-        near = suggest_names("-".join(unknown), candidates)
+        suggestions = suggest_names("-".join(distinctive_words), candidates)
         raise UnusableSeriesError(
-            "it names no machine or workload of the spec" + (f" (did you mean {near[0]!r}?)" if near else "")
+            "it names no machine or workload of the spec"
+            + (f" (did you mean {suggestions[0]!r}?)" if suggestions else "")
         )
 
     def _find_machine_by_path(self, file: Path) -> Machine:
@@ -217,10 +221,10 @@ class SeriesMatcher:
         )
 
     def _find_workload_by_role(self, pod_or_claim: str, namespace: str) -> Workload | None:
-        """Return Vault or a chain, whose StatefulSets are not named exactly like the workload."""
+        """Return Vault or a blockchain workload, whose StatefulSets are not named exactly like the workload."""
         if _VAULT_POD.fullmatch(pod_or_claim):
             return self._find_workload(self._vault, namespace)
-        # A chain on several machines has one StatefulSet per machine, so its pods are named like solana-1-0.
+        # A blockchain workload on several machines has one StatefulSet per machine, with pods like solana-1-0.
         workload = self._find_workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
         return workload if workload and workload.is_managed else None
 
@@ -254,9 +258,11 @@ def _infer_resource_and_role(
     if {"persistentvolumeclaim", "mountpoint"} & set(series.labels):
         return "storage", role
     for tokens in (words, {series.unit}, file_words):
-        named = [resource for resource, keywords in _RESOURCE_KEYWORDS.items() if keywords & tokens]
-        if len(named) == 1:
-            return named[0], role
+        matching_resources = [
+            resource for resource, keywords in _RESOURCE_KEYWORDS.items() if keywords & tokens
+        ]
+        if len(matching_resources) == 1:
+            return matching_resources[0], role
     if isinstance(component, RaftGroup) or "size" in words:
         return "storage", role
     # A workload cannot use more memory than a large multiple of its request.
@@ -278,9 +284,9 @@ def _is_inside_another_name(component: Component, text: str) -> bool:
         _VOCABULARY | set(component.name.split("-")) | {volume.name for volume in component.claims}
     )
     names = [name for name in re.findall(r"[a-z0-9-]+", text.lower()) if component.name in name]
-    word = re.compile(r"(?=.*[aeiou])[a-z]+")  # generated pod suffixes have no vowels
+    real_word_pattern = re.compile(r"(?=.*[aeiou])[a-z]+")  # generated pod suffixes have no vowels
     return bool(names) and all(
-        any(map(word.fullmatch, set(name.split("-")) - expected_words)) for name in names
+        any(map(real_word_pattern.fullmatch, set(name.split("-")) - expected_words)) for name in names
     )
 
 
@@ -291,8 +297,10 @@ def _slugify(text: str) -> str:
 def _list_phrases(slug: str) -> list[str]:
     """Return the runs of consecutive words in a slug, longest first."""
     words = slug.split("-")
-    runs = ("-".join(words[a : a + n]) for a in range(len(words)) for n in range(1, 13))
-    return sorted(dict.fromkeys(runs), key=len, reverse=True)
+    phrases = (
+        "-".join(words[start : start + length]) for start in range(len(words)) for length in range(1, 13)
+    )
+    return sorted(dict.fromkeys(phrases), key=len, reverse=True)
 
 
 def _find_longest_phrase(slug: str, known: Mapping[str, object]) -> str:

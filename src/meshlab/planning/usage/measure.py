@@ -29,7 +29,7 @@ def measure(
     """Return the measurements, and a note for each file and reason that left series unused."""
     matcher = SeriesMatcher(topology)
     groups: dict[MeasurementTarget, list[tuple[SeriesMatch, Series]]] = {}
-    unused: dict[tuple[str, str], list[Series]] = {}
+    unused_series: dict[tuple[str, str], list[Series]] = {}
     for time_series in _join_time_ranges(series):
         if time_series.labels.get("fstype") in _VIRTUAL_FILE_SYSTEMS or time_series.labels.get("mode") in (
             "idle",
@@ -41,23 +41,23 @@ def measure(
             match = matcher.match(time_series)
             groups.setdefault(match.target, []).append((match, time_series))
         except UnusableSeriesError as reason:
-            unused.setdefault((time_series.file, str(reason)), []).append(time_series)
+            unused_series.setdefault((time_series.file, str(reason)), []).append(time_series)
     measurements = []
     steps = StepCounter(len(groups), progress)
     mounts: dict[tuple[str, str], str] = {}
     for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
         steps.begin(target.subject)
-        first = group[0][1]
-        device = first.labels.get("device")
+        first_series = group[0][1]
+        device = first_series.labels.get("device")
         if device and mounts.setdefault((target.subject, device), target.part) != target.part:
             continue  # a bind mount of a file system that is already measured
         try:
             measurements.append(_build_measurement(topology, target, _prefer_history(group)))
         except UnusableSeriesError as reason:
-            unused.setdefault((first.file, str(reason)), []).append(first)
+            unused_series.setdefault((first_series.file, str(reason)), []).append(first_series)
     steps.end()
     return tuple(measurements), tuple(
-        _format_unused_note(reason, skipped) for (_, reason), skipped in unused.items()
+        _format_unused_note(reason, skipped) for (_, reason), skipped in unused_series.items()
     )
 
 
@@ -68,19 +68,20 @@ def _prefer_history(group: list[tuple[SeriesMatch, Series]]) -> list[tuple[Serie
 
 
 def _format_unused_note(reason: str, series: Sequence[Series]) -> str:
-    first = series[0]
-    more = f" and {len(series) - 1} more" if len(series) > 1 else ""
-    return f"{first.file}{f':{first.line}' if first.line else ''}: unused series {first}{more}: {reason}"
+    first_series = series[0]
+    suffix = f" and {len(series) - 1} more" if len(series) > 1 else ""
+    line_suffix = f":{first_series.line}" if first_series.line else ""
+    return f"{first_series.file}{line_suffix}: unused series {first_series}{suffix}: {reason}"
 
 
 def _join_time_ranges(series: Iterable[Series]) -> Iterator[Series]:
     """Join the parts of series that were queried in several time ranges."""
-    parts: dict[object, list[Series]] = {}
+    segments_by_series: dict[object, list[Series]] = {}
     for segment in series:
-        parts.setdefault(
+        segments_by_series.setdefault(
             (segment.file, segment.name, segment.unit, *sorted(segment.labels.items())), []
         ).append(segment)
-    for segments in parts.values():
+    for segments in segments_by_series.values():
         times, values = _reduce_by_time([(segment.times, segment.values) for segment in segments], np.maximum)
         yield replace(segments[0], times=times, values=values)
 
@@ -90,8 +91,8 @@ def _reduce_by_time(parts: Sequence[Samples], reducer: np.ufunc, step: float = 0
     times, values = (np.concatenate(column) for column in zip(*parts, strict=True))
     times = times // step * step if step else times
     order = np.argsort(times, kind="stable")
-    distinct, starts = np.unique(times[order], return_index=True)
-    return distinct, reducer.reduceat(values[order], starts)
+    distinct_times, starts = np.unique(times[order], return_index=True)
+    return distinct_times, reducer.reduceat(values[order], starts)
 
 
 def _build_measurement(
@@ -103,47 +104,58 @@ def _build_measurement(
         (match._replace(role=size_role) if match.role == "size" else match, series) for match, series in group
     ]
     limits = [(series.times, series.values) for match, series in group if match.role == "limit"]
-    stated = get_spec_limit(topology, *target[:3])
-    capacity = _reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([stated]))
-    usable = [pair for pair in group if pair[0].role in ("used", "counter")]
-    usable = usable or [pair for pair in group if pair[0].role == "free"]
+    spec_limit = get_spec_limit(topology, *target[:3])
+    capacity = _reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([spec_limit]))
+    usage_pairs = [pair for pair in group if pair[0].role in ("used", "counter")]
+    usage_pairs = usage_pairs or [pair for pair in group if pair[0].role == "free"]
     # cAdvisor reports each pod's total in addition to its containers.
-    usable = [pair for pair in usable if pair[1].labels.get("container", "") not in ("", "POD")] or usable
-    if not usable:
+    usage_pairs = [
+        pair for pair in usage_pairs if pair[1].labels.get("container", "") not in ("", "POD")
+    ] or usage_pairs
+    if not usage_pairs:
         raise UnusableSeriesError("it is a limit without a matching usage series")
     if not capacity[1][-1] and target.subject not in topology:
         raise UnusableSeriesError(
             "the volume belongs to no workload of the spec, and its capacity was not measured"
         )
-    gaps = np.concatenate([np.diff(series.times) for _, series in usable])
-    step = float(np.round(np.median(gaps))) if len(gaps) and len(usable) > 1 else 0.0
+    sample_intervals = np.concatenate([np.diff(series.times) for _, series in usage_pairs])
+    step = (
+        float(np.round(np.median(sample_intervals)))
+        if len(sample_intervals) and len(usage_pairs) > 1
+        else 0.0
+    )
     pods: dict[str, dict[object, list[Samples]]] = {}
-    for match, series in usable:
-        summand = (
+    for match, series in usage_pairs:
+        summand_key = (
             ()
             if target.resource == "storage"
             else tuple(map(series.labels.get, ("container", "cpu", "mode")))
         )
-        pods.setdefault(match.pod, {}).setdefault(summand, []).append(
+        pods.setdefault(match.pod, {}).setdefault(summand_key, []).append(
             _convert_to_used(match, series, capacity)
         )
     if len(pods) > 1:
         pods.pop("", None)
-    per_pod = [
-        _reduce_by_time([_reduce_by_time(s, np.maximum, step) for s in pod.values()], np.add)
+    pod_totals = [
+        _reduce_by_time(
+            [_reduce_by_time(duplicates, np.maximum, step) for duplicates in pod.values()], np.add
+        )
         for pod in pods.values()
     ]
-    times, values = _sum_pods(per_pod)
+    times, values = _sum_pods(pod_totals)
     if not len(times):
         raise UnusableSeriesError("a counter needs at least two samples")
-    peak = max(float(v[t >= times[-1] - _WEEK_S].max(initial=0.0)) for t, v in per_pod)
+    peak = max(
+        float(pod_values[pod_times >= times[-1] - _WEEK_S].max(initial=0.0))
+        for pod_times, pod_values in pod_totals
+    )
     component = find_component(topology, target.subject)
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)
-    if target.claim and capacity[1][-1] > 2 * stated > 0:
+    if target.claim and capacity[1][-1] > 2 * spec_limit > 0:
         target = target._replace(part=SHARED_FILE_SYSTEM)
-        stated = 0.0
-    file = usable[0][1].file
+        spec_limit = 0.0
+    file = usage_pairs[0][1].file
     is_server = "://" in file or ServiceAddress.parse(file)
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
     return Measurement(
@@ -151,7 +163,7 @@ def _build_measurement(
         trend=fit_trend(times, values),
         peak=peak,
         limit=float(capacity[1][-1]) if limits else 0.0,
-        stated_limit=stated,
+        stated_limit=spec_limit,
         in_spec=component is not None,
         source=f"{file if is_server else Path(file).name} [M]",
         times=tuple(times[starts].tolist()),
@@ -166,7 +178,7 @@ def _sum_pods(pods: Sequence[Samples]) -> Samples:
     from scipy.ndimage import median_filter
 
     times, total = _reduce_by_time(pods, np.add)
-    _, count = _reduce_by_time([(t, np.ones(len(t))) for t, _ in pods], np.add)
+    _, count = _reduce_by_time([(pod_times, np.ones(len(pod_times))) for pod_times, _ in pods], np.add)
     return times, total * np.minimum(median_filter(count, 5, mode="mirror") / count, 1.0)
 
 

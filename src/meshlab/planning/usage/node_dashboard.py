@@ -41,56 +41,62 @@ def from_node_dashboard(series: Sequence[Series]) -> list[Series]:
 
 
 def _convert_panel(series: list[Series]) -> list[Series]:
-    first = series[0]
-    title = re.sub(r"[\W_]+", " ", Path(first.file).stem.lower())
+    first_column = series[0]
+    title = re.sub(r"[\W_]+", " ", Path(first_column.file).stem.lower())
     columns = {item.name.lower(): item for item in series}
     modes = {match[1]: item for name, item in columns.items() if (match := _CPU_MODE.fullmatch(name))}
     if any(item.name.lower().startswith(("busy ", "system - processes")) for item in modes.values()):
         return [_convert_cpu_panel(modes)]
     if any(name.startswith("apps - memory used") for name in columns):
         message = "the detailed memory panel does not show how much memory is reclaimable"
-        raise InputError.single(first.file, message, 'export "Memory Basic" instead', first.line)
+        raise InputError.single(
+            first_column.file, message, 'export "Memory Basic" instead', first_column.line
+        )
     memory = {name.removeprefix("ram "): item for name, item in columns.items()}
     if "cache + buffer" in memory or ("memory basic" in title and memory.keys() & {"total", "used", "free"}):
         if "used" not in memory:
             raise InputError.single(
-                first.file, "the column for used memory is missing", _EXPORT_HINT, first.line
+                first_column.file, "the column for used memory is missing", _EXPORT_HINT, first_column.line
             )
         return [replace(memory[column], name=name) for column, name in _MEMORY.items() if column in memory]
     if all(_MOUNT.fullmatch(item.name) for item in series):
         filesystems = list(_convert_filesystem_panel(series, title))
         if not filesystems:
-            message = f"it has only boot or virtual file systems, such as {first.name}"
-            raise InputError.single(first.file, message, _EXPORT_HINT, first.line)
+            message = f"it has only boot or virtual file systems, such as {first_column.name}"
+            raise InputError.single(first_column.file, message, _EXPORT_HINT, first_column.line)
         return filesystems
     for gauge, name in _GAUGES.items():
-        if f"{gauge} data" in title and len(series) == 1 and _is_unnamed_percentage(first):
-            labels = {**first.labels, "mountpoint": "/"} if gauge == "root fs used" else first.labels
-            return [replace(_as_share(first), name=name, labels=labels)]
+        if f"{gauge} data" in title and len(series) == 1 and _is_unnamed_percentage(first_column):
+            labels = (
+                {**first_column.labels, "mountpoint": "/"} if gauge == "root fs used" else first_column.labels
+            )
+            return [replace(_as_share(first_column), name=name, labels=labels)]
     return series
 
 
 def _convert_cpu_panel(modes: Mapping[str, Series]) -> Series:
     """Return the busy share. The modes add up to 1, or to 100 per core in older revisions."""
-    first = next(iter(modes.values()))
-    if missing := [mode for mode in ("system", "user", "idle") if mode not in modes]:
-        message = f"total CPU use is unknown without the columns for {' and '.join(missing)} time"
-        raise InputError.single(first.file, message, _EXPORT_HINT, first.line)
+    first_column = next(iter(modes.values()))
+    if missing_modes := [mode for mode in ("system", "user", "idle") if mode not in modes]:
+        message = f"total CPU use is unknown without the columns for {' and '.join(missing_modes)} time"
+        raise InputError.single(first_column.file, message, _EXPORT_HINT, first_column.line)
     times = reduce(np.intersect1d, (modes[mode].times for mode in ("system", "user", "idle")))
     values = {mode: np.interp(times, item.times, item.values) for mode, item in modes.items()}
     total = np.sum(list(values.values()), axis=0)
     busy = np.sum([column for mode, column in values.items() if mode not in _NOT_BUSY], axis=0)
     valid = total > 0
     if not valid.any():
-        raise InputError.single(first.file, "no row has all CPU modes", _EXPORT_HINT, first.line)
+        raise InputError.single(
+            first_column.file, "no row has all CPU modes", _EXPORT_HINT, first_column.line
+        )
     share = busy[valid] / total[valid]
-    return replace(first, name="node cpu used", times=times[valid], values=share, unit="share")
+    return replace(first_column, name="node cpu used", times=times[valid], values=share, unit="share")
 
 
 def _convert_filesystem_panel(series: Sequence[Series], title: str) -> Iterator[Series]:
     names = {raw_column.name for raw_column in series}
     has_var = any(name.partition(" - ")[0] == "/var" for name in names)
-    default = "available" if re.search(r"\b(available|avail|free)\b", title) else "used"
+    default_role = "available" if re.search(r"\b(available|avail|free)\b", title) else "used"
     for raw_column in series:
         mount, _, suffix = raw_column.name.partition(" - ")
         if _SYSTEM_MOUNT.fullmatch(mount):
@@ -99,7 +105,7 @@ def _convert_filesystem_panel(series: Sequence[Series], title: str) -> Iterator[
             continue  # unlike the available space, it includes the blocks reserved for root
         role = suffix.lower().replace("size", "capacity")
         if not role:
-            role = "available" if f"{mount} - Free" in names else default
+            role = "available" if f"{mount} - Free" in names else default_role
         column = _as_share(raw_column) if "used basic" in title else raw_column
         if role == "available":
             always_full = not column.values.any()

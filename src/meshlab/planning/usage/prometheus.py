@@ -30,8 +30,8 @@ QUERIES = {
     _VOLUME_USED: f"max without (instance, node, {', '.join(REPLICA_LABELS)}) "
     f"(max_over_time({_VOLUME_USED}{{}}[STEP]))",
     **{
-        metric: f"{how} by ({labels}) ({how}_over_time({metric}{selector}[STEP]))"
-        for metric, how, labels, selector in (
+        metric: f"{aggregation} by ({labels}) ({aggregation}_over_time({metric}{selector}[STEP]))"
+        for metric, aggregation, labels, selector in (
             ("kubelet_volume_stats_capacity_bytes", "max", ", ".join(_CLAIM_LABELS), "{}"),
             ("node_filesystem_size_bytes", "min", _MOUNT, _DISKS),
             ("node_filesystem_avail_bytes", "min", _MOUNT, _DISKS),
@@ -49,7 +49,7 @@ QUERIES = {
     "node cpu cores": f"sum by ({_NODE}) (max by ({_NODE}, cpu, mode) "
     '(rate(node_cpu_seconds_total{mode!~"idle|iowait|steal"}[STEP])))',
 }
-"""PromQL by the name that its result gets. The `max` inside each `sum` counts HA replicas once."""
+"""PromQL queries, keyed by the name given to their result. The `max` inside each `sum` counts HA replicas once."""
 
 
 def query_usage(
@@ -76,7 +76,7 @@ def query_usage(
     step = 3_600 * max(min_step_hours, round(history / 3_600 / _POINTS))
     points = range(int(end) - int(history // step) * step, int(end) + 1, step)
     steps = StepCounter(len(QUERIES), progress)
-    collected: list[Series] = []
+    all_series: list[Series] = []
     notes: list[str] = []
     failures: dict[str, list[str]] = {}
     for name, query in QUERIES.items():
@@ -91,12 +91,12 @@ def query_usage(
                 raise
             failures.setdefault(str(error), []).append(name)
         require_one_cluster(series)
-        collected += map(_with_claim_labels, series) if name == _VOLUME_USED else series
+        all_series += map(_with_claim_labels, series) if name == _VOLUME_USED else series
     steps.end()
-    require_one_cluster(collected)
+    require_one_cluster(all_series)
     notes += [f"incomplete history of {', '.join(names)}: {reason}" for reason, names in failures.items()]
-    usage = Usage(tuple(collected), tuple(dict.fromkeys(notes)))
-    if not collected and not failures:
+    usage = Usage(tuple(all_series), tuple(dict.fromkeys(notes)))
+    if not all_series and not failures:
         message = "; ".join([f"no usage metrics in the {history / 86_400:.3g} days queried", *usage.notes])
         hint = "it must scrape the kubelet, node_exporter or etcd"
         if client.selector:
@@ -107,13 +107,13 @@ def query_usage(
 
 def _query_in_chunks(client: Prometheus, query: str, points: range, deadline: float) -> Iterator[QueryResult]:
     """Query the period in parts, newest first, so that an incomplete history still ends at the present."""
-    size = math.ceil(len(points) / _REQUESTS_PER_QUERY)
-    for stop in range(len(points), 0, -size):
-        part = points[max(stop - size, 0) : stop]
+    chunk_size = math.ceil(len(points) / _REQUESTS_PER_QUERY)
+    for stop in range(len(points), 0, -chunk_size):
+        chunk = points[max(stop - chunk_size, 0) : stop]
         timeout_s = min(TIMEOUT_S, deadline - time.monotonic())
         if timeout_s <= 0:
             raise PrometheusError("the time limit was reached")
-        yield client.query_range(query, part[0], part[-1], points.step, timeout_s=timeout_s)
+        yield client.query_range(query, chunk[0], chunk[-1], points.step, timeout_s=timeout_s)
 
 
 def _with_claim_labels(series: Series) -> Series:

@@ -29,8 +29,10 @@ def quantile_to_score(quantile: float) -> float:
 
 def evaluate_trend(trend: Trend, day: date, scores: Any = 0.0) -> tuple[Any, Any]:
     """Return the level on `day` and the daily growth, for one or many scores (see `quantile_to_score`)."""
-    daily = trend.slope + scores * trend.slope_margin
-    return trend.level + scores * trend.level_margin + daily * (day - get_last_sample_date(trend)).days, daily
+    daily_growth = trend.slope + scores * trend.slope_margin
+    return trend.level + scores * trend.level_margin + daily_growth * (
+        day - get_last_sample_date(trend)
+    ).days, daily_growth
 
 
 def sample_measurement(
@@ -41,5 +43,5 @@ def sample_measurement(
 
     stream = f"{measurement.subject}/{measurement.resource}/{measurement.part}/{measurement.claim}".encode()
     scores = np.random.default_rng([sampler.seed, *stream]).standard_normal(sampler.count) / _Z95
-    used, daily = evaluate_trend(measurement.trend, sampler.day, scores)
-    return used.clip(min=0.0), daily
+    used, daily_growth = evaluate_trend(measurement.trend, sampler.day, scores)
+    return used.clip(min=0.0), daily_growth

@@ -1,4 +1,4 @@
-"""Select the series of one cluster, and refuse to combine those of several."""
+"""Select the usage time series of one cluster, and reject input that mixes series from several clusters."""
 
 from __future__ import annotations
 
@@ -112,5 +112,5 @@ def _disagree(first: Series, second: Series) -> bool:
     overlap = (first.times >= second.times[0]) & (first.times <= second.times[-1])
     if overlap.sum() < min(4, max(len(first.times), len(second.times))):  # a pod that moved overlaps briefly
         return False
-    other = np.interp(first.times[overlap], second.times, second.values)
-    return bool(np.isclose(first.values[overlap], other, rtol=_TOLERANCE).mean() < 0.5)
+    interpolated_values = np.interp(first.times[overlap], second.times, second.values)
+    return bool(np.isclose(first.values[overlap], interpolated_values, rtol=_TOLERANCE).mean() < 0.5)

@@ -131,8 +131,8 @@ def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
     table = pd.DataFrame(frame).copy()
     if table.columns.nlevels > 1:
         table = table.set_axis([" ".join(map(str, levels)) for levels in table.columns], axis="columns")
-    dated = table.index.inferred_type in ("datetime64", "datetime", "date", "period")
-    table = table.rename_axis("time") if dated else table
+    has_time_index = table.index.inferred_type in ("datetime64", "datetime", "date", "period")
+    table = table.rename_axis("time") if has_time_index else table
     text = table.to_csv(index=any(name and name not in table.columns for name in table.index.names))
     series = _from_table(parse_table(text, "usage", _COLUMNS))
     if not series:
@@ -172,12 +172,14 @@ def _from_table(table: CsvTable) -> list[Series]:
     """Return one series per numeric column and combination of text columns, which covers wide and long tables."""
     timestamps = _parse_times(table)
     data_columns = [
-        c
-        for c in table.columns
-        if c not in ("time", "date", "unit", "note", "notes", "comment", "remarks", "source")
+        column
+        for column in table.columns
+        if column not in ("time", "date", "unit", "note", "notes", "comment", "remarks", "source")
     ]
-    numeric = [c for c in data_columns if not _is_label(c) and _is_numeric(table, c)]
-    label_columns = [c for c in data_columns if c not in numeric]
+    numeric_columns = [
+        column for column in data_columns if not _is_label(column) and _is_numeric(table, column)
+    ]
+    label_columns = [column for column in data_columns if column not in numeric_columns]
     groups: dict[tuple[str, ...], list[TableRow]] = {}
     for row in table.rows:
         groups.setdefault(tuple(row[column] for column in label_columns), []).append(row)
@@ -185,7 +187,7 @@ def _from_table(table: CsvTable) -> list[Series]:
     problems: list[Problem] = []
     headers = dict(zip(table.columns, table.headers, strict=True))
     for key, rows in groups.items():
-        for column in numeric:
+        for column in numeric_columns:
             labels = {name: value for name, value in zip(label_columns, key, strict=True) if value}
             title = f"{labels.pop('metric', '')} {re.sub(r'(?i)^value( #.)?$', '', headers[column])}"
             for text in (title, *key):
@@ -193,17 +195,17 @@ def _from_table(table: CsvTable) -> list[Series]:
             name = labels.pop("__name__", re.sub(r"\{.*\}", "", title).strip())
             if mount := re.search(r"(?:^|[\s:])(/[\w/.-]+|/$)", name):
                 labels.setdefault("mountpoint", mount[1])
-            bracketed = table.units.get(column, "")
-            unsupported = bracketed if _UNSUPPORTED_UNIT.fullmatch(bracketed) else ""
+            bracketed_unit = table.units.get(column, "")
+            unsupported_unit = bracketed_unit if _UNSUPPORTED_UNIT.fullmatch(bracketed_unit) else ""
             name = _SPLIT_SIZE.sub(r"\1", name)
-            default = _find_header_unit(name, bracketed)
+            default_unit = _find_header_unit(name, bracketed_unit)
             samples = []
             units = set()
             for row in rows:
                 if row[column].lower() in cells.MISSING:
                     continue
                 try:
-                    value, unit = _parse_value(row[column], row["unit"] or default, table.decimal)
+                    value, unit = _parse_value(row[column], row["unit"] or default_unit, table.decimal)
                     units |= {unit} - {""}
                     if len(units) > 1 and unit:
                         units.remove(unit)
@@ -213,7 +215,7 @@ def _from_table(table: CsvTable) -> list[Series]:
                     problems.append(table.problem(row, f"column {headers[column][:60]!r}: {error}"))
             if samples:
                 line = rows[0].line if label_columns else table.header_line
-                unit = unsupported or max(units, default="")
+                unit = unsupported_unit or max(units, default="")
                 series.append(Series(name, labels, *_sort_finite_samples(samples), table.file, line, unit))
     raise_problems(sorted(problems))
     return series
@@ -230,8 +232,10 @@ def _find_header_unit(name: str, bracketed: str) -> str:
     """Return the unit that a header states in brackets or as its last word, if any."""
     if bracketed and _parse_unit(bracketed):
         return bracketed
-    last = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
-    return last if (len(last) > 1 or last == "%" or bracketed) and _parse_unit(last) else ""
+    last_word = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
+    return (
+        last_word if (len(last_word) > 1 or last_word == "%" or bracketed) and _parse_unit(last_word) else ""
+    )
 
 
 def _parse_times(table: CsvTable) -> dict[int, float]:
@@ -239,26 +243,32 @@ def _parse_times(table: CsvTable) -> dict[int, float]:
     if not {"time", "date"} & set(table.columns):
         raise InputError.single(table.file, "no time column", "name it `time` or `date`", table.header_line)
     texts = [
-        r["time"] if re.search(r"\d{4}", r["time"]) else f"{r['date']} {r['time']}".strip()
-        for r in table.rows
+        row["time"] if re.search(r"\d{4}", row["time"]) else f"{row['date']} {row['time']}".strip()
+        for row in table.rows
     ]
     dayfirst = cells.detect_day_first(texts)
     problems = []
-    parsed: dict[str, float] = {}
+    timestamps_by_text: dict[str, float] = {}
     for row, text in zip(table.rows, texts, strict=True):
         try:
-            if text not in parsed:
-                parsed[text] = cells.parse_date_cell(text, dayfirst).timestamp()
+            if text not in timestamps_by_text:
+                timestamps_by_text[text] = cells.parse_date_cell(text, dayfirst).timestamp()
         except ValueError as error:
             problems.append(table.problem(row, str(error)))
     raise_problems(problems)
-    return {row.line: parsed[text] for row, text in zip(table.rows, texts, strict=True)}
+    return {row.line: timestamps_by_text[text] for row, text in zip(table.rows, texts, strict=True)}
 
 
 def _is_numeric(table: CsvTable, column: str) -> bool:
-    filled = list(islice((row[column] for row in table.rows if row[column].lower() not in cells.MISSING), 50))
-    number = re.compile(r"(?!\d+(\.\d+){3}:)'?[+-]?[\d.,][\d.,\s'\u2019]*([eE][+-]?\d+)?\s*[a-zA-Z%/]*")
-    return 2 * sum(bool(number.fullmatch(cell[:80])) for cell in filled) >= len(filled)
+    non_empty_cells = list(
+        islice((row[column] for row in table.rows if row[column].lower() not in cells.MISSING), 50)
+    )
+    number_pattern = re.compile(
+        r"(?!\d+(\.\d+){3}:)'?[+-]?[\d.,][\d.,\s'\u2019]*([eE][+-]?\d+)?\s*[a-zA-Z%/]*"
+    )
+    return 2 * sum(bool(number_pattern.fullmatch(cell[:80])) for cell in non_empty_cells) >= len(
+        non_empty_cells
+    )
 
 
 def _parse_unit(text: str) -> tuple[float, str] | None:

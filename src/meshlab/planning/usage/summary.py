@@ -86,13 +86,13 @@ def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
         if row.limit and row.measurement.peak > NEARLY_FULL * row.limit:
             verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
             yield f"{row.label} {verb} at {row.measurement.peak / row.limit:.0%} of its limit"
-    over = [
+    exceeded_requests = [
         row.label
         for row in rows
         if not row.limit and row.requested is not None and row.measurement.peak > row.requested
     ]
-    if over:
-        yield f"measured use exceeds the request: {first_few(over)}"
+    if exceeded_requests:
+        yield f"measured use exceeds the request: {first_few(exceeded_requests)}"
 
 
 def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Iterator[str]:

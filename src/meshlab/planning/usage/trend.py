@@ -1,4 +1,8 @@
-"""Fit the level and growth of a series' peaks, because the peak is what reaches a limit."""
+"""Fit the current level and the growth rate of a usage time series, for the capacity forecast.
+
+The fit uses the peaks of the series, because a peak is what reaches a limit. It allows for weekly cycles,
+one-off jumps (steps), and the sawtooth that results when old data is pruned regularly.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +22,13 @@ _DAY_S = 86_400.0
 _OUTLIER_SIGMAS = 6.0
 """Robust standard deviations beyond which a change is an event rather than noise."""
 _MODELS = np.array(list(product((0.0, 30.0, 1e3), (0.0, 1e4), (0.1, 1e2, 1e4, 1e6, 1e9))))
-"""Variances over the whole history, relative to the noise: of level drift, of slope drift and of the slope."""
+"""One row per candidate model: the variances of the level drift, of the slope drift and of the slope.
+
+They apply to the whole history, and are relative to the variance of the noise.
+"""
 _MODELS = _MODELS[_MODELS[:, 1] <= _MODELS[:, 2]]
 _LOG_PRIOR = (_MODELS.min(axis=0) < _MODELS) @ np.array([-2.0, -4.0, -1.0])
-"""Each term needs evidence; the weights are tuned with benchmarks/backtest.py."""
+"""The log prior of each model, which penalises every added term. The weights are tuned with benchmarks/backtest.py."""
 
 
 def fit_trend(times: Values, values: Values) -> Trend:
@@ -82,10 +89,10 @@ def _find_peaks(
     windows = np.floor(-days / window + 1e-9) if window == 1 else np.floor(-days + 1e-9) // window
     starts = np.flatnonzero(np.diff(windows, prepend=np.inf))
     ends = np.append(starts[1:], len(days))
-    highest = np.lexsort((values, -windows))[ends - 1]
+    peak_indices = np.lexsort((values, -windows))[ends - 1]
     keep = ends - starts >= np.floor(min_coverage * np.median(ends - starts))
-    keep[-1] |= values[highest[-1]] >= values[highest[keep][-1]]
-    return days[highest[keep]], values[highest[keep]]
+    keep[-1] |= values[peak_indices[-1]] >= values[peak_indices[keep][-1]]
+    return days[peak_indices[keep]], values[peak_indices[keep]]
 
 
 def _estimate_robust_sigma(values: Values) -> float:
@@ -97,43 +104,43 @@ def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     """Return the index before each drop of a sawtooth: repeated sudden falls with a steady rise between them."""
     no_drops = np.array([], dtype=np.intp)
     change = np.diff(values)
-    falling = change < min(np.median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
-    first = np.flatnonzero(falling & ~np.append(False, falling[:-1]))
-    last = np.flatnonzero(falling & ~np.append(falling[1:], False)) + 1
-    if len(first) < 2:
+    is_falling = change < min(np.median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
+    drop_starts = np.flatnonzero(is_falling & ~np.append(False, is_falling[:-1]))
+    drop_ends = np.flatnonzero(is_falling & ~np.append(is_falling[1:], False)) + 1
+    if len(drop_starts) < 2:
         return no_drops
     # A spike or a dip of one sample has no lasting depth.
-    before = np.minimum(values[first], values[np.maximum(first - 1, 0)])
-    depth = before - np.maximum(values[last], values[np.minimum(last + 1, len(values) - 1)])
-    fall = values[first] - values[last]
-    deep = (depth > 0.25 * np.sort(depth)[-2]) & (depth > 0.2 * fall)
-    first = first[deep]
-    last = last[deep]
-    fall = fall[deep]
-    if len(first) < 2:
+    level_before = np.minimum(values[drop_starts], values[np.maximum(drop_starts - 1, 0)])
+    depth = level_before - np.maximum(values[drop_ends], values[np.minimum(drop_ends + 1, len(values) - 1)])
+    drop_sizes = values[drop_starts] - values[drop_ends]
+    is_deep = (depth > 0.25 * np.sort(depth)[-2]) & (depth > 0.2 * drop_sizes)
+    drop_starts = drop_starts[is_deep]
+    drop_ends = drop_ends[is_deep]
+    drop_sizes = drop_sizes[is_deep]
+    if len(drop_starts) < 2:
         return no_drops
-    cycle = days[first[-1]] - days[first[0]]
-    if len(first) == 2 and max(days[first[0]] - days[0], -days[first[1]]) > 2.1 * cycle:
+    cycle = days[drop_starts[-1]] - days[drop_starts[0]]
+    if len(drop_starts) == 2 and max(days[drop_starts[0]] - days[0], -days[drop_starts[1]]) > 2.1 * cycle:
         return no_drops
     ramps = [
-        b - a >= 2
-        and values[b] - values[a] > 0.4 * np.median(fall)
-        and change[a:b].max() < 0.7 * np.median(fall)
-        and np.corrcoef(days[a : b + 1], values[a : b + 1])[0, 1] > 0.8
-        for a, b in zip(last, first[1:], strict=False)
+        end - start >= 2
+        and values[end] - values[start] > 0.4 * np.median(drop_sizes)
+        and change[start:end].max() < 0.7 * np.median(drop_sizes)
+        and np.corrcoef(days[start : end + 1], values[start : end + 1])[0, 1] > 0.8
+        for start, end in zip(drop_ends, drop_starts[1:], strict=False)
     ]
-    return first if np.mean(ramps) > 0.6 else no_drops
+    return drop_starts if np.mean(ramps) > 0.6 else no_drops
 
 
 def _find_cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> tuple[Values, Values, float]:
     """Return the peak of each pruning cycle, and a prior for the noise of these peaks."""
     bounds = list(pairwise([0, *(drops + 1)]))
-    highest = np.array([a + values[a:b].argmax() for a, b in bounds])
+    peak_indices = np.array([start + values[start:end].argmax() for start, end in bounds])
     observed = np.diff(days)[drops] < 3 * np.median(np.diff(days))
     if observed.sum() >= 2:
-        highest = highest[observed]
-    height = float(np.median([np.ptp(values[a:b]) for a, b in bounds[1:]]))
-    return days[highest], values[highest], 0.01 * height
+        peak_indices = peak_indices[observed]
+    height = float(np.median([np.ptp(values[start:end]) for start, end in bounds[1:]]))
+    return days[peak_indices], values[peak_indices], 0.01 * height
 
 
 def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
@@ -145,13 +152,14 @@ def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
         return 0.0
     curve = np.vander(peak_days / peak_days[0], 3)
     weekdays = day[:, None] % 7 == np.arange(6)
-    plain, weekly = (
-        float(np.sum((peaks - x @ np.linalg.lstsq(x, peaks, rcond=None)[0]) ** 2))
-        for x in (curve, np.hstack([curve, weekdays]))
+    trend_residual, weekly_residual = (
+        float(np.sum((peaks - design_matrix @ np.linalg.lstsq(design_matrix, peaks, rcond=None)[0]) ** 2))
+        for design_matrix in (curve, np.hstack([curve, weekdays]))
     )
-    variance = weekly / (len(peak_days) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
+    variance = weekly_residual / (len(peak_days) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
     is_significant = (
-        plain > 2 * weekly and fdtrc(6, len(peak_days) - 9, (plain - weekly) / 6 / variance) < 0.002
+        trend_residual > 2 * weekly_residual
+        and fdtrc(6, len(peak_days) - 9, (trend_residual - weekly_residual) / 6 / variance) < 0.002
     )
     return float(np.sqrt(variance)) if is_significant else 0.0
 
@@ -162,29 +170,32 @@ def _find_spikes(peak_days: Values, peaks: Values, last: float) -> Values:
 
     level = peaks - np.median(np.diff(peaks) / np.diff(peak_days)) * peak_days
     excess = level - median_filter(level, 5, mode="mirror")
-    spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * float(np.median(peaks)))
-    spike[-2:] &= last < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
-    return np.where(spike, excess, 0.0)
+    is_spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * float(np.median(peaks)))
+    is_spike[-2:] &= last < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
+    return np.where(is_spike, excess, 0.0)
 
 
 def _remove_steps(peak_days: Values, peaks: Values) -> tuple[Values, int]:
     """Shift the history across one or two lasting jumps, such as a migration. More jumps count as growth."""
     elapsed = np.diff(peak_days)
-    surprise = np.diff(peaks) - np.median(np.diff(peaks) / elapsed) * elapsed
-    threshold = max(_OUTLIER_SIGMAS * _estimate_robust_sigma(surprise), 0.01 * float(np.abs(peaks).max()))
-    large = np.abs(surprise) > threshold * np.maximum(elapsed / np.median(elapsed) / 2, 1.0)
-    runs = np.split(np.flatnonzero(large), np.flatnonzero(np.diff(np.flatnonzero(large)) > 1) + 1)
-    if not large.any() or len(runs) > 2 or large.sum() > 4 or max(map(len, runs)) > 2:
+    residuals = np.diff(peaks) - np.median(np.diff(peaks) / elapsed) * elapsed
+    threshold = max(_OUTLIER_SIGMAS * _estimate_robust_sigma(residuals), 0.01 * float(np.abs(peaks).max()))
+    is_jump = np.abs(residuals) > threshold * np.maximum(elapsed / np.median(elapsed) / 2, 1.0)
+    jumps = np.split(np.flatnonzero(is_jump), np.flatnonzero(np.diff(np.flatnonzero(is_jump)) > 1) + 1)
+    if not is_jump.any() or len(jumps) > 2 or is_jump.sum() > 4 or max(map(len, jumps)) > 2:
         return peaks, 0
-    shifted = peaks.copy()
-    steps = 0
-    for run in runs:
-        lasting = abs(surprise[max(run[0] - 1, 0) : run[-1] + 2].sum()) > 0.7 * np.abs(surprise[run]).max()
-        if lasting:
-            steps += 1
-            for index in run:
-                shifted[: index + 1] += surprise[index]
-    return shifted, steps
+    shifted_peaks = peaks.copy()
+    step_count = 0
+    for jump_indices in jumps:
+        is_lasting = (
+            abs(residuals[max(jump_indices[0] - 1, 0) : jump_indices[-1] + 2].sum())
+            > 0.7 * np.abs(residuals[jump_indices]).max()
+        )
+        if is_lasting:
+            step_count += 1
+            for index in jump_indices:
+                shifted_peaks[: index + 1] += residuals[index]
+    return shifted_peaks, step_count
 
 
 def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[float, float, float, float]:
@@ -199,30 +210,40 @@ def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[fl
     span = -float(peak_days[0])
     if scale <= 1e-12 * abs(peaks[-1]):
         return float(peaks[-1]), 0.0, 0.0, 0.0
-    y = (peaks[:-1] - peaks[-1]) / scale
-    n = len(peaks) - 1
-    t = (np.append(peak_days[:-1], [0.0, span]) - peak_days[-1]) / span
-    near = np.minimum.outer(abs(t), abs(t))
-    far = np.maximum.outer(abs(t), abs(t))
-    near = near * (np.outer(t, t) > 0)
-    kernels = np.array([near, near**2 * (3 * far - near) / 6, np.outer(t, t)])
-    covariance = np.tensordot(_MODELS, kernels, 1) + np.eye(n + 2) + 1
-    past = covariance[:, :n, :n]
-    cross = covariance[:, :n, n:]
-    solved = np.linalg.solve(past, np.dstack([np.tile(y, (len(past), 1)), cross]))
-    freedom = n + (2 if noise else 0)
-    squares = solved[:, :, 0] @ y + 2 * (noise / scale) ** 2
-    weights = softmax(_LOG_PRIOR - 0.5 * np.linalg.slogdet(past)[1] - 0.5 * freedom * np.log(squares))
-    means = np.einsum("mij,mi->jm", cross, solved[:, :, 0])
-    posterior_variance = np.einsum("mjj->jm", covariance[:, n:, n:]) - np.einsum(
-        "mij,mij->jm", cross, solved[:, :, 1:]
+    observations = (peaks[:-1] - peaks[-1]) / scale
+    count = len(peaks) - 1
+    scaled_times = (np.append(peak_days[:-1], [0.0, span]) - peak_days[-1]) / span
+    min_times = np.minimum.outer(abs(scaled_times), abs(scaled_times))
+    max_times = np.maximum.outer(abs(scaled_times), abs(scaled_times))
+    min_times = min_times * (np.outer(scaled_times, scaled_times) > 0)
+    kernels = np.array(
+        [min_times, min_times**2 * (3 * max_times - min_times) / 6, np.outer(scaled_times, scaled_times)]
     )
-    spreads = np.sqrt(np.maximum(posterior_variance, 1.0) * squares / freedom)
+    covariance = np.tensordot(_MODELS, kernels, 1) + np.eye(count + 2) + 1
+    past_covariance = covariance[:, :count, :count]
+    cross_covariance = covariance[:, :count, count:]
+    solutions = np.linalg.solve(
+        past_covariance, np.dstack([np.tile(observations, (len(past_covariance), 1)), cross_covariance])
+    )
+    degrees_of_freedom = count + (2 if noise else 0)
+    sum_of_squares = solutions[:, :, 0] @ observations + 2 * (noise / scale) ** 2
+    weights = softmax(
+        _LOG_PRIOR
+        - 0.5 * np.linalg.slogdet(past_covariance)[1]
+        - 0.5 * degrees_of_freedom * np.log(sum_of_squares)
+    )
+    means = np.einsum("mij,mi->jm", cross_covariance, solutions[:, :, 0])
+    posterior_variance = np.einsum("mjj->jm", covariance[:, count:, count:]) - np.einsum(
+        "mij,mij->jm", cross_covariance, solutions[:, :, 1:]
+    )
+    spreads = np.sqrt(np.maximum(posterior_variance, 1.0) * sum_of_squares / degrees_of_freedom)
     centres = means @ weights
     margins = []
     for centre, mean, spread in zip(centres, means, spreads, strict=True):
         widths = np.geomspace(0.5, 8, 17)[:, None] * (weights @ np.hypot(spread, mean - centre))
-        above, below = (stdtr(freedom, (centre + side * widths - mean) / spread) for side in (1, -1))
-        margins.append(scale * float(np.interp(0.9, (above - below) @ weights, widths[:, 0])))
+        upper_cdf, lower_cdf = (
+            stdtr(degrees_of_freedom, (centre + side * widths - mean) / spread) for side in (1, -1)
+        )
+        margins.append(scale * float(np.interp(0.9, (upper_cdf - lower_cdf) @ weights, widths[:, 0])))
     slope = scale * float(centres[1] - centres[0]) / span
     return float(peaks[-1] + scale * centres[0]), slope, margins[0], max(margins[1] - margins[0], 0.0) / span

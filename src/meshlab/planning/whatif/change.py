@@ -30,10 +30,10 @@ class Change:
 
 def list_inter_site_links(topology: Topology) -> tuple[Link, ...]:
 
-    def site(place: str) -> str:
+    def get_site(place: str) -> str:
         return str(getattr(topology[place], "site", place))
 
-    return tuple(link for link in topology.links if site(link.a) != site(link.b))
+    return tuple(link for link in topology.links if get_site(link.a) != get_site(link.b))
 
 
 def get_max_inter_site_latency(topology: Topology) -> float:
@@ -51,24 +51,24 @@ def apply_change(topology: Topology, change: Change) -> Topology:
     >>> one_more.workload("tron").machines, one_more.machine("worker-4").cores
     (('worker-3', 'worker-4'), 16)
     """
-    updated = topology
+    variant = topology
     if change.distance != 1:
         for link in list_inter_site_links(topology):
-            updated = updated.with_component(replace(link, latency=link.latency.scaled(change.distance)))
+            variant = variant.with_component(replace(link, latency=link.latency.scaled(change.distance)))
     templates = topology.workers[::-1]
-    for k in range(change.workers if templates else 0):
-        updated = _clone_worker(updated, templates[k % len(templates)])
-    return updated
+    for index in range(change.workers if templates else 0):
+        variant = _clone_worker(variant, templates[index % len(templates)])
+    return variant
 
 
 def _clone_worker(topology: Topology, worker: Machine) -> Topology:
-    """Add a copy of `worker`, with one more replica of each chain node that runs on it."""
-    updated, name = add_worker(topology, worker)
+    """Add a copy of `worker`, with one more replica of each blockchain node that runs on it."""
+    variant, name = add_worker(topology, worker)
     for workload in topology.workloads:
-        active = workload.machines[: workload.replicas]
-        if worker.name in active and not workload.group:
-            machines = (*active, name, *workload.machines[workload.replicas :])
-            updated = updated.with_component(
+        active_machines = workload.machines[: workload.replicas]
+        if worker.name in active_machines and not workload.group:
+            machines = (*active_machines, name, *workload.machines[workload.replicas :])
+            variant = variant.with_component(
                 replace(workload, machines=machines, replicas=workload.replicas + 1)
             )
-    return updated
+    return variant

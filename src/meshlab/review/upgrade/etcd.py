@@ -26,19 +26,19 @@ def _match_etcd_older_than(minimum: Version) -> Callable[[Topology], ChangeImpac
     """Return a check for an etcd that needs a patch upgrade before it can move to the next minor release."""
 
     def check(topology: Topology) -> ChangeImpact | None:
-        current = resolve_etcd_version(topology)
+        current_version = resolve_etcd_version(topology)
         talos = parse_version(topology.versions.talos)
-        if not current or current >= minimum[: len(current)]:
+        if not current_version or current_version >= minimum[: len(current_version)]:
             return None
-        pinned = bool(topology.versions.etcd)
-        evidence = f"etcd {format_version(current)}" + (
-            "" if pinned else f", bundled with Talos {format_version(talos)}"
+        is_pinned = bool(topology.versions.etcd)
+        evidence = f"etcd {format_version(current_version)}" + (
+            "" if is_pinned else f", bundled with Talos {format_version(talos)}"
         )
         members = tuple(voter for group in find_etcd_groups(topology) for voter in group.voters)
         return ChangeImpact(
             members,
             f"versions: {evidence}",
-            prerequisite=minimum if pinned else find_talos_patch_with_etcd(talos, minimum),
+            prerequisite=minimum if is_pinned else find_talos_patch_with_etcd(talos, minimum),
         )
 
     return check

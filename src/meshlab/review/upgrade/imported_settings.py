@@ -1,4 +1,7 @@
-"""Look up machine configuration settings that are not modelled but that an import recorded in `left-out`."""
+"""Look up Talos machine configuration settings that meshlab does not model, for the upgrade review.
+
+When a cluster is imported, such settings are recorded in the `left-out` list of its spec.
+"""
 
 from __future__ import annotations
 

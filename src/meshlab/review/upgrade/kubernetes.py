@@ -1,4 +1,4 @@
-"""Breaking changes in Kubernetes releases."""
+"""Breaking changes in Kubernetes releases, which the upgrade review checks a cluster design against."""
 
 from __future__ import annotations
 

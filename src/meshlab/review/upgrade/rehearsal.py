@@ -58,29 +58,31 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
     targets = parse_targets(topology, to)
     steps: list[UpgradeStep] = []
     findings: list[UpgradeFinding] = []
-    unchecked: list[VendorChange] = []
+    unchecked_changes: list[VendorChange] = []
     for step, design in plan_upgrade_steps(topology, targets):
         changes = [
             change
             for change in CHANGES
             if any(upgrade.passes(change.since) for upgrade in _select_upgrades(step, change))
         ]
-        unchecked += [change for change in changes if change.concerns is None]
+        unchecked_changes += [change for change in changes if change.concerns is None]
         impacts = [(change, change.concerns(design)) for change in changes if change.concerns]
         prerequisites = [impact.prerequisite for _, impact in impacts if impact and impact.prerequisite]
-        number = len(steps) + 1
+        step_number = len(steps) + 1
         if prerequisites:
             steps.append(replace(step, after=max(prerequisites), brings=()))
             step = replace(step, before=max(prerequisites))
         steps.append(step)
         for change, impact in impacts:
             if impact:
-                findings.append(_build_finding(change, impact, number if impact.prerequisite else len(steps)))
+                findings.append(
+                    _build_finding(change, impact, step_number if impact.prerequisite else len(steps))
+                )
         if not any(finding.rule == VERSION_MISMATCH_RULE for finding in findings):
             findings += _check_version_mismatch(apply_upgrade_step(design, step), len(steps))
         findings += _check_meshlab_support(design, step, len(steps))
     findings.sort(key=lambda finding: (finding.step, SEVERITY_ORDER.index(finding.severity), finding.rule))
-    return Rehearsal(tuple(steps), (*findings, *_report_unchecked(topology, steps, unchecked)))
+    return Rehearsal(tuple(steps), (*findings, *_report_unchecked(topology, steps, unchecked_changes)))
 
 
 def _select_upgrades(step: UpgradeStep, change: VendorChange) -> Iterator[UpgradeStep]:
@@ -130,21 +132,21 @@ def _report_unchecked(
     topology: Topology, steps: list[UpgradeStep], unchecked: list[VendorChange]
 ) -> Iterator[UpgradeFinding]:
     """Summarize everything that could not be checked in one final finding."""
-    uncovered = [
+    uncovered_releases = [
         f"{UPGRADE_POLICIES[upgrade.software].title} {upgrade.after[0]}.{minor}"
         for step in steps
         for upgrade in (step, *step.brings)
         for minor in range(upgrade.before[1] + 1, upgrade.after[1] + 1)
         if (upgrade.after[0], minor) not in UPGRADE_POLICIES[upgrade.software].covered_minors
     ]
-    assumed = [
+    assumed_products = [
         UPGRADE_POLICIES[name].title
         for name in dict.fromkeys(step.software for step in steps)
         if any(not is_specified(component, key) for component in topology for key in (name, "versions"))
     ]
     notes = [
-        f"meshlab has no release notes for {join_names(uncovered)}" if uncovered else "",
-        f"the current version of {join_names(assumed)} is assumed" if assumed else "",
+        f"meshlab has no release notes for {join_names(uncovered_releases)}" if uncovered_releases else "",
+        f"the current version of {join_names(assumed_products)} is assumed" if assumed_products else "",
         *(change.message for change in unchecked),
     ]
     if any(notes):

@@ -1,4 +1,4 @@
-"""Breaking changes in Talos releases."""
+"""Breaking changes in Talos releases, which the upgrade review checks a cluster design against."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ def _find_nvidia_machines(topology: Topology) -> ChangeImpact | None:
 
 
 def _find_outdated_etcd(topology: Topology) -> ChangeImpact | None:
-    pinned = parse_version(topology.versions.etcd)
-    if not pinned or pinned >= (3, 6):
+    pinned_version = parse_version(topology.versions.etcd)
+    if not pinned_version or pinned_version >= (3, 6):
         return None
     return ChangeImpact(
         tuple(m.name for m in topology.control_plane), f"versions: etcd {topology.versions.etcd}"
@@ -66,7 +66,7 @@ def _find_blocked_etcd_metrics(topology: Topology) -> ChangeImpact | None:
     firewalls = dict.fromkeys(
         firewall for machine in topology.control_plane for firewall in find_firewalls(topology, machine)
     )
-    blocking = []
+    blocking_rules = []
     for firewall in firewalls:
         metrics_sources = {
             source for rule in firewall.rules if opens_port(rule, "tcp", 2383) for source in rule.sources
@@ -74,16 +74,17 @@ def _find_blocked_etcd_metrics(topology: Topology) -> ChangeImpact | None:
         for rule in firewall.rules:
             blocked_sources = sorted({*rule.sources} - {firewall.name} - metrics_sources)
             if opens_port(rule, "tcp", 2379) and blocked_sources:
-                blocking.append(
+                blocking_rules.append(
                     (
                         firewall.name,
                         f"firewalls {firewall.name}: tcp {format_port_range(rule)} from {join_names(blocked_sources)}",
                     )
                 )
-    if not blocking:
+    if not blocking_rules:
         return None
     return ChangeImpact(
-        tuple(dict.fromkeys(name for name, _ in blocking)), "; ".join(text for _, text in blocking)
+        tuple(dict.fromkeys(name for name, _ in blocking_rules)),
+        "; ".join(text for _, text in blocking_rules),
     )
 
 

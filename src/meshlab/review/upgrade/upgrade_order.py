@@ -35,17 +35,17 @@ def parse_targets(topology: Topology, text: str) -> Mapping[str, Version]:
     """
     targets: dict[str, Version] = {}
     problems = []
-    for part in text.split(","):
-        match = _TARGET_PATTERN.fullmatch(part)
+    for entry in text.split(","):
+        match = _TARGET_PATTERN.fullmatch(entry)
         name, version = (match[1].lower(), parse_version(match[2])) if match else ("", ())
         if not match:
-            error = f"expected SOFTWARE=VERSION, got {part.strip()[:80]!r}", f"for example {TARGETS_EXAMPLE}"
+            error = f"expected SOFTWARE=VERSION, got {entry.strip()[:80]!r}", f"for example {TARGETS_EXAMPLE}"
         elif name not in UPGRADE_POLICIES:
             suggestions = suggest_names(name, UPGRADE_POLICIES)
-            known = f"known: {', '.join(sorted(UPGRADE_POLICIES))}"
+            known_software_hint = f"known: {', '.join(sorted(UPGRADE_POLICIES))}"
             error = (
                 f"unknown software {name!r}",
-                f"did you mean {suggestions[0]!r}?" if suggestions else known,
+                f"did you mean {suggestions[0]!r}?" if suggestions else known_software_hint,
             )
         elif name in targets:
             error = f"{name} is listed twice", ""
@@ -104,13 +104,15 @@ def plan_upgrade_steps(
         ]
         if not candidates:
             return
-        compatible = [step for step in candidates if _are_compatible(versions | {step.software: step.after})]
-        step = (compatible or candidates)[0]
+        compatible_steps = [
+            step for step in candidates if _are_compatible(versions | {step.software: step.after})
+        ]
+        step = (compatible_steps or candidates)[0]
         if step.software == "talos" and not topology.versions.etcd:
-            before = find_bundled_etcd(step.before)
-            after = find_bundled_etcd(step.after)
-            if before and after and before != after:
-                step = replace(step, brings=(UpgradeStep("etcd", before, after),))
+            old_etcd = find_bundled_etcd(step.before)
+            new_etcd = find_bundled_etcd(step.after)
+            if old_etcd and new_etcd and old_etcd != new_etcd:
+                step = replace(step, brings=(UpgradeStep("etcd", old_etcd, new_etcd),))
         yield step, topology
         versions[step.software] = step.after
         topology = apply_upgrade_step(topology, step)

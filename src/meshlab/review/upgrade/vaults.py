@@ -17,11 +17,17 @@ def _match_vault_workloads(
     """Return a check for the Vault workloads for which `get_evidence` returns a non-empty string."""
 
     def check(topology: Topology) -> ChangeImpact | None:
-        affected = [
+        affected_workloads = [
             workload for workload in topology.workloads if workload.role == "vault" and get_evidence(workload)
         ]
-        evidence = "; ".join(f"workloads {workload.name}: {get_evidence(workload)}" for workload in affected)
-        return ChangeImpact(tuple(workload.name for workload in affected), evidence) if affected else None
+        evidence = "; ".join(
+            f"workloads {workload.name}: {get_evidence(workload)}" for workload in affected_workloads
+        )
+        return (
+            ChangeImpact(tuple(workload.name for workload in affected_workloads), evidence)
+            if affected_workloads
+            else None
+        )
 
     return check
 
@@ -38,7 +44,7 @@ CHANGES = (
         "enable an audit device after init will fail.",
         "First declare the audit devices in the server configuration.",
         _match_vault_workloads(
-            lambda pods: f"audit-devices {', '.join(pods.audit_devices)}" if pods.audit_devices else ""
+            lambda vault: f"audit-devices {', '.join(vault.audit_devices)}" if vault.audit_devices else ""
         ),
     ),
     VendorChange(
@@ -50,7 +56,7 @@ CHANGES = (
         _OPENBAO_NOTES_URL.format(5),
         "Key shares alone are no longer enough to rekey, and a token may not be available in an emergency.",
         "Use `sys/rotate/root` with an authorised token, and update the runbook.",
-        _match_vault_workloads(lambda pods: "seal shamir" if pods.seal == "shamir" else ""),
+        _match_vault_workloads(lambda vault: "seal shamir" if vault.seal == "shamir" else ""),
     ),
     VendorChange(
         "openbao-images-for-all-architectures",
@@ -62,7 +68,7 @@ CHANGES = (
         "The pod will be stuck in ImagePullBackOff.",
         "Use the multi-architecture image tag, without the architecture suffix.",
         _match_vault_workloads(
-            lambda pods: f"image {pods.image}" if pods.image.endswith(("-amd64", "-arm64")) else ""
+            lambda vault: f"image {vault.image}" if vault.image.endswith(("-amd64", "-arm64")) else ""
         ),
     ),
     VendorChange(
@@ -74,7 +80,7 @@ CHANGES = (
         _OPENBAO_NOTES_URL.format(7),
         "Without the KMS plugin, OpenBao cannot unseal its data and does not start.",
         'While still on OpenBao 2.6, install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
-        _match_vault_workloads(lambda pods: "seal awskms" if pods.seal == "awskms" else ""),
+        _match_vault_workloads(lambda vault: "seal awskms" if vault.seal == "awskms" else ""),
     ),
     VendorChange(
         "vault-wants-disable-mlock-said",
@@ -86,6 +92,6 @@ CHANGES = (
         "important-changes.mdx",
         "With integrated storage, disable_mlock no longer has a default.",
         "First set disable_mlock in the server configuration; use `true` on machines without swap.",
-        _match_vault_workloads(lambda pods: f"group {pods.group}" if pods.group else ""),
+        _match_vault_workloads(lambda vault: f"group {vault.group}" if vault.group else ""),
     ),
 )

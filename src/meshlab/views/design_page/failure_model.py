@@ -18,8 +18,10 @@ def export_failure_model(topology: Topology) -> dict[str, Any]:
     """
     formulas = structure(topology)
     services = {name: formulas[name] for name in topology.service_names}
-    used = dict.fromkeys(event for formula in services.values() for event in list_events(formula))
-    places = {site.name for site in topology.sites} | {zone.name for zone in topology.zones}
+    referenced_events = dict.fromkeys(
+        event for formula in services.values() for event in list_events(formula)
+    )
+    locations = {site.name for site in topology.sites} | {zone.name for zone in topology.zones}
     machines = {machine.name for machine in topology.machines}
     return {
         "services": {name: _encode_formula(formula) for name, formula in services.items()},
@@ -32,7 +34,9 @@ def export_failure_model(topology: Topology) -> dict[str, Any]:
             for site in topology.sites
         ],
         "machines": [_describe_machine(topology, machine) for machine in topology.machines],
-        "others": [name for name in used if name in topology and name not in places | machines],
+        "others": [
+            name for name in referenced_events if name in topology and name not in locations | machines
+        ],
     }
 
 
@@ -61,9 +65,9 @@ def _encode_formula(formula: Formula) -> Any:
     match formula:
         case Works(name):
             return name
-        case AllOf(parts):
-            return [len(parts), *map(_encode_formula, parts)]
-        case AnyOf(parts):
-            return [1, *map(_encode_formula, parts)]
-        case AtLeast(k, parts):
-            return [k, *map(_encode_formula, parts)]
+        case AllOf(operands):
+            return [len(operands), *map(_encode_formula, operands)]
+        case AnyOf(operands):
+            return [1, *map(_encode_formula, operands)]
+        case AtLeast(threshold, operands):
+            return [threshold, *map(_encode_formula, operands)]

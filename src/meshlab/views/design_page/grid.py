@@ -28,7 +28,7 @@ SECTION_AXES: dict[str, tuple[str, ...]] = {
     "downtime": ("workers",),
     "cost": ("workers",),
 }
-"""The sliders that affect each section. Only their combinations are computed."""
+"""The sliders that affect each section (``room`` is the capacity section). Only their combinations are computed."""
 
 
 def compute_grid(
@@ -48,17 +48,17 @@ def compute_grid(
         Called before each grid point with the completed count, the total and the section name.
     """
     evaluate = WhatIfEvaluator(topology, seed=seed, samples=samples)
-    base = evaluate(Change(), BASELINE["months"] * SECONDS_PER_MONTH)
+    baseline = evaluate(Change(), BASELINE["months"] * SECONDS_PER_MONTH)
     points = list(_iter_grid_points())
     tables: dict[str, dict[str, str]] = {name: {} for name in SECTION_AXES}
-    for done, (name, indices) in enumerate(points):
+    for completed_count, (name, indices) in enumerate(points):
         if progress:
-            progress(done, len(points), "capacity" if name == "room" else name)
+            progress(completed_count, len(points), "capacity" if name == "room" else name)
         values = BASELINE | {axis: AXES[axis][index] for axis, index in indices.items()}
         change = Change(values["growth"], values["load"], values["distance"], int(values["workers"]))
-        answer = evaluate(change, values["months"] * SECONDS_PER_MONTH)
+        result = evaluate(change, values["months"] * SECONDS_PER_MONTH)
         tables[name][",".join(str(indices[axis]) for axis in SECTION_AXES[name])] = render_sections(
-            answer, base
+            result, baseline
         )[name]
     if progress:
         progress(len(points), len(points), "")

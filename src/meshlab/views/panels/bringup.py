@@ -1,4 +1,4 @@
-"""The panel that previews a plan, takes its approval and steps through it.
+"""The notebook panel that previews a provisioning plan, takes its approval and runs it step by step.
 
 The panel keeps no state of its own. It reads the run's journal, so a new panel attaches after a kernel restart.
 """
@@ -122,12 +122,12 @@ class BringUpPanel(Panel):
         """Return the latest completed run of a plan with the same name since the cluster was last destroyed."""
         prefix = f"{self.plan.purpose}-{self.plan.life}-"
         with self._workspace.open_journal() as journal:
-            done = [
+            completed_runs = [
                 record.run
                 for record in journal.runs()
                 if record.outcome is Outcome.DONE and record.run.startswith(prefix)
             ]
-        for run in reversed(done):
+        for run in reversed(completed_runs):
             path = self._workspace.run(run).plan
             if path.exists() and Plan.load(path).name == self.plan.name:
                 return run
@@ -145,9 +145,9 @@ class BringUpPanel(Panel):
         if self.plan.changes:
             with self._workspace.open_journal() as journal:
                 approval = approve(self.plan, typed, journal)
-            checked = preflight(self.plan, self.topology, self.target, self._skip_checks)
-            checked.require(approval.wipes)
-            self._warnings = checked.warnings
+            preflight_result = preflight(self.plan, self.topology, self.target, self._skip_checks)
+            preflight_result.require(approval.wipes)
+            self._warnings = preflight_result.warnings
         self.run = start_or_attach(
             self.plan, self.topology, self.target, approval, runner=self._runner, **stops
         )
@@ -290,12 +290,12 @@ class BringUpPanel(Panel):
 
     def advice(self) -> str:
         """Return what to do when the kernel does not answer."""
-        safe = f"Reattaching applies nothing twice. {RECONNECT_ADVICE}"
+        reattach_note = f"Reattaching applies nothing twice. {RECONNECT_ADVICE}"
         if self._run_status and self._run_status.open and self._run_status.in_process:
-            return f"The run uses this kernel's clients and stops with it. {safe}"
+            return f"The run uses this kernel's clients and stops with it. {reattach_note}"
         if not (command := self.hold_command()):
             return RECONNECT_ADVICE
-        return f"The run continues without the Jupyter kernel. {safe}\nTo pause it from a terminal: {command}"
+        return f"The run continues without the Jupyter kernel. {reattach_note}\nTo pause it from a terminal: {command}"
 
     def regions(self) -> dict[str, str]:
         return {"meshlab-preview-box": "Step preview", "meshlab-log-box": "Run log, newest first"}
@@ -303,9 +303,9 @@ class BringUpPanel(Panel):
     @synchronized
     def _read_journal(self) -> None:
         """Load the run's state and its new journal records."""
-        existing = {path for path in (self.target.directory, self._workspace.journal) if path.exists()}
-        self._known_paths |= existing
-        if existing != self._known_paths:
+        existing_paths = {path for path in (self.target.directory, self._workspace.journal) if path.exists()}
+        self._known_paths |= existing_paths
+        if existing_paths != self._known_paths:
             raise MeshlabError("the cluster's journal no longer exists: create a new plan")
         self._attach()
         if self.run is None:
@@ -503,9 +503,9 @@ class BringUpPanel(Panel):
 
     @synchronized
     def _show_status(self) -> None:
-        bad = self._message.startswith("✖") or self._state in FAILURES
+        is_error = self._message.startswith("✖") or self._state in FAILURES
         caution = self._run_status is not None and self._run_status.pause_reason == "irreversible"
-        if bad:
+        if is_error:
             role, style = "alert", " bad"
         elif caution:
             role, style = "alert", " caution"
@@ -520,7 +520,7 @@ class BringUpPanel(Panel):
                 f"<details><summary>Preflight warnings ({len(self._warnings)})</summary>{warnings}</details>"
             )
         set_if_changed(self._status, f'<div role="{role}" class="meshlab-status{style}">{text}</div>')
-        if bad:
+        if is_error:
             self._bar.bar_style = "danger"
         else:
             self._bar.bar_style = "success" if self._state == "done" else "info"
@@ -576,8 +576,8 @@ class BringUpPanel(Panel):
         The panel calls this when its own run fails, because someone else may hold the cluster's lease.
         """
         try:
-            busy = remote_runs.describe_remote_run(self.topology, self.target)
-            for line in remote_runs.follow_remote_run(self.topology, self.target) if busy else ():
+            remote_run = remote_runs.describe_remote_run(self.topology, self.target)
+            for line in remote_runs.follow_remote_run(self.topology, self.target) if remote_run else ():
                 self._message = f"◐ {line}"
                 self._show_status()
         except MeshlabError as error:

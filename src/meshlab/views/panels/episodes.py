@@ -1,4 +1,6 @@
-"""A picker for the episodes of imported logs."""
+"""A notebook panel for choosing one episode (a separate period of symptoms) in imported logs and reading its
+diagnosis.
+"""
 
 from __future__ import annotations
 

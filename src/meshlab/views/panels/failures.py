@@ -108,13 +108,13 @@ class FailurePanel(Panel):
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
             return str(self._pods.get(name, ""))
-        up = self.voters_up(group)
-        spare = len(up) - group.quorum
-        if spare < 0:
-            return f"{len(up)} of {len(group.voters)} voters, {group.quorum} needed"
-        if spare == 0:
-            return f"{len(up)} of {len(group.voters)} voters: one more failure loses quorum"
-        return f"{len(up)} of {len(group.voters)} voters, can lose {spare} more"
+        live_voters = self.voters_up(group)
+        margin = len(live_voters) - group.quorum
+        if margin < 0:
+            return f"{len(live_voters)} of {len(group.voters)} voters, {group.quorum} needed"
+        if margin == 0:
+            return f"{len(live_voters)} of {len(group.voters)} voters: one more failure loses quorum"
+        return f"{len(live_voters)} of {len(group.voters)} voters, can lose {margin} more"
 
     def voters_up(self, group: RaftGroup) -> tuple[str, ...]:
         """Return the running voters of a Raft group."""
@@ -212,15 +212,15 @@ class FailurePanel(Panel):
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        box = widgets.Layout
+        make_layout = widgets.Layout
         self._boxes: dict[str, Any] = {}
         columns = [self._build_column(widgets, heading, names) for heading, names in self.toggles().items()]
         reset_button = widgets.Button(
-            description="Clear all failures", tooltip="uncheck every box", layout=box(width="auto")
+            description="Clear all failures", tooltip="uncheck every box", layout=make_layout(width="auto")
         )
         reset_button.on_click(lambda _: self.reset())
         self._verdicts, self._image = widgets.HTML(), widgets.HTML().add_class("meshlab-diagram")
-        toggles = widgets.HBox(columns, layout=box(flex_flow="row wrap"))
+        toggles = widgets.HBox(columns, layout=make_layout(flex_flow="row wrap"))
         # The controls sit next to the diagram on wide pages and above it on narrow ones.
         controls = widgets.VBox([toggles, reset_button, self._verdicts]).add_class("meshlab-controls")
         return [widgets.Box([controls, self._image]).add_class("meshlab-split")]

@@ -29,14 +29,19 @@ BASELINE_S, RECORDING_S = 10.0, 75.0
 class BreakPanel(Panel):
     """Inject a fault into the emulated cluster and record the incident.
 
-    Each recording gets its own directory and is never deleted. The panel shows the latest one.
+    Each recording gets its own directory and is never deleted. The panel shows the latest one. ``blows`` holds
+    the selectable faults, and ``fault`` the selected one.
 
     Parameters
     ----------
     victim
         The machine to power off or restart. Real targets are refused.
     folder
-        Where the first incident is written; the next one goes beside it (``incident-2``).
+        The directory for the first incident; the next one goes beside it (``incident-2``).
+    seconds
+        The total length of a recording.
+    calm
+        Seconds of healthy baseline to record before the fault is injected.
     """
 
     name = "meshlab-break-panel"
@@ -227,9 +232,9 @@ class BreakPanel(Panel):
             unresponsive = f"; unresponsive: {self._unresponsive}" if self._unresponsive else ""
             return f"▶ recording, {self._elapsed_s:.0f} of {self.seconds:.0f} s: {phase}{unresponsive}"
         if self.recorded:
-            when = time.strftime("%H:%M", time.localtime((self.folder / HEADER_FILE).stat().st_mtime))
+            recorded_at = time.strftime("%H:%M", time.localtime((self.folder / HEADER_FILE).stat().st_mtime))
             return (
-                f"● incident recorded in {self.folder.name} ({when}): run the cells below, or press the button "
+                f"● incident recorded in {self.folder.name} ({recorded_at}): run the cells below, or press the button "
                 f"to record another in {self._get_next_folder().name}"
             )
         return f"○ no incident recorded yet; recording takes {self.seconds:.0f} s"
@@ -243,8 +248,8 @@ class BreakPanel(Panel):
         observed = Timeline.from_dict(json.loads((self.folder / TIMELINE_FILE).read_text(encoding="utf-8")))
         title = "Component states observed by external probes"
         figure = plot_timeline(observed, topology=self.topology, title=title, zoom=True)
-        lanes = render_image(render_png(figure, dpi=100), "Timeline of observed states", width=1100)
-        return f"<p>● {escape(self.fault.title)}: incident recorded</p>{lanes}"
+        timeline_image = render_image(render_png(figure, dpi=100), "Timeline of observed states", width=1100)
+        return f"<p>● {escape(self.fault.title)}: incident recorded</p>{timeline_image}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -262,17 +267,17 @@ class BreakPanel(Panel):
         self._button = widgets.Button(
             description=self._get_button_label(), icon="bolt", button_style="danger", layout=auto_width
         )
-        heal = widgets.Button(
+        heal_button = widgets.Button(
             description="Heal", icon="medkit", tooltip="remove all injected faults", layout=auto_width
         )
         self._button.on_click(lambda _: self._run_action(self.start))
-        heal.on_click(lambda _: self._run_action(self.heal))
+        heal_button.on_click(lambda _: self._run_action(self.heal))
         self._bar = widgets.FloatProgress(
             max=self.seconds, description="watched", layout=widgets.Layout(width="98%")
         )
         self._status = widgets.HTML()
         buttons = widgets.HBox(
-            [self._choice, self._button, heal], layout=widgets.Layout(flex_flow="row wrap")
+            [self._choice, self._button, heal_button], layout=widgets.Layout(flex_flow="row wrap")
         )
         return [buttons, self._bar, self._status]
 

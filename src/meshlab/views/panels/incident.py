@@ -86,8 +86,10 @@ class IncidentPanel(Panel):
             for event in self.observed.events
             if abs(event.time - now) <= 1.0
         ]
-        more = f"; {len(events) - 2} more" if len(events) > 2 else ""
-        caption = f"At {humanize_duration(now)}" + (f": {'; '.join(events[:2])}{more}" if events else "")
+        omitted_note = f"; {len(events) - 2} more" if len(events) > 2 else ""
+        caption = f"At {humanize_duration(now)}" + (
+            f": {'; '.join(events[:2])}{omitted_note}" if events else ""
+        )
         return html_table("meshlab-moment", caption, ["component", "observed", "predicted", "cause"], rows)
 
     def _find_cause(self, name: str, time: float) -> str:
@@ -123,16 +125,16 @@ class IncidentPanel(Panel):
             for interval in timeline.intervals
             if interval.state is not State.UP
         }
-        shown = [name for name in all_names if name in unhealthy] or all_names
+        shown_names = [name for name in all_names if name in unhealthy] or all_names
         title = " and ".join(timeline.origin for timeline in timelines)
         omitted_note = (
-            f"; {len(all_names) - len(shown)} without a known failure not shown"
-            if len(shown) < len(all_names)
+            f"; {len(all_names) - len(shown_names)} without a known failure not shown"
+            if len(shown_names) < len(all_names)
             else ""
         )
         return plot_timeline(
             *timelines,
-            components=shown,
+            components=shown_names,
             topology=self.topology,
             title=f"{title.capitalize()} states{omitted_note}",
             zoom=True,
@@ -188,13 +190,13 @@ class IncidentPanel(Panel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        lanes = render_image(render_png(self.lanes(), dpi=100), TIMELINE_ALT_TEXT, width=1100)
-        return f"{lanes}<p>{self.describe(self.find_worst_time())}</p>{self.table(self.find_worst_time())}"
+        timeline_image = render_image(render_png(self.lanes(), dpi=100), TIMELINE_ALT_TEXT, width=1100)
+        return f"{timeline_image}<p>{self.describe(self.find_worst_time())}</p>{self.table(self.find_worst_time())}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        box = widgets.Layout
+        make_layout = widgets.Layout
         self._slider = widgets.FloatSlider(
             value=self.time,
             min=0.0,
@@ -203,26 +205,26 @@ class IncidentPanel(Panel):
             description="time (s)",
             continuous_update=True,
             readout_format=".1f",
-            layout=box(width="98%"),
+            layout=make_layout(width="98%"),
         )
         self._jump = widgets.Dropdown(
             options=[("jump to …", None), *self.list_state_changes()],
             description="event",
-            layout=box(width="98%"),
+            layout=make_layout(width="98%"),
         )
         self._syncing_controls = False
         self._slider.observe(lambda change: self._on_time_change(change["new"]), names="value")
         self._jump.observe(lambda change: self._on_time_change(change["new"]), names="value")
-        self._table = widgets.HTML(layout=box(flex="1 1 420px"))
-        self._image = widgets.HTML(layout=box(flex="0 1 auto"))
+        self._table = widgets.HTML(layout=make_layout(flex="1 1 420px"))
+        self._image = widgets.HTML(layout=make_layout(flex="0 1 auto"))
         self._timeline_image = TimelineImage(self.lanes(), TIMELINE_ALT_TEXT)
         picture = widgets.HTML(self._timeline_image.picture)
         self._cursor = widgets.HTML()
         self._cursor.add_class("meshlab-now-layer")
-        lanes = widgets.Box([picture, self._cursor])
-        lanes.add_class("meshlab-lanes")
-        shown = widgets.HBox([self._table, self._image], layout=box(flex_flow="row wrap"))
-        return [self._slider, self._jump, lanes, shown]
+        timeline_box = widgets.Box([picture, self._cursor])
+        timeline_box.add_class("meshlab-lanes")
+        state_box = widgets.HBox([self._table, self._image], layout=make_layout(flex_flow="row wrap"))
+        return [self._slider, self._jump, timeline_box, state_box]
 
     @synchronized
     def _on_time_change(self, time: float | None) -> None:

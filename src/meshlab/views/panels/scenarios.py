@@ -120,9 +120,11 @@ class ScenarioPanel(Panel):
         self._worker.submit(self.request)
 
     def _simulate(self, request: ScenarioRequest) -> ScenarioPanelResult:
-        chosen = self.scenarios[request.scenario]
+        scenario_or_path = self.scenarios[request.scenario]
         scenario = self._prepare(
-            chosen if isinstance(chosen, Scenario) else load_scenario(chosen, self.topology)
+            scenario_or_path
+            if isinstance(scenario_or_path, Scenario)
+            else load_scenario(scenario_or_path, self.topology)
         )
         prediction = simulate(
             self.topology,
@@ -131,8 +133,8 @@ class ScenarioPanel(Panel):
             seed=self.seed,
             parameters=self._parameters,
         )
-        answer = ScenarioPanelResult(request, prediction)
-        return answer if self._container is None else self._add_timeline(answer)
+        result = ScenarioPanelResult(request, prediction)
+        return result if self._container is None else self._add_timeline(result)
 
     def _add_timeline(self, answer: ScenarioPanelResult) -> ScenarioPanelResult:
         alt_text = f"Component states in a typical run of {answer.request.scenario}"
@@ -191,9 +193,12 @@ class ScenarioPanel(Panel):
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        box = widgets.Layout
+        make_layout = widgets.Layout
         scenario_picker = widgets.Dropdown(
-            options=list(self.scenarios), value=self.chosen, description="scenario", layout=box(width="340px")
+            options=list(self.scenarios),
+            value=self.chosen,
+            description="scenario",
+            layout=make_layout(width="340px"),
         )
         replicate_picker = widgets.Dropdown(
             options=sorted({*REPLICATE_CHOICES, self.replicates}),
@@ -204,7 +209,7 @@ class ScenarioPanel(Panel):
         replicate_picker.observe(lambda change: self._update_request(replicates=change["new"]), names="value")
         self._status, self._table, self._lanes = widgets.HTML(), widgets.HTML(), widgets.HTML()
         controls = widgets.HBox(
-            [scenario_picker, replicate_picker, self._status], layout=box(flex_flow="row wrap")
+            [scenario_picker, replicate_picker, self._status], layout=make_layout(flex_flow="row wrap")
         )
         return [controls, self._table, self._lanes]
 

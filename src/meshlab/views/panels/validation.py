@@ -1,4 +1,7 @@
-"""A panel that compares a validation experiment's measurements with its simulation."""
+"""A notebook panel that compares a validation experiment's measurements with its simulation.
+
+Validation checks the simulator against real software. A cell is one experiment: a system in one particular setting.
+"""
 
 from __future__ import annotations
 
@@ -93,8 +96,8 @@ class ValidationPanel(Panel):
 
     @synchronized
     def _update_request(self, cell: str, quantity: str) -> None:
-        known = _list_comparable_metrics(self.documents[cell])
-        self.request = ComparisonRequest(cell, quantity if quantity in known else known[0])
+        metrics = _list_comparable_metrics(self.documents[cell])
+        self.request = ComparisonRequest(cell, quantity if quantity in metrics else metrics[0])
         if self._container is not None:
             self._sync_controls()
             self._show_status("▶", "simulating …")
@@ -117,8 +120,8 @@ class ValidationPanel(Panel):
             f"{SYSTEM_LABELS[setting['system']]}: {TITLES[quantity]}, measured and simulated\n"
             f"{describe_experiment(setting)}"
         )
-        real = document["real"][quantity]
-        return plot_curves(real, curves.samples[quantity], title, TITLES[quantity], ax)
+        measured_samples = document["real"][quantity]
+        return plot_curves(measured_samples, curves.samples[quantity], title, TITLES[quantity], ax)
 
     def _simulate(self, request: ComparisonRequest) -> ComparisonCurves:
         from meshlab.validation.runner import simulate_samples
@@ -145,10 +148,10 @@ class ValidationPanel(Panel):
     def table(self) -> str:
         """Return the experiment's stored quantiles as an HTML table."""
         rows = []
-        compared = [self.document["comparison"][key] for key in _list_comparable_metrics(self.document)]
+        comparisons = [self.document["comparison"][key] for key in _list_comparable_metrics(self.document)]
         times = [
             quantile["value"]
-            for comparison in compared
+            for comparison in comparisons
             for side in ("real", "simulated")
             for quantile in comparison[side]
         ]
@@ -170,18 +173,18 @@ class ValidationPanel(Panel):
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        wide = widgets.Layout(width="560px", max_width="98%")
+        wide_layout = widgets.Layout(width="560px", max_width="98%")
         self._experiment_picker = widgets.Dropdown(
             options=self._list_experiment_options(),
             value=self.request.cell,
             description="experiment",
-            layout=wide,
+            layout=wide_layout,
         )
         self._metric_picker = widgets.Dropdown(
             options=self._list_metric_options(),
             value=self.request.quantity,
             description="metric",
-            layout=wide,
+            layout=wide_layout,
         )
         self._experiment_picker.observe(lambda change: self._on_select(cell=change["new"]), names="value")
         self._metric_picker.observe(lambda change: self._on_select(quantity=change["new"]), names="value")
@@ -193,10 +196,10 @@ class ValidationPanel(Panel):
         ]
 
     def _list_experiment_options(self) -> list[tuple[str, str]]:
-        named = [(document["setting"], name) for name, document in self.documents.items()]
+        named_settings = [(document["setting"], name) for name, document in self.documents.items()]
         return [
             (f"{SYSTEM_LABELS[setting['system']]}: {describe_experiment(setting)}", name)
-            for setting, name in named
+            for setting, name in named_settings
         ]
 
     def _list_metric_options(self) -> list[tuple[str, str]]:

@@ -39,6 +39,9 @@ EXPORT_PROGRESS_LABEL = f"computing {DEFAULT_SAMPLE_COUNT:,} Monte Carlo samples
 class WhatIfPanel(Panel):
     """Sliders that show how changes affect availability, latency, capacity and cost.
 
+    ``answer`` is the result for the current sliders, and ``base`` the result for the unchanged design.
+    ``quick`` is the `WhatIfEvaluator` that computes both.
+
     Parameters
     ----------
     topology
@@ -189,10 +192,10 @@ class WhatIfPanel(Panel):
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        box = widgets.Layout
+        make_layout = widgets.Layout
         style = {"description_width": "190px"}
-        wide = box(width="460px")
-        common: dict[str, Any] = {"style": style, "layout": wide, "continuous_update": True}
+        wide_layout = make_layout(width="460px")
+        slider_options: dict[str, Any] = {"style": style, "layout": wide_layout, "continuous_update": True}
         self._baseline_delay_ms = round(1000 * get_max_inter_site_latency(self.topology), 3)
         growth = widgets.FloatSlider(
             value=1.0,
@@ -201,10 +204,10 @@ class WhatIfPanel(Panel):
             step=0.1,
             description="data growth multiplier",
             readout_format=".1f",
-            **common,
+            **slider_options,
         )
         months = widgets.IntSlider(
-            value=24, min=3, max=120, step=3, description="planning horizon (months)", **common
+            value=24, min=3, max=120, step=3, description="planning horizon (months)", **slider_options
         )
         load = widgets.FloatSlider(
             value=0.0,
@@ -213,7 +216,7 @@ class WhatIfPanel(Panel):
             step=20.0,
             description="load (requests/s)",
             readout_format=".0f",
-            **common,
+            **slider_options,
         )
         delay = widgets.FloatSlider(
             value=self._baseline_delay_ms,
@@ -223,10 +226,10 @@ class WhatIfPanel(Panel):
             description="inter-site delay (ms, one way)",
             readout_format=".1f",
             disabled=not self._baseline_delay_ms,
-            **common,
+            **slider_options,
         )
         workers = widgets.IntSlider(
-            value=0, min=0, max=MAX_EXTRA_WORKERS, description="extra workers", **common
+            value=0, min=0, max=MAX_EXTRA_WORKERS, description="extra workers", **slider_options
         )
         growth.observe(lambda change: self._on_slider_change(growth=change["new"]), names="value")
         months.observe(lambda change: self._on_slider_change(months=change["new"]), names="value")
@@ -238,19 +241,19 @@ class WhatIfPanel(Panel):
         workers.observe(lambda change: self._on_slider_change(workers=change["new"]), names="value")
         self._sliders = (growth, months, load, delay, workers)
         reset_button = widgets.Button(
-            description="Reset", tooltip="reset all sliders", layout=box(width="auto")
+            description="Reset", tooltip="reset all sliders", layout=make_layout(width="auto")
         )
         reset_button.on_click(lambda _: self.reset())
         self._export_button = widgets.Button(
             description="Export the plan",
             tooltip="write capacity-plan.html and capacity-plan.md",
-            layout=box(width="auto"),
+            layout=make_layout(width="auto"),
         )
         self._export_button.on_click(lambda _: self._start_export())
         self._status = widgets.HTML()
         self._results = widgets.HTML()
         buttons = widgets.HBox(
-            [reset_button, self._export_button, self._status], layout=box(flex_flow="row wrap")
+            [reset_button, self._export_button, self._status], layout=make_layout(flex_flow="row wrap")
         )
         return [widgets.VBox([*self._sliders, buttons]), self._results]
 
@@ -274,12 +277,12 @@ class WhatIfPanel(Panel):
         changes = self.describe_changes()
         self._show_status(render_progress_bar(EXPORT_PROGRESS_LABEL, 0, 0))
         try:
-            written = self.export(progress=self._show_progress)
+            written_plans = self.export(progress=self._show_progress)
         except (MeshlabError, OSError) as error:
             self._show_status(escape(f"✖ export failed: {error}"), bad=True)
         else:
-            names = " and ".join(render_link(plan.files[0]) for plan in written)
-            numbers = f"{written[0].numbers} numbers with their sources ({changes})"
+            names = " and ".join(render_link(plan.files[0]) for plan in written_plans)
+            numbers = f"{written_plans[0].numbers} numbers with their sources ({changes})"
             self._show_status(f"● exported {names}, {escape(numbers)}")
         finally:
             self._export_button.disabled = False
@@ -300,13 +303,13 @@ class WhatIfPanel(Panel):
 
 def format_change(change: Change) -> str:
     """List the settings that differ from the current design."""
-    parts = []
+    descriptions = []
     if change.growth != 1:
-        parts.append(f"growth x {change.growth:g}")
+        descriptions.append(f"growth x {change.growth:g}")
     if change.load:
-        parts.append(f"{change.load:g} requests/s")
+        descriptions.append(f"{change.load:g} requests/s")
     if change.distance != 1:
-        parts.append(f"inter-site latency x {change.distance:.3g}")
+        descriptions.append(f"inter-site latency x {change.distance:.3g}")
     if change.workers:
-        parts.append(f"{change.workers} more worker{'s' if change.workers > 1 else ''}")
-    return ", ".join(parts) or "current design"
+        descriptions.append(f"{change.workers} more worker{'s' if change.workers > 1 else ''}")
+    return ", ".join(descriptions) or "current design"

@@ -49,11 +49,13 @@ def plot_findings(
     highlight
         The numbers of findings that are always drawn, in bold.
     """
-    dated = [number for number, finding in findings.items() if finding["began"]]
-    chosen = sorted(dated, key=lambda n: (n not in highlight, not findings[n]["state"]))
-    shown = {n: findings[n] for n in sorted(chosen[:MAX_FINDINGS], key=lambda n: findings[n]["began"])}
+    dated_numbers = [number for number, finding in findings.items() if finding["began"]]
+    ranked_numbers = sorted(dated_numbers, key=lambda n: (n not in highlight, not findings[n]["state"]))
+    shown_findings = {
+        n: findings[n] for n in sorted(ranked_numbers[:MAX_FINDINGS], key=lambda n: findings[n]["began"])
+    }
     components = activity.get("parts", [])
-    labels = [f"{number}. {brief(finding['text'])}" for number, finding in shown.items()]
+    labels = [f"{number}. {brief(finding['text'])}" for number, finding in shown_findings.items()]
     labels += [f"{name} logs" for name in components[:MAX_COMPONENTS]]
     figure, axes = get_or_create_axes(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
     axes.set_title("What do the logs show, and when?", loc="left", fontweight="bold", color=INK, pad=38)
@@ -61,29 +63,34 @@ def plot_findings(
         axes.text(0.5, 0.5, "No log record has a usable timestamp.", ha="center", transform=axes.transAxes)
         axes.set_axis_off()
         return figure
-    moments = [
-        seconds(finding[end]) for finding in shown.values() for end in ("began", "ended") if finding[end]
+    finding_times = [
+        seconds(finding[end])
+        for finding in shown_findings.values()
+        for end in ("began", "ended")
+        if finding[end]
     ]
-    first = max(activity["from"], within[0])
-    last = min(activity["to"], within[1])
+    range_start = max(activity["from"], within[0])
+    range_end = min(activity["to"], within[1])
     bins = activity["grains"]
     times = [activity["from"] + (index + 0.5) * bins["width"] for index in bins["at"]]
     # Between the first finding and the last, only periods without any log record are compressed.
-    start = min(moments, default=first)
-    end = max(moments, default=last)
-    scale = Axis([*moments, *(time for time in times if start <= time <= end)], (first, last))
-    for row, finding in enumerate(shown.values()):
-        _draw_finding(axes, row, finding, scale, last)
-    _draw_activity(axes, len(shown), bins, [scale(time) for time in times])
+    start = min(finding_times, default=range_start)
+    end = max(finding_times, default=range_end)
+    time_axis = Axis(
+        [*finding_times, *(time for time in times if start <= time <= end)], (range_start, range_end)
+    )
+    for row, finding in enumerate(shown_findings.values()):
+        _draw_finding(axes, row, finding, time_axis, range_end)
+    _draw_activity(axes, len(shown_findings), bins, [time_axis(time) for time in times])
     axes.set_yticks(range(len(labels)), [_shorten(label) for label in labels], fontsize=8.5, parse_math=False)
-    for label, number in zip(axes.get_yticklabels(), shown, strict=False):
+    for label, number in zip(axes.get_yticklabels(), shown_findings, strict=False):
         label.set_fontweight("bold" if number in highlight else "normal")
     axes.set(xlim=(0, 1), ylim=(len(labels) - 0.4, -0.6))
     axes.tick_params(axis="y", length=0)
     axes.spines[["top", "right", "left"]].set_visible(False)
-    caption = _draw_time_axis(axes, scale)
-    if len(shown) < len(findings):
-        caption += f"; {len(shown)} of {len(findings)} findings shown"
+    caption = _draw_time_axis(axes, time_axis)
+    if len(shown_findings) < len(findings):
+        caption += f"; {len(shown_findings)} of {len(findings)} findings shown"
     if len(components) > MAX_COMPONENTS:
         caption += f"; {MAX_COMPONENTS} of {len(components)} components shown"
     axes.set_xlabel(caption, fontsize=9, color=MUTED)
@@ -127,13 +134,13 @@ def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], position
     import numpy as np
 
     x = np.array(positions)
-    part = np.array(bins["part"])
-    rank = np.array(bins["rank"])
-    for severity, (label, colour, half) in enumerate(_LEVELS):
-        chosen = (rank == severity) & (part < MAX_COMPONENTS) & (x > 0) & (x < 1)
-        if chosen.any():
-            y = first_row + part[chosen]
-            axes.vlines(x[chosen], y - half, y + half, color=colour, lw=1.2, label=label)
+    component_indices = np.array(bins["part"])
+    severities = np.array(bins["rank"])
+    for severity, (label, colour, half_height) in enumerate(_LEVELS):
+        is_visible = (severities == severity) & (component_indices < MAX_COMPONENTS) & (x > 0) & (x < 1)
+        if is_visible.any():
+            y = first_row + component_indices[is_visible]
+            axes.vlines(x[is_visible], y - half_height, y + half_height, color=colour, lw=1.2, label=label)
     if first_row:
         axes.axhline(first_row - 0.5, color=MUTED, lw=0.6)
 

@@ -1,4 +1,8 @@
-"""A responsive SVG swimlane chart of findings. Positions are percentages, so text keeps its size."""
+"""Draw the findings of an incident as a responsive SVG swimlane chart.
+
+Each lane is a horizontal band with one marker per finding. Long periods without events are compressed into
+narrow gaps. Positions are percentages, so text keeps its size when the page is resized.
+"""
 
 from __future__ import annotations
 
@@ -46,61 +50,61 @@ def render_swimlanes(lanes: Sequence[Lane]) -> str:
         (time for lane in lanes for mark in lane.marks for time in (mark.start, mark.end)),
         (time for lane in lanes if lane.heard for time in lane.heard),
     )
-    parts = []
+    elements = []
     top = HEADER_PX
     for lane in lanes:
         markup, height = _render_lane(lane, axis, top)
-        parts += markup
+        elements += markup
         top += height
     return (
         f'<svg class="lanes" width="100%" height="{top}" role="group" aria-label="Timeline of findings">'
-        f"{''.join([*_render_axis(axis, top), *parts])}</svg>"
+        f"{''.join([*_render_axis(axis, top), *elements])}</svg>"
     )
 
 
 def _render_lane(lane: Lane, axis: Axis, top: int) -> tuple[list[str], int]:
     """Return a lane's SVG elements and height. Overlapping markers go on separate rows."""
-    rows: list[float] = []
-    first = top + LABEL_PX
-    parts = [f'<text class="name" x="0" y="{top + LABEL_PX - 5}">{_escape_text(lane.name)}</text>']
+    row_ends: list[float] = []
+    first_row_top = top + LABEL_PX
+    elements = [f'<text class="name" x="0" y="{top + LABEL_PX - 5}">{_escape_text(lane.name)}</text>']
     marks = []
     for mark in sorted(lane.marks, key=lambda mark: mark.start):
         start = axis(mark.start)
         end = axis(mark.end)
-        row = next((n for n, row_end in enumerate(rows) if row_end <= start), len(rows))
+        row = next((n for n, row_end in enumerate(row_ends) if row_end <= start), len(row_ends))
         if row == MAX_ROWS:
-            marks.append(_render_overflow_tick(mark, start, first + (MAX_ROWS - 1) * ROW_PX))
+            marks.append(_render_overflow_tick(mark, start, first_row_top + (MAX_ROWS - 1) * ROW_PX))
             continue
-        rows[row : row + 1] = [max(end, start + MIN_BAR_FRACTION) + 0.005]
-        marks.append(_render_marker(mark, start, end, first + row * ROW_PX))
-    height = LABEL_PX + max(len(rows), 1) * ROW_PX + PADDING_PX
-    middle = first + ROW_PX // 2
+        row_ends[row : row + 1] = [max(end, start + MIN_BAR_FRACTION) + 0.005]
+        marks.append(_render_marker(mark, start, end, first_row_top + row * ROW_PX))
+    height = LABEL_PX + max(len(row_ends), 1) * ROW_PX + PADDING_PX
+    middle = first_row_top + ROW_PX // 2
     if lane.heard:
-        a, b = (_format_percent(axis(time)) for time in lane.heard)
-        parts.append(f'<line class="heard" x1="{a}" x2="{b}" y1="{middle}" y2="{middle}"/>')
+        x1, x2 = (_format_percent(axis(time)) for time in lane.heard)
+        elements.append(f'<line class="heard" x1="{x1}" x2="{x2}" y1="{middle}" y2="{middle}"/>')
     elif not marks:
-        parts.append(f'<text class="none" x="0" y="{middle + 4}">no log data</text>')
-    parts.append(f'<line class="edge" x1="0" x2="100%" y1="{top + height - 3}" y2="{top + height - 3}"/>')
-    return [*parts, *marks], height
+        elements.append(f'<text class="none" x="0" y="{middle + 4}">no log data</text>')
+    elements.append(f'<line class="edge" x1="0" x2="100%" y1="{top + height - 3}" y2="{top + height - 3}"/>')
+    return [*elements, *marks], height
 
 
 def _render_marker(mark: Mark, start: float, end: float, top: int) -> str:
     """Return a labelled bar, or a dot if the bar would be too short for its number."""
     style = STATE_STYLES[mark.state] if mark.state else None
-    fill, ink = (style.colour, style.text) if style else ("var(--paper)", "var(--ink)")
+    fill, text_colour = (style.colour, style.text) if style else ("var(--paper)", "var(--ink)")
     middle = top + ROW_PX // 2
     if end - start < MIN_BAR_FRACTION:
         return _link_to_finding(
             mark,
             f'<circle cx="{_format_percent(start)}" cy="{middle}" r="9" fill="{fill}"/>'
-            f'<text x="{_format_percent(start)}" y="{middle + 4}" text-anchor="middle" fill="{ink}">'
+            f'<text x="{_format_percent(start)}" y="{middle + 4}" text-anchor="middle" fill="{text_colour}">'
             f"{mark.number}</text>",
         )
     label = " ".join(filter(None, [str(mark.number), str(mark.state or ""), "→" * mark.open]))
     box = f'x="{_format_percent(start)}" y="{top + 2}" width="{_format_percent(end - start)}" height="{ROW_PX - 4}"'
     return _link_to_finding(
         mark,
-        f'<rect {box} rx="3" fill="{fill}"/><svg {box}><text x="7" y="13" fill="{ink}">{label}</text></svg>',
+        f'<rect {box} rx="3" fill="{fill}"/><svg {box}><text x="7" y="13" fill="{text_colour}">{label}</text></svg>',
     )
 
 
@@ -117,20 +121,22 @@ def _link_to_finding(mark: Mark, markup: str) -> str:
 
 def _render_axis(axis: Axis, height: int) -> Iterator[str]:
     """Yield time labels, grid lines and the compressed gaps with their durations."""
-    days = {_to_datetime(time).date() for stretch in axis.stretches for time in stretch}
-    shown = sum(end - start for start, end in axis.stretches)
+    days = {_to_datetime(time).date() for period in axis.stretches for time in period}
+    visible_s = sum(end - start for start, end in axis.stretches)
     next_free_x = 0.0
     step = next(
-        (step for step in TICK_INTERVALS_S if step >= 10 * CHAR_FRACTION * shown), TICK_INTERVALS_S[-1]
+        (step for step in TICK_INTERVALS_S if step >= 10 * CHAR_FRACTION * visible_s), TICK_INTERVALS_S[-1]
     )
     for number, (start, end) in enumerate(axis.stretches):
-        first = -(-start // step) * step
-        times = [first + n * step for n in range(int((end - first) // step) + 1)] or [(start + end) / 2]
+        first_tick = -(-start // step) * step
+        times = [first_tick + n * step for n in range(int((end - first_tick) // step) + 1)] or [
+            (start + end) / 2
+        ]
         for time in times:
             x = axis(time)
-            at = _to_datetime(time)
-            label = f"{at:%H:%M:%S}" if step < 60 or time % 60 else f"{at:%H:%M}"
-            label = f"{at:%m-%d} {label}" if len(days) > 1 else label
+            moment = _to_datetime(time)
+            label = f"{moment:%H:%M:%S}" if step < 60 or time % 60 else f"{moment:%H:%M}"
+            label = f"{moment:%m-%d} {label}" if len(days) > 1 else label
             label_width = CHAR_FRACTION * (len(label) + 2)
             if x < label_width / 2:
                 anchor = "start"

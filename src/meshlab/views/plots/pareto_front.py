@@ -31,7 +31,7 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
     from matplotlib.figure import Figure
 
     ax = ax or Figure(figsize=(9.0, 5.0), layout="constrained").add_subplot()
-    labelled: set[str] = set()
+    labelled_categories: set[str] = set()
     for candidate in exploration.designs:
         if candidate.rejected:
             category = "rejected"
@@ -44,14 +44,14 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
         ax.scatter(
             [mid], [downtime], s=46, marker=marker, zorder=2, linewidths=1.2,
             color=style.MUTED if marker == "x" else fill, edgecolors=None if marker == "x" else style.INK,
-            label="_" if category in labelled else category,
+            label="_" if category in labelled_categories else category,
         )  # fmt: skip
-        labelled.add(category)
-    best = exploration.recommendation.design
+        labelled_categories.add(category)
+    recommended_name = exploration.recommendation.design
     for name in _select_labelled_designs(exploration):
         candidate = exploration[name]
         point = (candidate.measures.cost_mid, _sum_downtime_minutes(exploration, candidate))
-        if name == best:
+        if name == recommended_name:
             ax.scatter(
                 [point[0]],
                 [point[1]],
@@ -62,9 +62,9 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
                 zorder=4,
                 label="recommended",
             )
-        emphasised = name in (best, _TODAY)
+        emphasised = name in (recommended_name, _TODAY)
         ax.annotate(
-            f"{name} (recommended)" if name == best else name, point, textcoords="offset points",
+            f"{name} (recommended)" if name == recommended_name else name, point, textcoords="offset points",
             xytext=(0, 12 if emphasised else -18), ha="center", color=style.INK, fontsize=10 if emphasised else 8.5,
             weight="bold" if emphasised else "normal", zorder=5,
         )  # fmt: skip
@@ -72,7 +72,7 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
     ax.set_xlabel("USD per month (bars: 90 % interval)")
     ax.set_ylabel(f"downtime (minutes per year), sum of {len(exploration.services)} services")
     ax.set_title(
-        f"Recommended design: {best}" if best else "No design meets the constraints",
+        f"Recommended design: {recommended_name}" if recommended_name else "No design meets the constraints",
         loc="left", weight="bold", color=style.INK, fontsize=13,
     )  # fmt: skip
     ax.grid(color=style.FAINT, lw=0.5)

@@ -48,7 +48,7 @@ HOP_STYLES = {
     "processor": ("#f0b95a", "//"),
     "queue": ("#b3261e", ".."),
 }
-"""Fill and hatch of a hop, by its kind."""
+"""The fill colour and hatch for each kind of hop, which is one stage on the path of a request."""
 _NINES = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
 
 
@@ -73,10 +73,10 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
 
 def availability_figure(answers: Answers) -> Figure:
     """Draw `plot_availability` for a plan."""
-    shown = most_affected(
+    shown_services = most_affected(
         answers.topology, {name: result.unavailability for name, result in answers.services.items()}
     )
-    return plot_availability({name: answers.services[name] for name in shown})
+    return plot_availability({name: answers.services[name] for name in shown_services})
 
 
 def latency_figure(answers: Answers) -> Figure:
@@ -96,8 +96,8 @@ def cost_figure(answers: Answers) -> Figure:
 
 def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | None = None) -> Figure:
     """Plot each service's yearly downtime and its interval on a log scale marked with availability nines."""
-    known = (result for result in services.values() if not result.unknown)
-    ranked = sorted(known, key=lambda result: (result.unavailability, result.service))
+    known_results = (result for result in services.values() if not result.unknown)
+    ranked = sorted(known_results, key=lambda result: (result.unavailability, result.service))
     if not ranked:
         return _plot_placeholder("Availability is unknown: the spec has no service with failure rates", ax)
     floor_minutes = 0.01
@@ -109,7 +109,9 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
         ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=7, solid_capstyle="butt", zorder=2)
         ax.plot([mid], [y], "D", color=style.INK, ms=5.5, zorder=3)
         # An eviction delay is named after its component, which is in the same cut set.
-        causes = dict.fromkeys(event.split()[0] for cut in result.cut_sets[:1] for event in cut.events)
+        causes = dict.fromkeys(
+            event.split()[0] for cut_set in result.cut_sets[:1] for event in cut_set.events
+        )
         cause = _truncate(" and ".join(causes) or "none", 26)
         _annotate_row(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
     ax.set_xscale("log")
@@ -133,11 +135,11 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     from matplotlib.figure import Figure
     from matplotlib.patches import Patch
 
-    usable = [latency for latency in requests if math.isfinite(latency.p99.value)]
-    if not usable:
+    finite_latencies = [latency for latency in requests if math.isfinite(latency.p99.value)]
+    if not finite_latencies:
         return _plot_placeholder("No request succeeds, so there is no latency to show", ax)
     caller_axes = ax
-    ranked = sorted(usable, key=lambda latency: (latency.p99.value, latency.request))
+    ranked = sorted(finite_latencies, key=lambda latency: (latency.p99.value, latency.request))
     split_slowest = (
         caller_axes is None and len(ranked) > 1 and ranked[-1].p99.value > 4 * ranked[-2].p99.value
     )
@@ -239,10 +241,10 @@ def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = 
         va="bottom",
     )
     ax.set_xlim(0, max_years)
-    beyond = (
+    omitted_note = (
         f"; {counted(omitted_count, 'resource')} lasting over {max_years:.0f} years" if omitted_count else ""
     )
-    ax.set_xlabel(f"years from today (line: median; bar: p10 to p90{beyond})")
+    ax.set_xlabel(f"years from today (line: median; bar: p10 to p90{omitted_note})")
     if ranked:
         first = ranked[-1]
         title = f"{first.resource.subject}'s {first.resource.resource} runs out first, in {years(first.p50)}"
@@ -258,14 +260,14 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     items = sorted(
         (item for item in bill if item.monthly.mid), key=lambda item: (item.monthly.mid, item.item)
     )
-    big = [item for item in items if item.monthly.mid >= 0.01 * overall.monthly.mid]
-    small = [item for item in items if item not in big]
+    large_items = [item for item in items if item.monthly.mid >= 0.01 * overall.monthly.mid]
+    small_items = [item for item in items if item not in large_items]
     rows: list[tuple[str, float, float, float]] = [
-        (item.item, item.monthly.low, item.monthly.mid, item.monthly.high) for item in big
+        (item.item, item.monthly.low, item.monthly.mid, item.monthly.high) for item in large_items
     ]
-    if small:
-        subtotal = sum(item.monthly.mid for item in small)
-        rows.insert(0, (counted(len(small), "smaller item"), subtotal, subtotal, subtotal))
+    if small_items:
+        subtotal = sum(item.monthly.mid for item in small_items)
+        rows.insert(0, (counted(len(small_items), "smaller item"), subtotal, subtotal, subtotal))
     figure, ax = _prepare_axes(ax, max(1, len(rows)), left=2.7, right=1.6)
     for y, (_, low, mid, high) in enumerate(rows):
         ax.barh(y, mid, height=0.6, color=_FILL_COLOUR, edgecolor=_BAR_COLOUR, lw=0.8, zorder=2)

@@ -25,7 +25,7 @@ class WrittenPlan:
     @property
     def numbers(self) -> int:
         """The count of sourced numbers in the report."""
-        return sum(isinstance(piece, Number) for line in self.report.lines() for piece in line)
+        return sum(isinstance(fragment, Number) for line in self.report.lines() for fragment in line)
 
     @property
     def answer(self) -> list[list[str]]:
@@ -62,10 +62,10 @@ def write_plan(
     InputError
         The file cannot be written.
     """
-    [written] = write_plans(
+    [written_plan] = write_plans(
         answers, [path], design=design, note=note, exploration=exploration, signed=signed, progress=progress
     )
-    return written
+    return written_plan
 
 
 def write_plans(
@@ -91,12 +91,12 @@ def write_plans(
     for name, draw in factories.items():
         steps.begin(f"drawing the {name} figure")
         pictures[name] = render_png(draw(), DPI)
-    written = []
+    written_plans = []
     for path in paths:
         steps.begin(path.name)
-        written.append(WrittenPlan(_write_document(path, report, pictures), report))
+        written_plans.append(WrittenPlan(_write_document(path, report, pictures), report))
     steps.end()
-    return tuple(written)
+    return tuple(written_plans)
 
 
 def _write_document(path: Path, report: Report, pictures: Mapping[str, bytes]) -> tuple[Path, ...]:

@@ -37,7 +37,7 @@ def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     """Return the report's figures as PNGs, by name."""
     end = report.observed.horizon
     predicted = report.predicted.clipped(end)
-    indirect = through_the_cluster(report.observed, report.topology)
+    indirectly_probed = through_the_cluster(report.observed, report.topology)
     timeline = plot_timeline(
         predicted,
         # Log warnings are events too, and would be drawn with the election marker.
@@ -48,7 +48,7 @@ def render_report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
         components=_select_components(report, predicted),
         title="Predicted and observed component states",
         zoom=True,
-        remarks=dict.fromkeys(indirect, "unreachable only\nvia the cluster"),
+        remarks=dict.fromkeys(indirectly_probed, "unreachable only\nvia the cluster"),
         inches=PRINT_WIDTH_INCHES,
     )
     outages = plot_comparison(report.outages)
@@ -92,12 +92,12 @@ def write_report(report: Report, folder: Path) -> ReportFiles:
     """Write a self-contained report.html, and report.md with its two figures."""
     folder.mkdir(parents=True, exist_ok=True)
     pictures = render_report_figures(report)
-    written = ReportFiles(
+    files = ReportFiles(
         folder / "report.html", folder / "report.md", folder / "timeline.png", folder / "outages.png"
     )
-    written.timeline.write_bytes(pictures["timeline"])
-    written.outages.write_bytes(pictures["outages"])
-    written.html.write_text(render_report_page(report, pictures), encoding="utf-8")
-    names = {"timeline": written.timeline.name, "outages": written.outages.name}
-    written.markdown.write_text(markdown(report, names, folder), encoding="utf-8")
-    return written
+    files.timeline.write_bytes(pictures["timeline"])
+    files.outages.write_bytes(pictures["outages"])
+    files.html.write_text(render_report_page(report, pictures), encoding="utf-8")
+    names = {"timeline": files.timeline.name, "outages": files.outages.name}
+    files.markdown.write_text(markdown(report, names, folder), encoding="utf-8")
+    return files

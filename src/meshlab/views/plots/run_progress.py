@@ -19,10 +19,10 @@ def plot_run(steps: pd.DataFrame, title: str, ax: Axes | None = None) -> Figure:
     figure, axes = get_or_create_axes(ax, (8.0, 1.3 + 0.35 * phases.ngroups))
     labels = []
     for row, (phase, phase_steps) in enumerate(phases):
-        done = phase_steps.dropna(subset="duration_s")
-        spans = list(zip(done["started_s"], done["duration_s"], strict=True))
+        finished_steps = phase_steps.dropna(subset="duration_s")
+        spans = list(zip(finished_steps["started_s"], finished_steps["duration_s"], strict=True))
         axes.broken_barh(spans, (row - 0.3, 0.6), facecolor=MUTED, edgecolor=INK, linewidth=0.8, alpha=0.6)
-        labels.append(f"{phase} ({len(done)}/{len(phase_steps)})")
+        labels.append(f"{phase} ({len(finished_steps)}/{len(phase_steps)})")
     axes.set_yticks(range(len(labels)), labels, parse_math=False)
     axes.set(
         ylim=(max(len(labels), 1) - 0.5, -0.5), xlabel="time since the run started, including pauses (s)"

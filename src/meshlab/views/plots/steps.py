@@ -41,14 +41,16 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     The duration in the title is that of the critical path, using each step's median duration.
     A new figure is created unless `ax` is given.
     """
-    working = {*(step.id for step in plan.changes), *(step.id for step in plan if step.intent == "check")}
-    positions = {step.id: number for number, step in enumerate(step for step in plan if step.id in working)}
-    critical = [name for name in critical_path(plan) if name in positions]
+    shown_steps = {*(step.id for step in plan.changes), *(step.id for step in plan if step.intent == "check")}
+    positions = {
+        step.id: number for number, step in enumerate(step for step in plan if step.id in shown_steps)
+    }
+    critical_steps = [name for name in critical_path(plan) if name in positions]
     width = max(8.0, STEP_INCHES * len(positions) + LABEL_INCHES)
     figure, axes = get_or_create_axes(ax, (width, 1.0 + ROW_INCHES * len(positions)))
     for name, position in positions.items():
         step = plan[name]
-        colour = INK if name in critical else MUTED
+        colour = INK if name in critical_steps else MUTED
         irreversible = is_irreversible(plan, step)
         axes.plot(
             position,
@@ -58,7 +60,7 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
             markersize=6 if irreversible else 4,
         )
         label = f"{step.title} · {format_step_duration(step)}"
-        weight = "bold" if name in critical else "normal"
+        weight = "bold" if name in critical_steps else "normal"
         axes.text(
             position + 1.2,
             position,
@@ -69,27 +71,29 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
             weight=weight,
             parse_math=False,
         )
-        for need in _find_direct_dependencies(plan, name, working):
-            line = _CRITICAL_EDGE_STYLE if (need, name) in pairwise(critical) else _EDGE_STYLE
+        for dependency in _find_direct_dependencies(plan, name, shown_steps):
+            edge_style = (
+                _CRITICAL_EDGE_STYLE if (dependency, name) in pairwise(critical_steps) else _EDGE_STYLE
+            )
             axes.plot(
-                [positions[need], positions[need], position],
-                [positions[need], position, position],
+                [positions[dependency], positions[dependency], position],
+                [positions[dependency], position, position],
                 ".-",
                 markevery=[1],
-                **line,
+                **edge_style,
             )
     axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(positions), -1))
     axes.set_axis_off()
     end = max((end for _, end in schedule(plan).values()), default=0.0)
     title = f"{plan.name}: step dependencies, critical path about {format_seconds(end)}"
-    key = "bold: critical path · ▲ irreversible · durations are 90 % intervals"
+    legend = "bold: critical path · ▲ irreversible · durations are 90 % intervals"
     if ax is None:
         figure.suptitle(title, color=INK, fontsize=11, parse_math=False)
-    axes.set_title(key if ax is None else f"{title}\n{key}", color=MUTED, fontsize=8, parse_math=False)
+    axes.set_title(legend if ax is None else f"{title}\n{legend}", color=MUTED, fontsize=8, parse_math=False)
     return figure
 
 
 def _find_direct_dependencies(plan: Plan, step: str, shown: set[str]) -> list[str]:
-    """Return the step's ancestors among `shown`, omitting those implied transitively."""
-    before = plan.ancestors(step) & shown
-    return sorted(before.difference(*(plan.ancestors(ancestor) for ancestor in before)))
+    """Return the step's ancestors among `shown_steps`, omitting those implied transitively."""
+    ancestors = plan.ancestors(step) & shown
+    return sorted(ancestors.difference(*(plan.ancestors(ancestor) for ancestor in ancestors)))

@@ -48,20 +48,20 @@ _TICK_INTERVALS_S = (
 def find_active_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[float, float]:
     """Return the time range that contains all changes in `lanes`, or the full range if zooming gains little."""
     end = max((t.horizon for t in timelines), default=0.0) or 1.0
-    shown = set(lanes)
+    shown_components = set(lanes)
     changes = [event.time for t in timelines for event in t.events if event.kind == "fault"]
     for timeline in timelines:
         for interval in timeline.intervals:
-            if interval.component in shown and interval.state is not State.UP:
+            if interval.component in shown_components and interval.state is not State.UP:
                 changes += [time for time in (interval.start, interval.end) if 0 < time < timeline.horizon]
-    inside = [time for time in changes if 0 <= time <= end]
-    if not inside:
+    change_times = [time for time in changes if 0 <= time <= end]
+    if not change_times:
         return 0.0, end
-    first = min(inside)
-    last = max(inside)
-    is_spread_out = last - first > INSTANT_FRACTION * end
-    padding = max(1.0, ZOOM_MARGIN * (last - first)) if is_spread_out else INSTANT_MARGIN * end
-    span = max(0.0, first - padding), min(end, last + padding)
+    first_change = min(change_times)
+    last_change = max(change_times)
+    is_spread_out = last_change - first_change > INSTANT_FRACTION * end
+    padding = max(1.0, ZOOM_MARGIN * (last_change - first_change)) if is_spread_out else INSTANT_MARGIN * end
+    span = max(0.0, first_change - padding), min(end, last_change + padding)
     return span if span[1] - span[0] <= MAX_ZOOM_FRACTION * end else (0.0, end)
 
 
@@ -70,9 +70,9 @@ def get_or_create_axes(ax: Axes | None, inches: tuple[float, float]) -> tuple[Fi
     if ax is not None:
         figure: Any = ax.figure
         return figure, ax
-    from matplotlib.figure import Figure as New
+    from matplotlib.figure import Figure
 
-    figure = New(figsize=inches, layout="constrained", facecolor=PAPER)
+    figure = Figure(figsize=inches, layout="constrained", facecolor=PAPER)
     return figure, figure.subplots()
 
 

@@ -1,4 +1,7 @@
-"""Swimlane plots of component states, with a lane per component and a row per timeline."""
+"""Plot component states over time as swimlanes.
+
+Each component has a horizontal band, its lane. A lane has one row per timeline, such as predicted and observed.
+"""
 
 from __future__ import annotations
 
@@ -75,30 +78,32 @@ def plot_timeline(
     if not timelines:
         raise ValueError("plot_timeline needs at least one timeline")
     lanes = list(components) if components is not None else select_default_lanes(timelines, topology)
-    full_span = (0.0, max(t.horizon for t in timelines) or 1.0)
+    full_span = (0.0, max(timeline.horizon for timeline in timelines) or 1.0)
     start, end = span or (find_active_span(timelines, lanes) if zoom else full_span)
     height = _compute_height_inches(len(lanes), len(timelines))
     figure, axes = get_or_create_axes(ax, (inches, height))
-    band = len(timelines) * ROW_HEIGHT + LANE_GAP
+    lane_height = len(timelines) * ROW_HEIGHT + LANE_GAP
     for index, component in enumerate(lanes):
-        top = index * band
+        top = index * lane_height
         if index % 2 == 0:
-            axes.axhspan(top - LANE_GAP / 2, top + band - LANE_GAP / 2, color="#f5f7f9", lw=0, zorder=0)
+            axes.axhspan(
+                top - LANE_GAP / 2, top + lane_height - LANE_GAP / 2, color="#f5f7f9", lw=0, zorder=0
+            )
         for row, timeline in enumerate(timelines):
             _draw_row(axes, timeline, component, top + row * ROW_HEIGHT, (start, end))
             if len(timelines) > 1:
                 _label_row(axes, timeline, top + row * ROW_HEIGHT)
         for row, timeline in enumerate(timelines):
             _draw_events(axes, timeline, component, top + row * ROW_HEIGHT, (start, end))
-    _draw_faults(axes, timelines, (start, end), len(lanes) * band)
+    _draw_faults(axes, timelines, (start, end), len(lanes) * lane_height)
     axes.set_yticks(
-        [index * band + (len(timelines) * ROW_HEIGHT) / 2 for index in range(len(lanes))],
+        [index * lane_height + (len(timelines) * ROW_HEIGHT) / 2 for index in range(len(lanes))],
         ["\n".join(filter(None, (*lane.split(" — "), (remarks or {}).get(lane)))) for lane in lanes],
         fontsize=9,
         color=INK,
     )
     axes.tick_params(axis="y", length=0, pad=66 if len(timelines) > 1 else 6)
-    axes.set_ylim(max(1, len(lanes)) * band - LANE_GAP / 2, -LANE_GAP / 2)
+    axes.set_ylim(max(1, len(lanes)) * lane_height - LANE_GAP / 2, -LANE_GAP / 2)
     axes.set_xlim(start, end)
     format_time_axis(axes, start, end, total_s=full_span[1] if (start, end) != full_span else 0.0)
     if now is not None:
@@ -120,24 +125,32 @@ def plot_timeline(
 
 def select_default_lanes(timelines: Sequence[Timeline], topology: Topology | None = None) -> list[str]:
     """Return up to 40 components to plot: services, machines, then other unhealthy components."""
-    all_names = {c for t in timelines for c in t.components}
+    all_names = {component for timeline in timelines for component in timeline.components}
     unhealthy = {
-        interval.component for t in timelines for interval in t.intervals if interval.state is not State.UP
+        interval.component
+        for timeline in timelines
+        for interval in timeline.intervals
+        if interval.state is not State.UP
     }
-    services = [s for s in (topology.service_names if topology else SERVICES) if s in all_names]
+    services = [
+        service for service in (topology.service_names if topology else SERVICES) if service in all_names
+    ]
     if topology:
-        impact = {name: (sum(t.downtime(name) for t in timelines), name in unhealthy) for name in services}
+        impact = {
+            name: (sum(timeline.downtime(name) for timeline in timelines), name in unhealthy)
+            for name in services
+        }
         services = most_affected(topology, impact)
         unhealthy -= impact.keys()
-        ordered = sorted(
+        sorted_machines = sorted(
             topology.machines, key=lambda machine: (machine.role, machine.site, machine.zone, machine.name)
         )
-        machines = [machine.name for machine in ordered if machine.name in all_names]
+        machines = [machine.name for machine in sorted_machines if machine.name in all_names]
     else:
         machines = sorted(name for name in all_names if "-" in name and name.rsplit("-", 1)[1].isdigit())
-    known = set(services) | set(machines)
-    rest = sorted(c for c in unhealthy if c not in known)
-    lanes = services + [m for m in machines if m in unhealthy or len(machines) <= 8] + rest
+    listed_names = set(services) | set(machines)
+    other_names = sorted(component for component in unhealthy if component not in listed_names)
+    lanes = services + [m for m in machines if m in unhealthy or len(machines) <= 8] + other_names
     return lanes[:40]
 
 
@@ -278,10 +291,10 @@ def _draw_faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, f
             zorder=4,
         )
     for time, texts in groups:
-        rest = f" (+{len(texts) - 1})" if len(texts) > 1 else ""
+        suffix = f" (+{len(texts) - 1})" if len(texts) > 1 else ""
         align_right = time > span[0] + span_s * 0.7
         axes.annotate(
-            "▼ " + _truncate(texts[0], 46) + rest if not align_right else _truncate(texts[0], 46) + rest + " ▼",
+            "▼ " + _truncate(texts[0], 46) + suffix if not align_right else _truncate(texts[0], 46) + suffix + " ▼",
             (time, 1.0), xycoords=("data", "axes fraction"), xytext=(5 if align_right else -5, 3),
             textcoords="offset points", ha="right" if align_right else "left", va="bottom", fontsize=8, color="#b00020",
         )  # fmt: skip
@@ -297,7 +310,7 @@ def _truncate(text: str, max_chars: int) -> str:
 
 
 def _build_default_title(timelines: Sequence[Timeline]) -> str:
-    origins = " and ".join(dict.fromkeys(t.origin for t in timelines))
+    origins = " and ".join(dict.fromkeys(timeline.origin for timeline in timelines))
     return f"{origins.capitalize()} component states"
 
 
@@ -307,12 +320,12 @@ def _draw_legend(
     from matplotlib.lines import Line2D
     from matplotlib.patches import Patch
 
-    shown = set(lanes)
+    shown_components = set(lanes)
     intervals = [
         interval
-        for t in timelines
-        for interval in t.intervals
-        if interval.component in shown and interval.start < span[1]
+        for timeline in timelines
+        for interval in timeline.intervals
+        if interval.component in shown_components and interval.start < span[1]
     ]
     states = {interval.state for interval in intervals if not _is_not_yet_created(interval)}
     handles: list[Any] = []
@@ -322,13 +335,17 @@ def _draw_legend(
         handles.append(
             Patch(fc=style.colour, ec=style.text, hatch=style.hatch, lw=0.5, label=f"{state}{letter}")
         )
-    blank_labels = ["no data"] if any(not t.get_intervals(lane) for t in timelines for lane in lanes) else []
+    blank_labels = (
+        ["no data"]
+        if any(not timeline.get_intervals(lane) for timeline in timelines for lane in lanes)
+        else []
+    )
     blank_labels += [NOT_CREATED_YET] if any(map(_is_not_yet_created, intervals)) else []
     if blank_labels:
         handles.append(Patch(fc="none", ec=MUTED, ls=(0, (2, 2)), lw=0.5, label=", ".join(blank_labels)))
-    if _has_event_markers(timelines, shown):
+    if _has_event_markers(timelines, shown_components):
         handles.append(Line2D([], [], ls="none", marker="^", color=INK, label="election, boot"))
-    if any(event.kind == "fault" for t in timelines for event in t.events):
+    if any(event.kind == "fault" for timeline in timelines for event in timeline.events):
         handles.append(Line2D([], [], color="#b00020", ls=(0, (4, 2)), lw=1.1, label="fault"))
     if handles:
         axes.legend(
@@ -341,6 +358,6 @@ def _draw_legend(
 def _has_event_markers(timelines: Sequence[Timeline], lanes: set[str]) -> bool:
     return any(
         event.component in lanes and event.kind not in ("fault", "leader")
-        for t in timelines
-        for event in t.events
+        for timeline in timelines
+        for event in timeline.events
     )

@@ -23,20 +23,22 @@ def plot_usage(
     """Draw the resources that reach their limits first, or only the first on `ax`. `horizon` is in seconds."""
     from matplotlib.figure import Figure
 
-    shown = sorted(rows, key=lambda row: (_estimate_days_left(row, growth), not row.limit))[
+    shown_rows = sorted(rows, key=lambda row: (_estimate_days_left(row, growth), not row.limit))[
         : 1 if ax else MAX_PANELS
     ]
     if ax is not None:
         figure = cast("Figure", ax.figure)
         axes = [ax]
     else:
-        columns = min(len(shown), 2)
-        lines = -(-len(shown) // columns)
-        figure = Figure(figsize=(10, 0.8 + 2.7 * lines), layout="constrained")
-        axes = [figure.add_subplot(lines, columns, index + 1) for index in range(len(shown))]
-        if len(rows) > len(shown):
-            figure.suptitle(f"The {len(shown)} most urgent of {len(rows)} measured resources", fontsize=11)
-    for row, panel in zip(shown, axes, strict=True):
+        columns = min(len(shown_rows), 2)
+        grid_rows = -(-len(shown_rows) // columns)
+        figure = Figure(figsize=(10, 0.8 + 2.7 * grid_rows), layout="constrained")
+        axes = [figure.add_subplot(grid_rows, columns, index + 1) for index in range(len(shown_rows))]
+        if len(rows) > len(shown_rows):
+            figure.suptitle(
+                f"The {len(shown_rows)} most urgent of {len(rows)} measured resources", fontsize=11
+            )
+    for row, panel in zip(shown_rows, axes, strict=True):
         _draw_resource(panel, row, horizon / 86_400, growth)
     axes[0].legend(fontsize=8, frameon=False, loc="lower right", ncols=2)
     return figure
@@ -60,14 +62,14 @@ def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) 
     measurement = row.measurement
     trend = row.measurement.trend
     days_left = _estimate_days_left(row, growth)
-    top = max(row.limit or 0.0, *measurement.values)
-    if top >= 2**41:
-        sizes = ("TiB", 2**40)
-    elif top >= 2**30:
-        sizes = ("GiB", 2**30)
+    max_value = max(row.limit or 0.0, *measurement.values)
+    if max_value >= 2**41:
+        size_unit = ("TiB", 2**40)
+    elif max_value >= 2**30:
+        size_unit = ("GiB", 2**30)
     else:
-        sizes = ("MiB", 2**20)
-    unit, scale = ("cores", 1) if measurement.resource == "cores" else sizes
+        size_unit = ("MiB", 2**20)
+    unit, scale = ("cores", 1) if measurement.resource == "cores" else size_unit
     times = np.array(measurement.times).astype("datetime64[s]")
     marker = "." if len(times) < 40 else ""
     ax.plot(
@@ -94,7 +96,7 @@ def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) 
             subtitle = f"full around {(datetime.fromtimestamp(trend.end, UTC) + timedelta(days_left)).date()}"
     if row.limit:
         ax.axhline(row.limit / scale, color="#b3261e", lw=1.4, label="limit")
-    ax.set_ylim(0, 1.15 * top / scale if row.limit else None)
+    ax.set_ylim(0, 1.15 * max_value / scale if row.limit else None)
     ax.set_ylabel(unit)
     ax.set_title(f"{row.label[:60]}\n{subtitle}", loc="left", fontsize=10, parse_math=False)
     locator = dates.AutoDateLocator(minticks=3, maxticks=8)  # type: ignore[no-untyped-call]

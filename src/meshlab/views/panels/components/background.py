@@ -52,11 +52,11 @@ class LatestRequestWorker(Generic[RequestT, ResultT]):
     def wait_until_idle(self, timeout_s: float = 60.0) -> bool:
         """Wait until the latest result is shown; return False on timeout. Re-raise any error from the worker."""
         with self._condition:
-            done = self._condition.wait_for(lambda: not self._busy, timeout_s)
-            failed, self.error = self.error, None
-        if failed is not None:
-            raise failed
-        return done
+            is_idle = self._condition.wait_for(lambda: not self._busy, timeout_s)
+            error, self.error = self.error, None
+        if error is not None:
+            raise error
+        return is_idle
 
     def _run(self) -> None:
         while True:

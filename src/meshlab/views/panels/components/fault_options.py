@@ -23,7 +23,7 @@ class FaultOption:
 
 
 def list_fault_options(topology: Topology, victim: str) -> tuple[FaultOption, ...]:
-    """Return the faults available for the machine `victim` and for each inter-site link.
+    """Return the faults available for a machine and for each inter-site link.
 
     Raises
     ------
@@ -45,7 +45,7 @@ def list_fault_options(topology: Topology, victim: str) -> tuple[FaultOption, ..
             {"fault": "restart", "component": victim},
         ),
     ]
-    slower = f"{humanize_duration(ADDED_LATENCY_S)} slower"
+    slowdown = f"{humanize_duration(ADDED_LATENCY_S)} slower"
     for link in topology.get_components(Link):
         if link.a == link.b:
             continue
@@ -59,9 +59,9 @@ def list_fault_options(topology: Topology, victim: str) -> tuple[FaultOption, ..
                 {"fault": "partition"} | endpoints,
             ),
             FaultOption(
-                f"link {link_name} gets {slower}, with {PACKET_LOSS:.0%} packet loss",
+                f"link {link_name} gets {slowdown}, with {PACKET_LOSS:.0%} packet loss",
                 f"slow {link_name}",
-                f"{link_name} is {slower}",
+                f"{link_name} is {slowdown}",
                 {"fault": "degrade", "latency": ADDED_LATENCY_S, "loss": PACKET_LOSS} | endpoints,
             ),
         ]

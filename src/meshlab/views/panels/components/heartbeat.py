@@ -65,10 +65,10 @@ def _send_heartbeats() -> None:
     pause = threading.Event()
     while not pause.wait(HEARTBEAT_INTERVAL_S):
         with _LOCK:
-            alive = [widget for widget in _WIDGETS if widget.comm is not None]
-            if not alive:
+            open_widgets = [widget for widget in _WIDGETS if widget.comm is not None]
+            if not open_widgets:
                 _SENDER_RUNNING.clear()
                 return
-        for widget in alive:
+        for widget in open_widgets:
             widget.send({"beat": 1})
-        del alive
+        del open_widgets

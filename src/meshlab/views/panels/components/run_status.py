@@ -1,4 +1,4 @@
-"""The status and log text of a run."""
+"""Format the status line and the log of a provisioning run for the bring-up panel."""
 
 from __future__ import annotations
 
@@ -49,11 +49,11 @@ def describe_status(status: RunStatus) -> list[str]:
         headline = "Paused before an irreversible step"
     headline += f"; {status.progress_label} steps"
     if status.state in ("running", "pausing"):
-        if (left_s := estimate_remaining_s(status.plan, status.completed_steps)) >= 1:
-            headline += f", about {format_seconds(left_s)} left"
+        if (remaining_s := estimate_remaining_s(status.plan, status.completed_steps)) >= 1:
+            headline += f", about {format_seconds(remaining_s)} left"
         titles = [status.plan[name].title for name, state in status.steps.items() if state == "working"]
-        more = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
-        return [headline, f"Now: {titles[0]}{more}"] if titles else [headline]
+        suffix = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
+        return [headline, f"Now: {titles[0]}{suffix}"] if titles else [headline]
     if status.state in FAILURES:
         return [
             headline,
@@ -90,10 +90,10 @@ def describe_next_step(plan: Plan, settled: Collection[str]) -> list[str]:
 
 def describe_drift(plan: Plan) -> str:
     """Explain why a cluster that was already brought up has pending changes."""
-    first, *more = plan.changes
-    problem = "could not be verified" if first in plan.unreachable_steps else "needs to run"
-    others = f" (and {len(more)} more)" if more else ""
-    return f"An earlier run completed, but “{first.title}” {problem}{others}."
+    first_step, *other_steps = plan.changes
+    problem = "could not be verified" if first_step in plan.unreachable_steps else "needs to run"
+    suffix = f" (and {len(other_steps)} more)" if other_steps else ""
+    return f"An earlier run completed, but “{first_step.title}” {problem}{suffix}."
 
 
 def render_log(plan: Plan, records: Sequence[Record], step: str = "") -> str:

@@ -58,19 +58,19 @@ class StepImpacts:
 
     def predict_during(self, step: Step) -> tuple[StateTransition, ...]:
         """Return the service state changes during any stage of the step."""
-        before = self._down_before[step.id]
+        down_before = self._down_before[step.id]
         transitions = dict[StateTransition, None]()
         for stage in _resolve_effects(step, self._topology).substeps:
             disrupted = get_disrupted_components(stage)
-            if disrupted - before:
-                transitions |= dict.fromkeys(self._compare_states(before, before | disrupted))
+            if disrupted - down_before:
+                transitions |= dict.fromkeys(self._compare_states(down_before, down_before | disrupted))
         return tuple(transitions)
 
     def predict_after(self, step: Step) -> tuple[StateTransition, ...]:
         """Return the changes in steady state once the step has finished."""
-        before = self._down_before[step.id]
-        down_after = apply_effects(_resolve_effects(step, self._topology), set(before))
-        return self._compare_states(before, frozenset(down_after)) if down_after != before else ()
+        down_before = self._down_before[step.id]
+        down_after = apply_effects(_resolve_effects(step, self._topology), set(down_before))
+        return self._compare_states(down_before, frozenset(down_after)) if down_after != down_before else ()
 
     def describe_quorum_margins(self, step: Step) -> list[str]:
         """Return each Raft group's quorum margin during the step, assuming no other failures."""
@@ -120,11 +120,13 @@ def render_step_preview(plan: Plan, step: Step, consequences: StepImpacts, topol
             describe_effects(_resolve_effects(plan.resolve_effects(step), topology)) or ["none"],
         ),
         ("Identified by", [step.natural_key] if step.natural_key else []),
-        ("Depends on", [plan[need].title for need in step.needs] or ["no other step"]),
+        ("Depends on", [plan[dependency].title for dependency in step.needs] or ["no other step"]),
         ("Preconditions", list(step.preconditions) or ["none"]),
         (
             "Permissions",
-            format_permissions(kind(step).permissions()) if (kind := OPERATIONS.get(step.operation)) else [],
+            format_permissions(operation_class(step).permissions())
+            if (operation_class := OPERATIONS.get(step.operation))
+            else [],
         ),
     ]
     if step.caution:
@@ -144,19 +146,21 @@ def render_step_preview(plan: Plan, step: Step, consequences: StepImpacts, topol
 
 def describe_settings(plan: Plan, step: Step) -> list[str]:
     """Format a step's settings. For a machine, include the type, image and disk set by earlier steps."""
-    visible = {key: value for key, value in step.settings.items() if key not in _HIDDEN_SETTINGS}
+    visible_settings = {key: value for key, value in step.settings.items() if key not in _HIDDEN_SETTINGS}
     if "machine" in step.settings:
         ancestors = [plan[name].settings for name in _find_ancestors(plan, step)]
-        inherited = {
+        inherited_settings = {
             key: ancestor[key] for ancestor in ancestors for key in INHERITED_SETTINGS if key in ancestor
         }
-        visible = {key: inherited[key] for key in INHERITED_SETTINGS if key in inherited} | visible
+        visible_settings = {
+            key: inherited_settings[key] for key in INHERITED_SETTINGS if key in inherited_settings
+        } | visible_settings
     lines = [
         f"{_SETTING_LABELS.get(key, key.replace('_', ' '))}: {_format_value(value)}"
-        for key, value in visible.items()
+        for key, value in visible_settings.items()
     ]
-    more = len(lines) - MAX_SETTINGS_SHOWN
-    return lines[:MAX_SETTINGS_SHOWN] + ([f"and {more} more settings"] if more > 0 else [])
+    omitted_count = len(lines) - MAX_SETTINGS_SHOWN
+    return lines[:MAX_SETTINGS_SHOWN] + ([f"and {omitted_count} more settings"] if omitted_count > 0 else [])
 
 
 def _find_ancestors(plan: Plan, step: Step) -> list[str]:
@@ -175,8 +179,8 @@ def _format_value(value: object) -> str:
     if isinstance(value, Mapping):
         return f"{len(value)} entries"
     if isinstance(value, (list, tuple)):
-        plain = all(isinstance(item, (str, int, float)) for item in value)
-        return ", ".join(map(str, value)) if plain and len(value) <= 6 else f"{len(value)} items"
+        has_only_scalars = all(isinstance(item, (str, int, float)) for item in value)
+        return ", ".join(map(str, value)) if has_only_scalars and len(value) <= 6 else f"{len(value)} items"
     text = {True: "yes", False: "no"}.get(value, str(value)) if isinstance(value, bool) else str(value)
     return text if len(text) <= 120 else f"{text[:119]}…"
 

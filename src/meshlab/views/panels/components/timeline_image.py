@@ -31,8 +31,8 @@ class TimelineImage:
 
     def html(self, time: float) -> str:
         """Return the image with the cursor at `time`."""
-        wrap = "position:relative;display:inline-block;max-width:100%;line-height:0"
-        return f'<div style="{wrap}">{self.picture}{self.render_cursor(time)}</div>'
+        wrapper_style = "position:relative;display:inline-block;max-width:100%;line-height:0"
+        return f'<div style="{wrapper_style}">{self.picture}{self.render_cursor(time)}</div>'
 
     def render_cursor(self, time: float) -> str:
         """Return the cursor's HTML. It is hidden if `time` is out of range."""
