@@ -80,8 +80,8 @@ def format_footer(load_before: Sequence[float], load_after: Sequence[float]) -> 
     lines = [
         f"{env['date']}: {_read_cpu_model()}, {env['cpus']} CPUs, {platform.system()} {platform.release()}; {versions}",
         f"load before {load_before[0]:.1f}, after {load_after[0]:.1f}"
-        + ("; busy: only CPU seconds say something" if busy else ""),
-        "where both sides use one thread, times and rates are of CPU seconds; best of several, warm-up apart",
+        + ("; busy: only CPU times are meaningful" if busy else ""),
+        "single-threaded comparisons use CPU seconds; best of several runs, excluding warm-up",
     ]
     return "\n".join(lines)
 
@@ -99,16 +99,16 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("names", nargs="*", metavar="NAME", help=f"of {', '.join(NAMES)}; default: all")
-    parser.add_argument("--small", action="store_true", help="seconds: that they work, not how fast they are")
+    parser.add_argument("names", nargs="*", metavar="NAME", help=f"any of {', '.join(NAMES)}; default: all")
+    parser.add_argument("--small", action="store_true", help="quick smoke test; timings are not meaningful")
     args = parser.parse_args()
-    unknown = set(args.names) - set(NAMES)
-    if unknown:
-        parser.error(f"no benchmark {', '.join(sorted(unknown))}; known: {', '.join(NAMES)}")
-    before = os.getloadavg()
+    unknown_names = set(args.names) - set(NAMES)
+    if unknown_names:
+        parser.error(f"no benchmark {', '.join(sorted(unknown_names))}; known: {', '.join(NAMES)}")
+    load_before = os.getloadavg()
     results = [doc for name in args.names or NAMES for doc in run_benchmark(name, small=args.small)]
     rows = [Row(**row) for document in results for row in document["rows"]]
-    print(f"\n{format_table(rows)}\n\n{format_footer(before, os.getloadavg())}")
+    print(f"\n{format_table(rows)}\n\n{format_footer(load_before, os.getloadavg())}")
 
 
 if __name__ == "__main__":

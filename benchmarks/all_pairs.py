@@ -35,30 +35,38 @@ def round_times(cpu: float, wall: float) -> dict[str, float]:
 
 def measure(small: bool) -> list[Document]:
     machines = SMALL_MACHINES if small else MACHINES
-    direct = make_delay_matrix(machines)
+    direct_delays = make_delay_matrix(machines)
     start = time.perf_counter()
-    all_pairs(direct[:256, :256])
+    all_pairs(direct_delays[:256, :256])
     first_use_s = time.perf_counter() - start
-    *meshlab_times, delays = time_best_of(lambda: all_pairs(direct), REPEATS)
-    *single_thread, single_thread_delays = time_best_of(lambda: all_pairs(direct, threads=1), REPEATS)
-    *scipy_times, expected = time_best_of(lambda: floyd_warshall(direct), REPEATS)
+    *meshlab_times, delays = time_best_of(lambda: all_pairs(direct_delays), REPEATS)
+    *single_thread_times, single_thread_delays = time_best_of(
+        lambda: all_pairs(direct_delays, threads=1), REPEATS
+    )
+    *scipy_times, expected = time_best_of(lambda: floyd_warshall(direct_delays), REPEATS)
     if not np.array_equal(delays, single_thread_delays):
-        raise SystemExit("the number of threads changed a bit")
+        raise SystemExit("the result depends on the number of threads")
     max_error = float(np.abs(delays - expected).max())
     if max_error > 1e-12:
-        raise SystemExit(f"scipy and ours differ by {max_error} s")
+        raise SystemExit(f"scipy and meshlab differ by {max_error} s")
     name = f"all-pairs delays of {machines:,} machines"
     return [
         {
             "benchmark": "all_pairs",
             "machines": machines,
-            "relayed_pairs": round(float((delays < direct).mean()), 3),
+            "relayed_pairs": round(float((delays < direct_delays).mean()), 3),
             "ours_s": round_times(*meshlab_times),
-            "ours_one_thread_s": round_times(*single_thread),
+            "ours_one_thread_s": round_times(*single_thread_times),
             "scipy_floyd_warshall_s": round_times(*scipy_times),
             "first_use_s": round(first_use_s, 2),
             "rows": [
-                Row(name, single_thread[0], scipy_times[0], "s", note="scipy floyd_warshall; budget 0.3 s")
+                Row(
+                    name,
+                    single_thread_times[0],
+                    scipy_times[0],
+                    "s",
+                    note="scipy floyd_warshall; budget 0.3 s",
+                )
             ],
         }
     ]

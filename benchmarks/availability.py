@@ -1,4 +1,6 @@
-"""Benchmark the Aralia fault trees against SCRAM and dd/CUDD, and time the reference cluster.
+"""Benchmark fault tree solving against SCRAM and dd/CUDD, and time the reference cluster's availability.
+
+The models are the Aralia set of industrial fault trees. All solvers use binary decision diagrams (BDDs).
 
 Reports wall time, CPU time and the result for each model and solver. meshlab computes the probability, the
 number of minimal cut sets and all importance measures. SCRAM (`--bdd --probability 1 -l 1`) and dd.cudd
@@ -55,8 +57,8 @@ def read_published_results() -> dict[str, tuple[int | None, float | None]]:
     for line in (DATA.parent / "README.md").read_text().splitlines():
         cells = [cell.strip() for cell in line.strip("|").split("|")]
         if len(cells) == 3 and (DATA / f"{cells[0]}.xml").is_file():
-            known = cells[1] != "unknown"
-            count = int(float(cells[1].replace(",", ""))) if known else None
+            count_is_known = cells[1] != "unknown"
+            count = int(float(cells[1].replace(",", ""))) if count_is_known else None
             probability = float(cells[2]) if cells[2] != "unknown" else None
             rows[cells[0]] = (count, ERRATA.get(cells[0], probability))
     return rows
@@ -85,15 +87,15 @@ def run_meshlab(model: str, timeout: float) -> dict[str, Any]:
 
 def run_subprocess(command: list[str], timeout: float) -> tuple[str | None, float, float]:
     """Return a command's output (None on failure or timeout), wall seconds and CPU seconds."""
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    usage_before = resource.getrusage(resource.RUSAGE_CHILDREN)
     start = time.perf_counter()
     try:
         process = subprocess.run(command, capture_output=True, text=True, timeout=timeout)
         output: str | None = process.stdout if process.returncode == 0 else None
     except subprocess.TimeoutExpired:
         output = None
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    cpu_s = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    usage_after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    cpu_s = usage_after.ru_utime + usage_after.ru_stime - usage_before.ru_utime - usage_before.ru_stime
     return output, time.perf_counter() - start, cpu_s
 
 
@@ -154,8 +156,8 @@ def run_cudd(model: str, timeout: float) -> dict[str, Any]:
         [sys.executable, "-c", CUDD_SCRIPT, str(DATA / f"{model}.xml")], timeout
     )
     if output:
-        p, cpu_s = map(float, output.split())
-    return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": p if output else None}
+        probability, cpu_s = map(float, output.split())
+    return {"s": round(wall_s, 3), "cpu_s": round(cpu_s, 3), "p": probability if output else None}
 
 
 def compare_with_published(
@@ -195,9 +197,9 @@ def find_baselines(no_cudd: bool) -> tuple[dict[str, Callable[[str, float], Docu
     else:
         missing.append("SCRAM: not on PATH")
     if no_cudd:
-        missing.append("dd.cudd: left out (--no-cudd)")
+        missing.append("dd.cudd: skipped (--no-cudd)")
     elif importlib.util.find_spec("dd") is None or importlib.util.find_spec("dd.cudd") is None:
-        missing.append("dd.cudd: not in this Python (pip install dd)")
+        missing.append("dd.cudd: not installed (pip install dd)")
     else:
         baselines["cudd"] = run_cudd
     return baselines, missing
@@ -207,17 +209,17 @@ def time_whole_processes(models: Sequence[str], timeout: float) -> Row:
     """Compare one meshlab process for all models with one SCRAM process per model, best of three."""
     files = [str(DATA / f"{model}.xml") for model in models]
     command = [sys.executable, "-m", "meshlab", "availability", "--json", "--open-psa", *files]
-    ours_s = []
-    theirs_s = []
+    meshlab_s = []
+    baseline_s = []
     for _ in range(PROCESS_RUNS):
         output, _, cpu_s = run_subprocess(command, timeout)
         if output is None:
-            raise SystemExit(f"no answer within {timeout:g} s: {' '.join(command)}")
-        ours_s.append(cpu_s)
+            raise SystemExit(f"failed or timed out after {timeout:g} s: {' '.join(command)}")
+        meshlab_s.append(cpu_s)
         if shutil.which("scram"):
-            theirs_s.append(sum(run_scram(model, timeout)["cpu_s"] for model in models))
+            baseline_s.append(sum(run_scram(model, timeout)["cpu_s"] for model in models))
     name = f"{len(models)} fault trees, whole processes"
-    return Row(name, min(ours_s), min(theirs_s, default=None), "s", note="SCRAM, where it is on PATH")
+    return Row(name, min(meshlab_s), min(baseline_s, default=None), "s", note="SCRAM, where it is on PATH")
 
 
 def warm_up() -> None:
@@ -240,22 +242,22 @@ def measure_aralia(args: argparse.Namespace) -> Document:
         row |= {solver: run(name, args.other) for solver, run in baselines.items()}
         models.append(compare_with_published(row, *expected[name]))
         print(json.dumps(models[-1]), file=sys.stderr, flush=True)
-    solvable = [m for m in models if expected[m["model"]][1] is not None]
+    solvable_models = [m for m in models if expected[m["model"]][1] is not None]
     totals = {
         solver: {
-            "solved": sum(m[solver]["p"] is not None for m in solvable),
-            "s": round(sum(m[solver]["s"] for m in solvable), 2),
-            "cpu_s": round(sum(m[solver]["cpu_s"] for m in solvable), 2),
+            "solved": sum(m[solver]["p"] is not None for m in solvable_models),
+            "s": round(sum(m[solver]["s"] for m in solvable_models), 2),
+            "cpu_s": round(sum(m[solver]["cpu_s"] for m in solvable_models), 2),
         }
         for solver in ("ours", *baselines)
     }
     return {
         "models": models,
         "missing": missing,
-        "of": len(solvable),
+        "of": len(solvable_models),
         "totals": totals,
-        "p_as_published": sum(m["p_as_published"] for m in solvable),
-        "cut_sets_as_published": sum(m["cut_sets_as_published"] for m in solvable),
+        "p_as_published": sum(m["p_as_published"] for m in solvable_models),
+        "cut_sets_as_published": sum(m["cut_sets_as_published"] for m in solvable_models),
         "target_total_s": 4,
     }
 
@@ -271,16 +273,19 @@ def build_rows(trees: Document, reference_cluster: Document) -> list[Row]:
     missing = [trees["skipped"]] if "skipped" in trees else trees["missing"]
     table += [Row(ARALIA_ROW_NAME, None, None, "s", note=f"missing: {reason}") for reason in missing]
     warm_cpu_s = reference_cluster["again_cpu_s"]
-    return [*table, Row("availability of the reference", warm_cpu_s, None, "s", note="again; budget 0.05 s")]
+    return [
+        *table,
+        Row("availability of the reference", warm_cpu_s, None, "s", note="warm cache; budget 0.05 s"),
+    ]
 
 
 def build_comparison_row(solver: str, trees: Document) -> Row:
     """Compare meshlab with one baseline over the models that both solved."""
     solved_by_both = [m for m in trees["models"] if m["ours"]["p"] is not None and m[solver]["p"] is not None]
-    ours_s, theirs_s = (sum(m[name]["cpu_s"] for m in solved_by_both) for name in ("ours", solver))
+    meshlab_s, baseline_s = (sum(m[name]["cpu_s"] for m in solved_by_both) for name in ("ours", solver))
     ours_solved, theirs_solved = (trees["totals"][name]["solved"] for name in ("ours", solver))
     note = f"{solver}, {len(solved_by_both)} models: of {trees['of']} it solved {theirs_solved}, ours {ours_solved}"
-    return Row(ARALIA_ROW_NAME, ours_s, theirs_s, "s", note=note)
+    return Row(ARALIA_ROW_NAME, meshlab_s, baseline_s, "s", note=note)
 
 
 def measure(args: argparse.Namespace) -> list[Document]:

@@ -68,30 +68,33 @@ def read_real_series(folder: Path) -> Iterator[Case]:
 
 def iter_forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float]]:
     """Yield, for each origin and horizon, whether the interval covers the peak and each method's error."""
-    history = min(30.0, round(days[-1]) // 2)
-    for origin in np.arange(history, days[-1] - history + 0.51, history):
-        past = (days >= origin - history) & (days <= origin)
-        t = days[past]
-        y = values[past]
-        if not len(t) or not (trend := fit_trend(t * DAY, y)).fitted:
+    history_days = min(30.0, round(days[-1]) // 2)
+    for origin in np.arange(history_days, days[-1] - history_days + 0.51, history_days):
+        in_history = (days >= origin - history_days) & (days <= origin)
+        past_days = days[in_history]
+        past_values = values[in_history]
+        if not len(past_days) or not (trend := fit_trend(past_days * DAY, past_values)).fitted:
             continue
         window = cycle or trend.window_days
-        days_ago = np.floor(t[-1] - t)
-        day_offsets = np.unique(days_ago[days_ago < history])
-        lines = (
-            np.polyfit(t, y, 1),
-            np.polyfit(t[-1] - day_offsets, [y[days_ago == k].max() for k in day_offsets], 1),
+        days_ago = np.floor(past_days[-1] - past_days)
+        day_offsets = np.unique(days_ago[days_ago < history_days])
+        linear_fits = (
+            np.polyfit(past_days, past_values, 1),
+            np.polyfit(
+                past_days[-1] - day_offsets, [past_values[days_ago == k].max() for k in day_offsets], 1
+            ),
         )
-        for end in (origin + history // 2, origin + history):
-            ahead = np.flatnonzero((days > max(end - window, origin)) & (days <= end))
-            if len(ahead) and y.max() > 0:
-                peak = ahead[values[ahead].argmax()]
-                low, mid, high = trend.interval(days[peak] - t[-1])
-                linear_forecasts = [max(np.polyval(line, days[peak]), 0) for line in lines]
+        for end in (origin + history_days // 2, origin + history_days):
+            window_indices = np.flatnonzero((days > max(end - window, origin)) & (days <= end))
+            if len(window_indices) and past_values.max() > 0:
+                peak = window_indices[values[window_indices].argmax()]
+                low, mid, high = trend.interval(days[peak] - past_days[-1])
+                linear_forecasts = [max(np.polyval(line, days[peak]), 0) for line in linear_fits]
                 errors = np.abs(
-                    np.array([mid, *linear_forecasts, y[t > t[-1] - window].max()]) - values[peak]
+                    np.array([mid, *linear_forecasts, past_values[past_days > past_days[-1] - window].max()])
+                    - values[peak]
                 )
-                yield [low <= values[peak] <= high, *(errors / max(y.max(), values[peak]))]
+                yield [low <= values[peak] <= high, *(errors / max(past_values.max(), values[peak]))]
 
 
 def score_cases(name: str, cases: Iterable[Case]) -> Document:

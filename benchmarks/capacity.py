@@ -55,30 +55,40 @@ def forecast_one_sample(
         }
         return sum(draws[key] + age_days * daily.get(key.workload, 0.0) for key, age_days in ages.items())
 
-    chains = [w for w in cluster.workloads if not w.group]
-    kinds = {w.name: build_row_selector(w, cluster) for w in cluster.workloads}
-    for w in chains:
-        machine = cluster.machine(w.machines[0])
-        kind = kinds[w.name]
+    blockchains = [workload for workload in cluster.workloads if not workload.group]
+    row_selectors = {workload.name: build_row_selector(workload, cluster) for workload in cluster.workloads}
+    for workload in blockchains:
+        machine = cluster.machine(workload.machines[0])
+        row_selector = row_selectors[workload.name]
         nvme = max(machine.disks, key=lambda disk: disk.size)
-        traffic = sum_draws(kind, "traffic")
-        reserved = 534 * 2.0**20
+        traffic = sum_draws(row_selector, "traffic")
+        reserved_bytes = 534 * 2.0**20
         record(
             f"{machine.name} disk space",
-            compute_current_size(kind),
-            sum_draws(kind, "growth"),
+            compute_current_size(row_selector),
+            sum_draws(row_selector, "growth"),
             get_data_disk_bytes(machine),
         )
-        record(f"{machine.name} endurance of {nvme.name}", 0.0, sum_draws(kind, "writes"), nvme.endurance)
-        daily_growth = traffic * sum_draws(kind, "traffic-growth")
+        record(
+            f"{machine.name} endurance of {nvme.name}", 0.0, sum_draws(row_selector, "writes"), nvme.endurance
+        )
+        daily_growth = traffic * sum_draws(row_selector, "traffic-growth")
         record(f"{machine.name} network", traffic, daily_growth, machine.network_rate)
         record(
-            f"{machine.name} cores", w.cores + 0.15, w.cores * sum_draws(kind, "cores-growth"), machine.cores
+            f"{machine.name} cores",
+            workload.cores + 0.15,
+            workload.cores * sum_draws(row_selector, "cores-growth"),
+            machine.cores,
         )
-        daily_growth = w.memory * sum_draws(kind, "memory-growth")
-        record(f"{machine.name} memory", w.memory + reserved, daily_growth, machine.memory)
-    traffic_by_chain = {w.name: sum_draws(kinds[w.name], "traffic") for w in chains}
-    daily_growth = sum(traffic_by_chain[w.name] * sum_draws(kinds[w.name], "traffic-growth") for w in chains)
+        daily_growth = workload.memory * sum_draws(row_selector, "memory-growth")
+        record(f"{machine.name} memory", workload.memory + reserved_bytes, daily_growth, machine.memory)
+    traffic_by_chain = {
+        workload.name: sum_draws(row_selectors[workload.name], "traffic") for workload in blockchains
+    }
+    daily_growth = sum(
+        traffic_by_chain[workload.name] * sum_draws(row_selectors[workload.name], "traffic-growth")
+        for workload in blockchains
+    )
     record("dc-1 uplink", sum(traffic_by_chain.values()), daily_growth, 1e9)
     record(
         "etcd database quota",
@@ -89,8 +99,8 @@ def forecast_one_sample(
     vault = cluster.workload("vault-server")
     record(
         "vault-server volume",
-        compute_current_size(kinds[vault.name]),
-        sum_draws(kinds[vault.name], "growth"),
+        compute_current_size(row_selectors[vault.name]),
+        sum_draws(row_selectors[vault.name], "growth"),
         vault.storage,
     )
     return days
@@ -111,11 +121,11 @@ def measure(small: bool) -> list[Document]:
 
     baseline_cpu, baseline_wall, baseline = time_best_of(run_baseline, 2)
     medians = {f"{result.subject} {result.resource}": result.days_left.mid for result in forecasts}
-    compared = sorted(medians.keys() & baseline[0].keys())
-    if len(compared) < len(baseline[0]):
-        raise SystemExit(f"only one side has {sorted(baseline[0].keys() - medians.keys())}")
+    shared_resources = sorted(medians.keys() & baseline[0].keys())
+    if len(shared_resources) < len(baseline[0]):
+        raise SystemExit(f"only the baseline has {sorted(baseline[0].keys() - medians.keys())}")
     max_difference = max(
-        abs(float(np.median([w[name] for w in baseline])) / medians[name] - 1) for name in compared
+        abs(float(np.median([w[name] for w in baseline])) / medians[name] - 1) for name in shared_resources
     )
     if not max_difference <= MEDIAN_TOLERANCE[small]:
         raise SystemExit(f"the medians of the two differ by {max_difference:.1%}")

@@ -86,5 +86,5 @@ def print_results(documents: Iterable[Document], *packages: str) -> None:
 def parse_options(parser: argparse.ArgumentParser | None = None) -> argparse.Namespace:
     """Parse the command line, adding the `--small` flag that every benchmark has."""
     parser = parser or argparse.ArgumentParser()
-    parser.add_argument("--small", action="store_true", help="seconds: that it works, not how fast it is")
+    parser.add_argument("--small", action="store_true", help="quick smoke test; timings are not meaningful")
     return parser.parse_args()

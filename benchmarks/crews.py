@@ -35,7 +35,7 @@ END_HOURS = 1200.0
 
 
 def build_model(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
-    """Return the circuit for loss of premium service, the component rates (per hour) and the crew."""
+    """Return the Boolean circuit that is true when premium service is lost, the hourly rates, and the crew."""
     left, right = ([f"{side}-{i}" for i in range(n)] for side in ("left", "right"))
     left_events = tuple(map(Works, left))
     right_events = tuple(map(Works, right))
@@ -48,11 +48,17 @@ def build_model(n: int) -> tuple[Circuit, dict[str, Reliability], Crews]:
             all_of([at_least(n, left_events + right_events), *switches, backbone]),
         ]
     )
-    parts = dict.fromkeys(left + right, Reliability(1 / 500, Distribution.exponential(0.5)))
-    parts |= dict.fromkeys([s.name for s in switches], Reliability(1 / 4000, Distribution.exponential(4.0)))
-    parts["backbone"] = Reliability(1 / 5000, Distribution.exponential(8.0))
-    places = dict.fromkeys(left, "left") | dict.fromkeys(right, "right")
-    return to_failure_circuit(premium), parts, Crews(1, RepairOrder.SEARCH, inspection=0.1, places=places)
+    reliabilities = dict.fromkeys(left + right, Reliability(1 / 500, Distribution.exponential(0.5)))
+    reliabilities |= dict.fromkeys(
+        [s.name for s in switches], Reliability(1 / 4000, Distribution.exponential(4.0))
+    )
+    reliabilities["backbone"] = Reliability(1 / 5000, Distribution.exponential(8.0))
+    locations = dict.fromkeys(left, "left") | dict.fromkeys(right, "right")
+    return (
+        to_failure_circuit(premium),
+        reliabilities,
+        Crews(1, RepairOrder.SEARCH, inspection=0.1, places=locations),
+    )
 
 
 def measure_exact(small: bool) -> Document:
@@ -84,22 +90,24 @@ def measure_exact(small: bool) -> Document:
 
 def measure_sampled(small: bool) -> Document:
     n, seeds = (2, SMALL_SEEDS) if small else (128, SEEDS)
-    circuit, parts, crews = build_model(n)
-    exact = solve_crew_chain(circuit, parts, crews).unavailability.value
+    circuit, reliabilities, crews = build_model(n)
+    exact = solve_crew_chain(circuit, reliabilities, crews).unavailability.value
     settings = {"begin": BEGIN_HOURS, "end": END_HOURS, "crews": crews, "samples": HISTORIES}
-    intervals = [sample_mission(circuit, parts, seed=seed, **settings).interval for seed in range(seeds)]
-    covered = sum(low <= exact <= high for low, high in intervals)
+    intervals = [
+        sample_mission(circuit, reliabilities, seed=seed, **settings).interval for seed in range(seeds)
+    ]
+    covering_count = sum(low <= exact <= high for low, high in intervals)
     return {
         "benchmark": "crews-sampled",
         "workstations": n,
         "histories": HISTORIES,
         "exact": exact,
-        "covered": covered,
+        "covered": covering_count,
         "seeds": seeds,
         "rows": [
             Row(
-                f"intervals of {seeds} that hold it",
-                covered,
+                f"intervals of {seeds} that cover the exact value",
+                covering_count,
                 None,
                 "seeds",
                 note=f"target {TARGET_COVERED_SEEDS} of {SEEDS}",
@@ -114,7 +122,7 @@ def measure(small: bool) -> list[Document]:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
-    parser.add_argument("--exact", action="store_true", help="without the seeds, which take a minute")
+    parser.add_argument("--exact", action="store_true", help="skip the sampling runs, which take a minute")
     args = parse_options(parser)
     print_results(
         [measure_exact(args.small)] if args.exact else measure(args.small), "numba", "numpy", "scipy"

@@ -125,7 +125,7 @@ def write_cri_logs(logs: Iterable[Path], folder: Path, lines: int) -> list[Path]
 def measure_parallel_speedup(name: str, read: Callable[[], object]) -> Row:
     """Compare the wall time on all cores with that on one."""
     if not hasattr(os, "sched_setaffinity"):
-        return Row(name, None, None, "s", note="missing: a system that keeps a process to one core")
+        return Row(name, None, None, "s", note="missing: CPU affinity support")
     all_cpus = os.sched_getaffinity(0)
     times = []
     for allowed in ({min(all_cpus)}, all_cpus):
@@ -169,7 +169,7 @@ def measure(small: bool) -> list[Document]:
         rows.append(measure_parallel_speedup("all four logs", partial(read, *logs.values())))
         cri_logs = write_cri_logs(logs.values(), folder / "pods", lines_per_log // 16)
         rows.append(
-            measure_parallel_speedup("a sixteenth of them within a runtime's own", partial(read, *cri_logs))
+            measure_parallel_speedup("a sixteenth of the lines in CRI format", partial(read, *cri_logs))
         )
     return [
         {

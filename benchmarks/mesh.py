@@ -27,13 +27,13 @@ REPEATS = 5
 def generate_mesh(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np.ndarray, np.ndarray]:
     """Return a ring backbone with chords, and each machine's site, access delay and NAT flag (10 % are set)."""
     rng = np.random.default_rng(3)
-    direct = np.full((sites, sites), np.inf)
+    site_delays = np.full((sites, sites), np.inf)
     for a in range(sites):
         for b in (a + 1, a + 7, a + 13):
-            direct[a, b % sites] = direct[b % sites, a] = rng.uniform(0.005, 0.05)
-    np.fill_diagonal(direct, 0.0001)
+            site_delays[a, b % sites] = site_delays[b % sites, a] = rng.uniform(0.005, 0.05)
+    np.fill_diagonal(site_delays, 0.0001)
     return (
-        direct,
+        site_delays,
         rng.integers(0, sites, machines),
         rng.uniform(0.0001, 0.002, machines),
         rng.random(machines) < 0.1,
@@ -61,9 +61,9 @@ def measure(small: bool) -> list[Document]:
     machines, sites = (SMALL_MACHINES, SMALL_SITES) if small else (MACHINES, SITES)
     warmup = Mesh.from_arrays(*generate_mesh(20, 4 * 4))
     first_use_s, _ = time_call(lambda: (warmup.tunnels(), warmup.histogram(0.001), warmup.delays_from(1)))
-    direct, site, access, nat = generate_mesh(machines, sites)
-    before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    build_s, mesh = time_call(lambda: Mesh.from_arrays(direct, site, access, nat))
+    site_delays, machine_sites, access_delays, behind_nat = generate_mesh(machines, sites)
+    rss_before_kib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    build_s, mesh = time_call(lambda: Mesh.from_arrays(site_delays, machine_sites, access_delays, behind_nat))
     tunnels_s, tunnels = time_call(mesh.tunnels)
     queries = {
         "lose_a_site": lambda: mesh.without_site(5).tunnels(),
@@ -73,11 +73,11 @@ def measure(small: bool) -> list[Document]:
         "all_pairs_histogram": lambda: mesh.without_site(5).histogram(0.001),
     }
     query_times = {name: round(time_call(work)[0], 4) for name, work in queries.items()}
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    networkx_build_s, network = time_call(lambda: build_graph(direct, site, access))
+    peak_rss_kib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    networkx_build_s, network = time_call(lambda: build_graph(site_delays, machine_sites, access_delays))
     networkx_query_s, lengths = time_call(lambda: nx.single_source_dijkstra_path_length(network, 17))
     delays = mesh.delays_from(17)
-    remote_machines = [m for m in range(machines) if site[m] != site[17]]
+    remote_machines = [m for m in range(machines) if machine_sites[m] != machine_sites[17]]
     max_error = max(abs(delays[m] - lengths[m]) for m in remote_machines)
     if max_error > 1e-9:
         raise SystemExit(f"networkx and the mesh differ by {max_error} s")
@@ -90,15 +90,19 @@ def measure(small: bool) -> list[Document]:
             "pairs_with_a_tunnel": tunnels,
             "s": {"build": round(build_s, 4), "all_tunnels": round(tunnels_s, 4), **query_times},
             "first_use_s": round(first_use_s, 2),
-            "peak_mib": {"before": before // 1024, "after": peak // 1024},
+            "peak_mib": {"before": rss_before_kib // 1024, "after": peak_rss_kib // 1024},
             "networkx_s": {"build": round(networkx_build_s, 4), "one_to_all": round(networkx_query_s, 4)},
             "rows": [
                 Row(
                     f"mesh of {machines:,}: build, one to all",
                     time_best_of(
-                        lambda: Mesh.from_arrays(direct, site, access, nat).delays_from(17), REPEATS
+                        lambda: Mesh.from_arrays(
+                            site_delays, machine_sites, access_delays, behind_nat
+                        ).delays_from(17),
+                        REPEATS,
                     )[0],
-                    time_best_of(lambda: build_graph(direct, site, access), 2)[0] + one_to_all,
+                    time_best_of(lambda: build_graph(site_delays, machine_sites, access_delays), 2)[0]
+                    + one_to_all,
                     "s",
                     note="networkx dijkstra on the two-level graph; budget 1 s",
                 ),

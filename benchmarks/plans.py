@@ -29,14 +29,12 @@ def measure(small: bool) -> list[Document]:
         target = Target("nowhere", Path(folder))
         plan = plan_bringup(cluster, target, compare_live=False)
         cases = {
-            ("a plan, offline", "budget 200 ms"): lambda: plan_bringup(cluster, target, compare_live=False),
-            ("the guard on all its steps", "budget 1 s"): lambda: Guard(cluster).verdicts(plan),
-            ("how a cluster stands without a zone", "budget 5 ms"): lambda: compute_steady_state(
+            ("offline plan", "budget 200 ms"): lambda: plan_bringup(cluster, target, compare_live=False),
+            ("safety guard on all plan steps", "budget 1 s"): lambda: Guard(cluster).verdicts(plan),
+            ("steady state after a zone loss", "budget 5 ms"): lambda: compute_steady_state(
                 cluster, {"us-east-1a"}
             ),
-            ("the picture of a topology", "budget 750 ms"): lambda: FigureCanvasAgg(
-                plot_topology(cluster)
-            ).draw(),
+            ("topology plot", "budget 750 ms"): lambda: FigureCanvasAgg(plot_topology(cluster)).draw(),
         }
         rows = []
         for (name, budget), work in cases.items():

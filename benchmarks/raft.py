@@ -37,17 +37,17 @@ def time_cpu(work: Callable[[], object], runs: int = RUNS) -> float:
 
 def time_heartbeats(members: int, horizon: float) -> tuple[float, int]:
     """Return the CPU seconds and message count for simulating every heartbeat, with lognormal delays."""
-    from meshlab.simulate.raft_groups import failovers as front
+    from meshlab.simulate.raft_groups import failovers
 
     group = GroupSettings(members, delay=Distribution.lognormal(0.0005, 0.4))
-    bound, arrays = front._build_delay_tables(group)
-    settings = front._build_kernel_settings(group, bound, horizon=horizon, mark=1e18, early=False)._replace(
-        skip=False
-    )
-    keys = front._generate_keys(1, 0, 1)
+    bound, arrays = failovers._build_delay_tables(group)
+    settings = failovers._build_kernel_settings(
+        group, bound, horizon=horizon, mark=1e18, early=False
+    )._replace(skip=False)
+    keys = failovers._generate_keys(1, 0, 1)
     times = np.zeros((1, 2))
     counts = np.zeros((1, 8), np.int64)
-    state = front._allocate_group(arrays, [], capacity_factor=1)
+    state = failovers._allocate_group(arrays, [], capacity_factor=1)
     cpu_s = time_cpu(lambda: raft.run_replicates(state, settings, keys, times, counts))
     return cpu_s, int(counts[0, 4])
 
@@ -84,9 +84,9 @@ def measure(small: bool) -> list[Document]:
     failovers_s = time_cpu(lambda: sample_failovers(group, n=count))
     python_s = time_cpu(lambda: run_python_failovers(python_failovers), 2) / python_failovers
     topology = reference()
-    quiet = Scenario("a quiet year", YEAR, (), {})
-    simulate(topology, quiet, replicates=1)
-    year_s = time_cpu(lambda: simulate(topology, quiet, replicates=1))
+    fault_free_scenario = Scenario("a quiet year", YEAR, (), {})
+    simulate(topology, fault_free_scenario, replicates=1)
+    year_s = time_cpu(lambda: simulate(topology, fault_free_scenario, replicates=1))
     kernel_s = failovers_s / count
     return [
         {
@@ -100,13 +100,13 @@ def measure(small: bool) -> list[Document]:
             "first_use_s": round(first_use_s, 2),
             "rows": [
                 Row(
-                    "raft failover of three", kernel_s * 1e6, python_s * 1e6, "us", note="the same in Python"
+                    "raft failover, 3 voters", kernel_s * 1e6, python_s * 1e6, "us", note="the same in Python"
                 ),
                 *(
                     Row(f"raft messages, {n} members", rate, None, "million/s", note="target 10")
                     for n, rate in rates.items()
                 ),
-                Row("a quiet year of the reference", year_s * 1e3, None, "ms", note="budget 50"),
+                Row("fault-free year, reference cluster", year_s * 1e3, None, "ms", note="budget 50"),
             ],
         }
     ]

@@ -59,41 +59,41 @@ def build_mesh() -> MeshModel:
     groups = [
         tuple(m for m in site_by_machine if m.startswith(kind)) for kind in ("control", "vault", "worker")
     ]
-    needs = tuple(QuorumRequirement(k, group) for k, group in zip((3, 1, 13), groups, strict=True))
+    requirements = tuple(QuorumRequirement(k, group) for k, group in zip((3, 1, 13), groups, strict=True))
     return MeshModel.full(
         site_by_machine,
         machine_down=MACHINE_DOWN,
         link_down=LINK_DOWN,
         across_down=INTERSITE_DOWN,
         site_down=SITE_DOWN,
-        needs=needs,
+        needs=requirements,
     )
 
 
 def sample_with_networkx(model: MeshModel, samples: int, seed: int) -> int:
     """Count failed samples by building a graph for each."""
     causes = list(model.down)
-    number = {cause: i for i, cause in enumerate(causes)}
-    p = np.array([model.down[cause] for cause in causes])
-    machines = [(m, [number[c] for c in cause_list]) for m, cause_list in model.machines.items()]
-    links = [(a, b, [number[c] for c in cause_list]) for (a, b), cause_list in model.links.items()]
-    groups = [(need.k, set(need.members)) for need in model.needs]
+    index_by_cause = {cause: i for i, cause in enumerate(causes)}
+    failure_probabilities = np.array([model.down[cause] for cause in causes])
+    machines = [(m, [index_by_cause[c] for c in cause_list]) for m, cause_list in model.machines.items()]
+    links = [(a, b, [index_by_cause[c] for c in cause_list]) for (a, b), cause_list in model.links.items()]
+    groups = [(requirement.k, set(requirement.members)) for requirement in model.needs]
     rng = np.random.default_rng(seed)
-    failed = 0
+    failure_count = 0
     for _ in range(samples):
-        lost = (rng.random(p.size) < p).tolist()
+        has_failed = (rng.random(failure_probabilities.size) < failure_probabilities).tolist()
         graph = nx.Graph()
-        graph.add_nodes_from(m for m, cause_list in machines if not any(lost[c] for c in cause_list))
+        graph.add_nodes_from(m for m, cause_list in machines if not any(has_failed[c] for c in cause_list))
         graph.add_edges_from(
             (a, b)
             for a, b, cause_list in links
-            if a in graph and b in graph and not any(lost[c] for c in cause_list)
+            if a in graph and b in graph and not any(has_failed[c] for c in cause_list)
         )
-        failed += not any(
+        failure_count += not any(
             all(len(partition & group) >= k for k, group in groups)
             for partition in nx.connected_components(graph)
         )
-    return failed
+    return failure_count
 
 
 def measure_mesh(small: bool) -> Document:
@@ -115,13 +115,13 @@ def measure_mesh(small: bool) -> Document:
             "unavailability": result.unavailability,
             "interval": result.interval,
         }
-    reliable = replace(model, down=dict.fromkeys(model.down, 1e-12))
+    reliable_model = replace(model, down=dict.fromkeys(model.down, 1e-12))
     results["nothing_fails"] = {
         "worlds_per_cpu_s": round(
-            samples / time_best_of(lambda: sample_mesh(reliable, samples=samples), RUNS)[0]
+            samples / time_best_of(lambda: sample_mesh(reliable_model, samples=samples), RUNS)[0]
         )
     }
-    cpu_s, wall, failed = time_best_of(lambda: sample_with_networkx(model, baseline_samples, 1), RUNS)
+    cpu_s, wall, failure_count = time_best_of(lambda: sample_with_networkx(model, baseline_samples, 1), RUNS)
     extra_failures = sample_with_networkx(model, 3 * baseline_samples, 2)
     rates = (results["threads_1"]["worlds_per_cpu_s"], baseline_samples / cpu_s)
     return {
@@ -134,11 +134,13 @@ def measure_mesh(small: bool) -> Document:
         "networkx": {
             "worlds_per_s": round(baseline_samples / wall),
             "worlds_per_cpu_s": round(rates[1]),
-            "unavailability": (failed + extra_failures) / (4 * baseline_samples),
-            "interval": wilson_interval(failed + extra_failures, 4 * baseline_samples),
+            "unavailability": (failure_count + extra_failures) / (4 * baseline_samples),
+            "interval": wilson_interval(failure_count + extra_failures, 4 * baseline_samples),
         },
         "first_use_s": round(first_use_s, 2),
-        "rows": [Row("sampled worlds of a mesh", *rates, "worlds/s", note="networkx, a graph for each")],
+        "rows": [
+            Row("Monte Carlo samples of a mesh", *rates, "worlds/s", note="networkx, one graph per sample")
+        ],
     }
 
 
@@ -146,11 +148,13 @@ def measure_rare_event(small: bool) -> Document:
     width, plain_samples = (SMALL_HALF_WIDTH, SMALL_PLAIN_SAMPLES) if small else (HALF_WIDTH, PLAIN_SAMPLES)
     voters = at_least(3, [all_of([Works(f"m{i}"), Works(f"z{i}")]) for i in range(5)])
     circuit = to_failure_circuit(all_of([voters, any_of([Works("a"), Works("b")]), Works("c")]))
-    down = {f"m{i}": 3e-4 for i in range(5)} | {f"z{i}": 1e-4 for i in range(5)}
-    down |= {"a": 1e-5, "b": 3e-5, "c": 3e-10}
-    program = CircuitProgram.from_circuit(circuit, down)
+    unavailabilities = {f"m{i}": 3e-4 for i in range(5)} | {f"z{i}": 1e-4 for i in range(5)}
+    unavailabilities |= {"a": 1e-5, "b": 3e-5, "c": 3e-10}
+    program = CircuitProgram.from_circuit(circuit, unavailabilities)
     diagrams = compile_circuit(circuit)
-    exact = float(evaluate_probabilities(diagrams, np.array([[down[e]] for e in diagrams.events]))[0])
+    exact = float(
+        evaluate_probabilities(diagrams, np.array([[unavailabilities[e]] for e in diagrams.events]))[0]
+    )
     first_use_s = time.perf_counter()
     sample(program, samples=1, method="importance")
     first_use_s = time.perf_counter() - first_use_s
@@ -160,7 +164,7 @@ def measure_rare_event(small: bool) -> Document:
     plain_cpu, plain_wall, _ = time_best_of(
         lambda: sample(program, samples=plain_samples, method="plain"), RUNS
     )
-    needed = Z95**2 / (width**2 * exact)
+    required_samples = Z95**2 / (width**2 * exact)
     return {
         "benchmark": "sampling-rare",
         "exact": exact,
@@ -175,15 +179,15 @@ def measure_rare_event(small: bool) -> Document:
         },
         "plain": {
             "worlds_per_s": round(plain_samples / plain_wall),
-            "worlds_needed": needed,
-            "s_computed": round(needed * plain_wall / plain_samples),
+            "worlds_needed": required_samples,
+            "s_computed": round(required_samples * plain_wall / plain_samples),
         },
         "first_use_s": round(first_use_s, 2),
         "rows": [
             Row(
                 f"1.2e-9 to {width:.0%}",
                 cpu_s,
-                needed * plain_cpu / plain_samples,
+                required_samples * plain_cpu / plain_samples,
                 "s",
                 note="plain sampling at its measured speed; computed, not run",
             )

@@ -1,5 +1,7 @@
 """Benchmark the N+1 table at 60 and 600 workers with ten pods each, and pod placement against kube-scheduler.
 
+The N+1 table shows whether all pods can be rescheduled after each single loss, such as that of a node.
+
 kube-scheduler's rate is per CPU second of its own process, with client throttling lifted. It also watches and binds
 through the API server, which meshlab does not. `--agreement 200` instead compares decisions on that many seeded
 clusters. kube-apiserver and kube-scheduler come from MESHLAB_VENDOR_BIN or PATH. `--small`: 6 and 60 workers.
@@ -29,11 +31,11 @@ from meshlab.model.topology import Topology
 def build_cluster(workers: int) -> Topology:
     """Return three zones with two workers per host. A third of the workloads each has anti-affinity or zone spread."""
     rng = Random(0)
-    parts: list[Component] = [Site(name="lab"), *(Zone(name=zone, site="lab") for zone in "abc")]
-    parts += [Host(name=f"host-{i}") for i in range(workers // 2)]
+    components: list[Component] = [Site(name="lab"), *(Zone(name=zone, site="lab") for zone in "abc")]
+    components += [Host(name=f"host-{i}") for i in range(workers // 2)]
     for i in range(workers):
         zone = "abc"[i // 2 % 3]
-        parts.append(
+        components.append(
             Machine(
                 name=f"worker-{i}",
                 role="worker",
@@ -48,7 +50,7 @@ def build_cluster(workers: int) -> Topology:
             )
         )
     for i in range(2 * workers):
-        parts.append(
+        components.append(
             Application(
                 name=f"app-{i}",
                 replicas=5,
@@ -58,7 +60,7 @@ def build_cluster(workers: int) -> Topology:
                 spread=(TopologySpread("zone"),) if i % 3 == 2 else (),
             )
         )
-    return Topology("benchmark", tuple(parts))
+    return Topology("benchmark", tuple(components))
 
 
 def time_kube_scheduler(topology: Topology) -> float:
@@ -84,7 +86,7 @@ def time_kube_scheduler(topology: Topology) -> float:
             plane.call("POST", "nodes", node_object(machine))
         container = {"name": "main", "image": "pause"}
         create("warm-up", "warm-up", {"containers": [container]})
-        before = finish()
+        warm_up_cpu_s = finish()
         for workload in topology.applications:
             requests = {"cpu": str(workload.cores), "memory": str(workload.memory)}
             spec: Object = {"containers": [{**container, "resources": {"requests": requests}}]}
@@ -100,7 +102,7 @@ def time_kube_scheduler(topology: Topology) -> float:
                 ]
             for replica in range(workload.replicas):
                 create(f"{workload.name}-{replica}", workload.name, spec)
-        return finish() - before
+        return finish() - warm_up_cpu_s
 
 
 def measure(workers: int, with_baseline: bool) -> Document:

@@ -3,10 +3,9 @@
 Budget: 10 CPU seconds and 500 MiB for 364,000 lines, and at most twelve times as long for ten times the lines.
 
 One node has the proportions of a real bundle of 364,000 lines: 34,000 log lines, 24,000 lines of status objects, and
-306,000 lines of manifests and file contents, which triage skips. Ten times the size is ten such nodes. The
-third case
+306,000 lines of manifests and file contents, which triage skips. The second case has ten such nodes, and the third
 has 364,000 lines of logs alone. Each has one etcd disk stall, which triage must find. CPU time includes start-up and
-worker processes; memory is that of the largest process. `--small`: one case at a hundredth of the size.
+worker processes; memory is that of the largest process. `--small` runs one case at a hundredth of the size.
 """
 
 from __future__ import annotations

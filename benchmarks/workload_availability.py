@@ -22,8 +22,8 @@ from common import Document, Row, parse_options, print_results
 
 def make_component(per_year: float, **fields: Any) -> Document:
     """Return a component with an uncertain failure rate."""
-    between = [f"{per_year / 2}/y", f"{per_year * 2}/y"]
-    return fields | {"fails": f"{per_year}/y", "fails-between": between, "repair": "2h"}
+    rate_range = [f"{per_year / 2}/y", f"{per_year * 2}/y"]
+    return fields | {"fails": f"{per_year}/y", "fails-between": rate_range, "repair": "2h"}
 
 
 def make_spec(places: list[Document], voters: int, workers: int) -> Document:

@@ -53,7 +53,10 @@ DECISIVE = {
     "28": "UnknownFork",
     "30": "Bad chain parameter id",
 }
-"""Model-labelled decisive lines of the cases without a `key_line`. Cases 16 and 31 have no single such line."""
+"""A pattern for the log line that proves the cause (the decisive line), by case number.
+
+These are model-labelled, for the cases without a `key_line`. Cases 16 and 31 have no single such line.
+"""
 _CLOCK = r"\d\d:\d\d:\d\d"
 _FORMATS = {
     rf"20\d\d-\d\d-\d\dT{_CLOCK}": "%Y-%m-%dT%H:%M:%S",
@@ -85,13 +88,18 @@ def _read(path: Path) -> str:
 
 
 def _parse(match: re.Match[str], near: float) -> tuple[datetime, str]:
-    """Return a timestamp and its format. A missing year or date is taken from `near`."""
+    """Return a timestamp and its format. A missing year or date is taken from `reference_time`."""
     layout = list(_FORMATS.values())[(match.lastindex or 1) - 1]
     if not layout:
         return datetime.fromtimestamp(int(match[0]), UTC), layout
-    missing = "" if "%Y" in layout else "%Y " if "%d" in layout else "%Y-%m-%d "
-    text = datetime.fromtimestamp(near, UTC).strftime(missing) + match[0]
-    return datetime.strptime(text, missing + layout).replace(tzinfo=UTC), layout
+    if "%Y" in layout:
+        missing_layout = ""
+    elif "%d" in layout:
+        missing_layout = "%Y "
+    else:
+        missing_layout = "%Y-%m-%d "
+    text = datetime.fromtimestamp(near, UTC).strftime(missing_layout) + match[0]
+    return datetime.strptime(text, missing_layout + layout).replace(tzinfo=UTC), layout
 
 
 def shift_timestamps(text: str, near: float, seconds: int) -> str:
@@ -102,9 +110,11 @@ def shift_timestamps(text: str, near: float, seconds: int) -> str:
         time += timedelta(seconds=seconds)
         return time.strftime(layout) if layout else str(int(time.timestamp()))
 
-    moved = _TIMESTAMP.sub(move, text)
+    shifted_text = _TIMESTAMP.sub(move, text)
     return re.sub(
-        r"(?m)^(\d\d)(:\S+) AM", lambda m: f"{int(m[1]) % 12 or 12}{m[2]} {'AP'[int(m[1]) > 11]}M", moved
+        r"(?m)^(\d\d)(:\S+) AM",
+        lambda m: f"{int(m[1]) % 12 or 12}{m[2]} {'AP'[int(m[1]) > 11]}M",
+        shifted_text,
     )
 
 
@@ -128,11 +138,11 @@ def load_cases(folders: list[Path]) -> Iterator[Case]:
             yield Case(name, files, time, (expect["kind"],), DECISIVE.get(name[:2], ""))
         elif not expect["healthy"]:
             year = re.search(r"(20\d\d)-\d\d-\d\d", "".join(files.values()))
-            near = datetime(int(year[1]) if year else 2024, 1, 1, tzinfo=UTC).timestamp()
+            reference_time = datetime(int(year[1]) if year else 2024, 1, 1, tzinfo=UTC).timestamp()
             time = min(
-                at
+                line_time
                 for text in files.values()
-                for at, line in iter_timed_lines(text, near)
+                for line_time, line in iter_timed_lines(text, reference_time)
                 if expect["key_line"] in line
             )
             time = time if math.isfinite(time) else math.nan
@@ -140,7 +150,7 @@ def load_cases(folders: list[Path]) -> Iterator[Case]:
 
 
 def place(case: Case, bundle: Path, at: float) -> None:
-    """Write a case into a copy of a bundle so that it begins at `at`."""
+    """Write a case into a copy of a bundle so that it begins at the Unix time `onset`."""
     logs = {name: match for name in case.files if (match := _NODE_LOG.fullmatch(name))}
     one_node = len(logs) == len(case.files) and len({match[2] for match in logs.values()}) == 1
     for name, original in case.files.items():
@@ -152,12 +162,12 @@ def place(case: Case, bundle: Path, at: float) -> None:
         target = min(bundle.rglob(f"{logs[name][1]}.log"), default=None) if one_node else None
         if target:
             lines = []
-            added = list(iter_timed_lines(text, at))
+            case_lines = list(iter_timed_lines(text, at))
             for time, line in iter_timed_lines(_read(target), at):
-                while added and added[0][0] < time:
-                    lines.append(added.pop(0)[1])
+                while case_lines and case_lines[0][0] < time:
+                    lines.append(case_lines.pop(0)[1])
                 lines.append(line)
-            text = "\n".join([*lines, *(line for _, line in added), ""])
+            text = "\n".join([*lines, *(line for _, line in case_lines), ""])
         (target or bundle / name).write_bytes(text.encode("latin-1"))
 
 
@@ -167,16 +177,16 @@ def _find_error_lines(text: str, day: float) -> list[tuple[float, str]]:
 
 
 def grep(bundle: Path, case: Case, at: float) -> str:
-    """Return the first error lines from five minutes before `at`. Untimed lines of the case's files come first."""
+    """Return the first error lines from five minutes before `onset`. Untimed lines of the case come first."""
     errors = []
     for path in sorted(
         file for file in bundle.rglob("*") if file.suffix == ".log" or file.name in case.files
     ):
-        untimed = path.name in case.files
+        keep_untimed = path.name in case.files
         errors += [
             error
             for error in _find_error_lines(_read(path), at - at % 86400)
-            if error[0] >= at - 300 or (untimed and math.isinf(error[0]))
+            if error[0] >= at - 300 or (keep_untimed and math.isinf(error[0]))
         ]
     return "\n".join(line for _, line in sorted(errors)[:SCREEN_LINES])
 
@@ -186,10 +196,10 @@ def score(case: Case, report: Mapping[str, Any]) -> tuple[bool, bool | None]:
 
     For a case without an expected kind, the first cause is right if it quotes the decisive line.
     """
-    first = next(iter(report["ranking"]["causes"]), {})
-    quote = (first.get("quote") or {}).get("text", "")
-    right = first.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
-    return right, _has_decisive_line(case, "\n".join(render_screen(report).splitlines()[:SCREEN_LINES]))
+    top_cause = next(iter(report["ranking"]["causes"]), {})
+    quote = (top_cause.get("quote") or {}).get("text", "")
+    is_correct = top_cause.get("kind") in case.kinds if case.kinds else bool(re.search(case.decisive, quote))
+    return is_correct, _has_decisive_line(case, "\n".join(render_screen(report).splitlines()[:SCREEN_LINES]))
 
 
 def _has_decisive_line(case: Case, output: str) -> bool | None:
@@ -206,11 +216,14 @@ def main() -> int:
     if not options.bundle.is_dir() or not cases:
         parser.error("expected an unpacked bundle and at least one folder of cases")
     with TemporaryDirectory() as scratch:
-        healthy = analyse_files([options.bundle], Path(scratch) / "incident").to_dict()
-    destructive = any(item["destructive"] for episode in healthy["episodes"] for item in episode["advice"])
-    print(f"Bundle alone: ongoing {healthy['ongoing']}, destructive advice {destructive}\n")
-    first, last = (
-        datetime.fromisoformat(at).timestamp() for at in (healthy["from"], healthy["capture"]["at"])
+        healthy_report = analyse_files([options.bundle], Path(scratch) / "incident").to_dict()
+    destructive = any(
+        item["destructive"] for episode in healthy_report["episodes"] for item in episode["advice"]
+    )
+    print(f"Bundle alone: ongoing {healthy_report['ongoing']}, destructive advice {destructive}\n")
+    bundle_start, bundle_end = (
+        datetime.fromisoformat(time).timestamp()
+        for time in (healthy_report["from"], healthy_report["capture"]["at"])
     )
     print(
         "| Case | Cause first | Line quoted | Cause, no --at | Line, no --at | Line by grep |\n"
@@ -219,21 +232,27 @@ def main() -> int:
     )
     results = []
     for case in cases:
-        at = random.Random(f"{options.seed} {case.name}").uniform(max(first, last - 7 * 86400), last)
+        time = random.Random(f"{options.seed} {case.name}").uniform(
+            max(bundle_start, bundle_end - 7 * 86400), bundle_end
+        )
         with TemporaryDirectory() as scratch:
             copy = Path(shutil.copytree(options.bundle, Path(scratch) / "support"))
-            place(case, copy, at)
+            place(case, copy, time)
             report = analyse_files([copy], Path(scratch) / "incident").to_dict()
-            chosen = select(report, at=at) if math.isfinite(case.time) else report
+            selected_report = select(report, at=time) if math.isfinite(case.time) else report
             results.append(
-                (*score(case, chosen), *score(case, report), _has_decisive_line(case, grep(copy, case, at)))
+                (
+                    *score(case, selected_report),
+                    *score(case, report),
+                    _has_decisive_line(case, grep(copy, case, time)),
+                )
             )
         marks = ({True: "yes", False: "NO", None: "-"}[item] for item in results[-1])
         print(f"| {case.name} | {' | '.join(marks)} |", flush=True)
     totals = [(column.count(True), len(column) - column.count(None)) for column in zip(*results, strict=True)]
     print(f"| Total | {' | '.join(f'{hits}/{count}' for hits, count in totals)} |")
     targets_met = totals[0][0] >= 0.85 * totals[0][1] and totals[1][0] >= 0.95 * totals[1][1]
-    return 0 if targets_met and healthy["ongoing"] is False and not destructive else 1
+    return 0 if targets_met and healthy_report["ongoing"] is False and not destructive else 1
 
 
 if __name__ == "__main__":

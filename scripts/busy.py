@@ -28,15 +28,15 @@ while not select.select([sys.stdin], [], [], 0)[0]:
 @contextmanager
 def start_spinners(count: int) -> Iterator[list[subprocess.Popen[bytes]]]:
     """Run `count` busy-looping processes for the duration of the context."""
-    started = [
+    processes = [
         subprocess.Popen([sys.executable, "-c", SPINNER_CODE], stdin=subprocess.PIPE) for _ in range(count)
     ]
     try:
-        yield started
+        yield processes
     finally:
-        for process in started:
+        for process in processes:
             process.kill()
-        for process in started:
+        for process in processes:
             process.communicate()
 
 
@@ -53,15 +53,16 @@ def run(command: Sequence[str], spinners_per_cpu: int = SPINNERS_PER_CPU) -> int
             for signal_number in (signal.SIGINT, signal.SIGTERM):
                 signal.signal(signal_number, forward_signal)
             code = process.wait()
-        alive = sum(spinner.poll() is None for spinner in spinners)
+        alive_count = sum(spinner.poll() is None for spinner in spinners)
         loads = ", ".join(f"{load:.1f}" for load in os.getloadavg())
         print(
-            f"load over 1, 5 and 15 minutes: {loads}; {alive} of {count} were spinning to the end", flush=True
+            f"load over 1, 5 and 15 minutes: {loads}; {alive_count} of {count} were spinning to the end",
+            flush=True,
         )
     return code if code >= 0 else 128 - code
 
 
 if __name__ == "__main__":
     if len(sys.argv) < 2:
-        sys.exit("say what to run: python scripts/busy.py pytest -q tests/live")
+        sys.exit("specify a command: python scripts/busy.py pytest -q tests/live")
     sys.exit(run(sys.argv[1:]))

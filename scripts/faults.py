@@ -140,38 +140,40 @@ BENCHMARK_FAULTS = {
 
 def render_page() -> str:
     """Return the page as Markdown."""
-    parts = [INTRODUCTION]
+    lines = [INTRODUCTION]
     for title, group in SECTION_GROUPS.items():
-        parts.append(f"## {title}\n")
-        parts += [
+        lines.append(f"## {title}\n")
+        lines += [
             line
             for _, fault in sorted(FAULTS.items())
             if fault.group == group
             for line in _render_fault(fault)
         ]
-    parts.append("## Harmless messages\n")
-    parts += [
+    lines.append("## Harmless messages\n")
+    lines += [
         f"- **{entry.id}**: {entry.title}." for entry in BUILT_IN.entries.values() if entry.role == "harmless"
     ]
-    return "\n".join([*parts, "", BENCHMARK_SECTION, *_render_benchmark_rows(), ""])
+    return "\n".join([*lines, "", BENCHMARK_SECTION, *_render_benchmark_rows(), ""])
 
 
 def _render_benchmark_rows() -> Iterator[str]:
     cluster = reference()
-    recordable = {word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault}
+    recordable_fault_ids = {
+        word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
+    }
     for problem, fault_id in BENCHMARK_FAULTS.items():
         injection = FAULTS[fault_id].injection
         injectable = ["effect"] * bool(injection.effect) + ["log text"] * bool(injection.symptoms)
         modelled = "yes" if FAULTS[fault_id].scenario else "no"
         ranked = "yes" if fault_id in FAULTS else "no"
-        evidence = "recording or logs" if fault_id in recordable else "logs"
+        evidence = "recording or logs" if fault_id in recordable_fault_ids else "logs"
         cells = (problem, fault_id, modelled, ", ".join(injectable) or "no", ranked, evidence)
         yield f"| {' | '.join(cells)} |"
 
 
 def _render_fault(fault: FaultDefinition) -> Iterator[str]:
     advice, (steps, fidelity) = fault.advice, recipe(fault.id)
-    injected = ", then ".join(f"`{' '.join(step)}`" for step in steps)
+    inject_commands = ", then ".join(f"`{' '.join(step)}`" for step in steps)
     items = {
         "Action": advice.do,
         "Destructive, only if confirmed": advice.destructive,
@@ -179,7 +181,7 @@ def _render_fault(fault: FaultDefinition) -> Iterator[str]:
         "Check": f"`{fault.check[0]}`",
         "Can cause": ", ".join(fault.leads_to),
         "Scenario": " and ".join(f"`{scenario}`" for scenario in fault.scenario),
-        "Inject": f"{injected} ({fidelity})",
+        "Inject": f"{inject_commands} ({fidelity})",
     }
     yield f"**{fault.id}** ({fault.role}, {fault.severity}): {fault.describe('NAME')}.\n"
     yield from (f"- {label}: {text.replace('{component}', 'NAME')}." for label, text in items.items() if text)

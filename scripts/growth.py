@@ -89,7 +89,7 @@ class ApiServerLoad:
         """Write a random value of the given size in bytes."""
         key, size = key_and_size
         if not await self.caller.put(key.encode(), random.randbytes(size), 30.0):
-            raise LiveError(f"etcd did not take {key}")
+            raise LiveError(f"etcd rejected the write of {key}")
 
     async def run_round(self) -> None:
         """Write five minutes of Lease renewals, Events and status updates, then compact."""
@@ -123,11 +123,11 @@ async def measure_etcd(folder: Path, *, days: int, rounds: int, objects: int) ->
         host, port = group.client_address(0)
         async with EtcdClient(f"http://{host}:{port}") as client:
             server = ApiServerLoad(group.get_client(0), client, objects)
-            empty = await wait_for_stable_size(database)
+            empty_bytes = await wait_for_stable_size(database)
             await run_concurrently(
                 server.put, ((_format_object_key(n), STATUS_BYTES) for n in range(objects))
             )
-            bytes_per_object = (await wait_for_stable_size(database) - empty) / objects
+            bytes_per_object = (await wait_for_stable_size(database) - empty_bytes) / objects
             sizes = []
             for _ in range(days):
                 for _ in range(rounds):
@@ -154,7 +154,7 @@ async def measure_openbao(folder: Path, *, count: int) -> Document:
     async def request(method: str, path: str, body: Any = None) -> Any:
         status, response = await group.call(0, method, path, body, timeout_s=30.0)
         if status not in (200, 204):
-            raise LiveError(f"{method} {path} was answered {status}: {response}")
+            raise LiveError(f"{method} {path} returned HTTP {status}: {response}")
         return response
 
     async def write(n: int) -> None:
@@ -189,13 +189,13 @@ async def measure_openbao(folder: Path, *, count: int) -> Document:
             await run_concurrently(work, items)
             after = await wait_for_stable_size(database), log.stat().st_size
             growth_bytes[name] = [round((b - a) / len(items)) for a, b in zip(before, after, strict=True)]
-        raft = (folder / group.names[0] / "raft" / "raft.db").stat().st_size
+        raft_log_bytes = (folder / group.names[0] / "raft" / "raft.db").stat().st_size
     finally:
         await group.close()
     return {
         "program": f"OpenBao {'.'.join(map(str, binaries.version(group.program)))}",
         "bytes kept in the database and in the audit log": growth_bytes,
-        "bytes of raft's own log": raft,
+        "bytes of raft's own log": raft_log_bytes,
     }
 
 
@@ -225,7 +225,7 @@ async def measure(*, small: bool) -> list[Document]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--small", action="store_true", help="seconds: that it works; the numbers say little")
+    parser.add_argument("--small", action="store_true", help="quick smoke test; the sizes are not meaningful")
     for document in asyncio.run(measure(small=parser.parse_args().small)):
         print(json.dumps(document, indent=2))
 

@@ -58,14 +58,14 @@ def _format_reported_duration(effect: ReportedEffect) -> str:
     if effect.least == inf:
         return "unresolved"
     if effect.least is None or effect.most is None:
-        known = effect.least if effect.most is None else effect.most
-        return f"{'at least' if effect.most is None else 'at most'} {humanize_duration(known or 0.0)}"
+        bound_s = effect.least if effect.most is None else effect.most
+        return f"{'at least' if effect.most is None else 'at most'} {humanize_duration(bound_s or 0.0)}"
     return _format_range(effect.least, effect.most)
 
 
 def _format_range(low: float, high: float) -> str:
-    ends = [humanize_duration(float(f"{seconds:.3g}")) for seconds in (low, high)]
-    return ends[0] if ends[0] == ends[1] else f"{ends[0]} to {ends[1]}"
+    bounds = [humanize_duration(float(f"{seconds:.3g}")) for seconds in (low, high)]
+    return bounds[0] if bounds[0] == bounds[1] else f"{bounds[0]} to {bounds[1]}"
 
 
 def _render_incident(incident: PublishedIncident) -> Iterator[str]:

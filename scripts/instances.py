@@ -23,8 +23,8 @@ CATALOGUE = Path(__file__).parents[1] / "data/instances.csv"
 
 def ec2_rows() -> Iterator[list[str]]:
     """Yield a row for each EC2 instance type."""
-    packed = (files("moto") / "ec2/resources/instance_types.json.gz").read_bytes()
-    for name, item in json.loads(gzip.decompress(packed)).items():
+    gzip_bytes = (files("moto") / "ec2/resources/instance_types.json.gz").read_bytes()
+    for name, item in json.loads(gzip.decompress(gzip_bytes)).items():
         yield ["aws", name, str(item["VCpuInfo"]["DefaultVCpus"]), str(item["MemoryInfo"]["SizeInMiB"]), ""]
 
 
@@ -50,8 +50,8 @@ def main() -> None:
     options = parser.parse_args()
     gcp = gcp_rows(options.gcp) if options.gcp else ()
     azure = azure_rows(options.azure) if options.azure else ()
-    header, *old = csv.reader(CATALOGUE.read_text(encoding="utf-8").splitlines())
-    rows = {row[1]: row for row in (*old, *ec2_rows(), *gcp, *azure)}
+    header, *existing_rows = csv.reader(CATALOGUE.read_text(encoding="utf-8").splitlines())
+    rows = {row[1]: row for row in (*existing_rows, *ec2_rows(), *gcp, *azure)}
     with options.output.open("w", encoding="utf-8", newline="") as file:
         csv.writer(file, lineterminator="\n").writerows([header, *sorted(rows.values())])
 

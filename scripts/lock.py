@@ -31,6 +31,7 @@ class LockFile:
     name: str
     extras: tuple[str, ...]
     base: bool = True
+    """Whether to include meshlab's required dependencies as well as the extras."""
     marker: str = ""
     source_packages: tuple[str, ...] = ()
     """Packages without wheels, built from hashed source with a hashed setuptools."""
@@ -60,12 +61,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--upgrade", action="store_true", help="the newest versions")
+    parser.add_argument("--upgrade", action="store_true", help="upgrade to the newest versions")
     upgrade = parser.parse_args().upgrade
     search_path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
     uv = shutil.which("uv", path=search_path)
     if uv is None:
-        print("locking takes uv: pip install uv", file=sys.stderr)
+        print("uv is required: pip install uv", file=sys.stderr)
         return 2
     LOCKS.mkdir(exist_ok=True)
     for lock in FILES:
@@ -84,8 +85,8 @@ def read_requirements(lock: LockFile) -> list[str]:
     pending_extras = list(lock.extras)
     while pending_extras:
         for requirement in project["optional-dependencies"][pending_extras.pop()]:
-            if inner := re.fullmatch(r"meshlab\[(.*)\]", requirement):
-                pending_extras += inner[1].split(",")
+            if extras_match := re.fullmatch(r"meshlab\[(.*)\]", requirement):
+                pending_extras += extras_match[1].split(",")
             else:
                 requirements.add(requirement)
     requirements |= {*lock.tools, *(("setuptools",) if lock.source_packages else ())}
@@ -126,16 +127,16 @@ def read_python_upper_bound() -> str:
 def tidy(text: str, lock: LockFile) -> str:
     """Add the pip options header, and drop markers that match every supported platform."""
     upper_bound = read_python_upper_bound()
-    anywhere = (
+    universal_marker = (
         f"python_full_version < '{upper_bound}' and (sys_platform == 'darwin' or sys_platform == 'linux')"
     )
-    text = text.replace(f" ; {anywhere} \\", " \\")
+    text = text.replace(f" ; {universal_marker} \\", " \\")
     text = re.sub(r"(?m)^(    #.*) -r -$", r"\1 meshlab", text)
     text = re.sub(r"(?m)^(    #.*) -c \S+\.txt$", rf"\1 -c locks/{FILES[0].name}.txt", text)
     text = strip_options(text)
-    head = ["# Written by scripts/lock.py; do not edit.", "--require-hashes", "--only-binary :all:"]
-    head += [f"--no-binary {requirement}" for requirement in lock.source_packages]
-    return "\n".join([*head, text, ""])
+    header = ["# Written by scripts/lock.py; do not edit.", "--require-hashes", "--only-binary :all:"]
+    header += [f"--no-binary {requirement}" for requirement in lock.source_packages]
+    return "\n".join([*header, text, ""])
 
 
 if __name__ == "__main__":

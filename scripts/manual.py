@@ -66,25 +66,33 @@ def render_targets() -> Iterator[str]:
 
 def render_python_reference() -> Iterator[str]:
     """Yield mkdocstrings directives for the root exports and all result classes."""
-    exported = {f"meshlab.{name}": getattr(meshlab, name) for name in meshlab.__all__ if name[0] != "_"}
-    functions = [name for name, value in exported.items() if not inspect.isclass(value)]
-    main = ["meshlab.Cluster", "meshlab.Incident"]
-    results = ["meshlab.Result", *OTHER_RESULTS]
+    exports = {f"meshlab.{name}": getattr(meshlab, name) for name in meshlab.__all__ if name[0] != "_"}
+    functions = [name for name, value in exports.items() if not inspect.isclass(value)]
+    main_classes = ["meshlab.Cluster", "meshlab.Incident"]
+    result_classes = ["meshlab.Result", *OTHER_RESULTS]
     for module in pkgutil.walk_packages(meshlab.api.__path__, "meshlab.api."):
-        results += [
+        result_classes += [
             f"{module.name}.{name}"
             for name, value in inspect.getmembers(import_module(module.name), inspect.isclass)
             if issubclass(value, meshlab.Result)
             and value.__module__ == module.name
-            and value not in exported.values()
+            and value not in exports.values()
         ]
-    results.sort(key=lambda name: (name != "meshlab.Result", name.rpartition(".")[2]))
-    others = [name for name in exported if name not in (*functions, *main, *results)]
-    groups = {"Functions": functions, "Main classes": main, "Results": results, "Other classes": others}
+    result_classes.sort(key=lambda name: (name != "meshlab.Result", name.rpartition(".")[2]))
+    other_classes = [name for name in exports if name not in (*functions, *main_classes, *result_classes)]
+    groups = {
+        "Functions": functions,
+        "Main classes": main_classes,
+        "Results": result_classes,
+        "Other classes": other_classes,
+    }
     for title, names in groups.items():
         yield f"## {title}"
         for name in names:
-            options = {"inherited_members": name in main, "show_if_no_docstring": name not in results}
+            options = {
+                "inherited_members": name in main_classes,
+                "show_if_no_docstring": name not in result_classes,
+            }
             yield f"::: {name}\n    options: {json.dumps(options)}"
 
 
@@ -94,14 +102,14 @@ def render_cli_reference(command: Any = None, name: str = "meshlab") -> Iterator
     yield f"### {name}"
     yield inspect.cleandoc(command.help or "")
     context = command.context_class(command)
-    visible = [
+    visible_parameters = [
         parameter for parameter in command.params if not parameter.hidden and "--json" not in parameter.opts
     ]
-    if rows := [_describe_parameter(parameter, context) for parameter in visible]:
+    if rows := [_describe_parameter(parameter, context) for parameter in visible_parameters]:
         yield _render_table(("Argument or option", "Default", "Description"), rows)
-    for word, subcommand in getattr(command, "commands", {}).items():
+    for subcommand_name, subcommand in getattr(command, "commands", {}).items():
         if not subcommand.hidden:
-            yield from render_cli_reference(subcommand, f"{name} {word}")
+            yield from render_cli_reference(subcommand, f"{name} {subcommand_name}")
 
 
 def _describe_parameter(parameter: Any, context: Any) -> tuple[str, str, str]:
@@ -131,10 +139,10 @@ def render_spec_reference() -> Iterator[str]:
 
 def _walk_models(model: type[SpecModel], prefix: str = "") -> Iterator[tuple[str, type[SpecModel]]]:
     for field in model.model_fields.values():
-        for inner in (field.annotation, *get_args(field.annotation)):
-            if inspect.isclass(inner) and issubclass(inner, SpecModel):
-                yield f"{prefix}{field.alias}", inner
-                yield from _walk_models(inner, f"{prefix}{field.alias}.")
+        for nested_type in (field.annotation, *get_args(field.annotation)):
+            if inspect.isclass(nested_type) and issubclass(nested_type, SpecModel):
+                yield f"{prefix}{field.alias}", nested_type
+                yield from _walk_models(nested_type, f"{prefix}{field.alias}.")
 
 
 def _render_keys(fields: dict[str, FieldInfo], schema: dict[str, Any]) -> str:

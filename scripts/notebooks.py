@@ -82,8 +82,7 @@ def execute(
 ) -> Notebook:
     """Execute a notebook in `folder` and return it with its raw outputs.
 
-    With `state`, the state of all widgets is kept in its metadata (for a test that looks for what must not be
-    there).
+    With `state`, the state of all widgets is saved in the notebook's metadata, so that a test can inspect it.
 
     Raises
     ------
@@ -142,17 +141,20 @@ def restore_recorded_outputs(notebook: Notebook, old: Notebook | None) -> Notebo
 def diff_notebooks(stored: Notebook, current: Notebook) -> list[str]:
     """Describe the differences between two notebooks' cells and outputs."""
     if len(stored.cells) != len(current.cells):
-        return [f"{len(stored.cells)} cells are kept, the source has {len(current.cells)}"]
+        return [f"{len(stored.cells)} cells are stored, but the source has {len(current.cells)}"]
     problems = []
-    for old, new in zip(stored.cells, current.cells, strict=True):
-        if (old.cell_type, old.source, old.metadata.get("tags", [])) != (
-            new.cell_type,
-            new.source,
-            new.metadata.get("tags", []),
+    for stored_cell, current_cell in zip(stored.cells, current.cells, strict=True):
+        if (stored_cell.cell_type, stored_cell.source, stored_cell.metadata.get("tags", [])) != (
+            current_cell.cell_type,
+            current_cell.source,
+            current_cell.metadata.get("tags", []),
         ):
-            problems.append(f"{new.id}: the source is another one")
-        elif old.cell_type == "code" and not is_nondeterministic(new):
-            problems += [f"{new.id}: {text}" for text in _diff_outputs(old.outputs, new.outputs)]
+            problems.append(f"{current_cell.id}: the source differs")
+        elif stored_cell.cell_type == "code" and not is_nondeterministic(current_cell):
+            problems += [
+                f"{current_cell.id}: {text}"
+                for text in _diff_outputs(stored_cell.outputs, current_cell.outputs)
+            ]
     return problems
 
 
@@ -160,25 +162,25 @@ def _diff_outputs(old: list[Any], new: list[Any]) -> Iterator[str]:
     if [o.output_type for o in old] != [o.output_type for o in new]:
         yield f"outputs {[o.output_type for o in old]} became {[o.output_type for o in new]}"
         return
-    for before, after in zip(old, new, strict=True):
-        if before.get("text", "") != after.get("text", ""):
-            yield f"printed {after.get('text', '')!r}, kept {before.get('text', '')!r}"
-        stored = before.get("data", {})
-        current = after.get("data", {})
-        if set(stored) != set(current):
-            yield f"shows {sorted(current)}, kept {sorted(stored)}"
+    for old_output, new_output in zip(old, new, strict=True):
+        if old_output.get("text", "") != new_output.get("text", ""):
+            yield f"printed {new_output.get('text', '')!r}, stored {old_output.get('text', '')!r}"
+        old_data = old_output.get("data", {})
+        new_data = new_output.get("data", {})
+        if set(old_data) != set(new_data):
+            yield f"shows {sorted(new_data)}, stored {sorted(old_data)}"
             continue
-        for kind in stored:
-            old_text, old_pictures = split_images(_to_text(stored[kind]))
-            new_text, new_pictures = split_images(_to_text(current[kind]))
+        for mime_type in old_data:
+            old_text, old_pictures = split_images(_to_text(old_data[mime_type]))
+            new_text, new_pictures = split_images(_to_text(new_data[mime_type]))
             if old_text.strip() != new_text.strip():
-                yield f"{kind} came out another way{_describe_first_difference(old_text, new_text)}"
+                yield f"{mime_type} came out another way{_describe_first_difference(old_text, new_text)}"
             if len(old_pictures) != len(new_pictures):
-                yield f"{kind} has {len(new_pictures)} pictures, kept {len(old_pictures)}"
+                yield f"{mime_type} has {len(new_pictures)} images, stored {len(old_pictures)}"
             elif any(
                 a != b and has_same_renderer(a, b) for a, b in zip(old_pictures, new_pictures, strict=True)
             ):
-                yield f"{kind}: a picture came out another way"
+                yield f"{mime_type}: a picture came out another way"
 
 
 def _to_text(value: Any) -> str:
@@ -189,7 +191,9 @@ def _to_text(value: Any) -> str:
 
 def _describe_first_difference(old: Any, new: Any) -> str:
     pairs = zip(_to_text(old).splitlines(), _to_text(new).splitlines(), strict=False)
-    return next((f": {b.strip()!r}, kept {a.strip()!r}" for a, b in pairs if a != b), ": its length")
+    return next(
+        (f": {b.strip()!r}, stored {a.strip()!r}" for a, b in pairs if a != b), ": the lengths differ"
+    )
 
 
 def split_images(html: str) -> tuple[str, list[str]]:
@@ -237,7 +241,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("what", choices=["build", "run", "check"])
     parser.add_argument("names", nargs="*", help="default: all")
     parser.add_argument("--run", action="store_true", help="check: execute them too")
-    parser.add_argument("--record", action="store_true", help="run: record anew what varies, too")
+    parser.add_argument("--record", action="store_true", help="run: also record nondeterministic cells")
     options = parser.parse_intermixed_args(arguments)
     # Blockchain database sizes depend on the date, so pin it to 1 December 2026.
     os.environ["SOURCE_DATE_EPOCH"] = "1796083200"

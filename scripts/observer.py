@@ -2,8 +2,11 @@
 
 python scripts/observer.py incidents    # print the table; without a folder, print the prior
 
+The model gives the probability of each observed component state, given the state that a simulation predicts.
+Incident analysis uses it to score candidate causes. A series is the state of one component over time.
+
 Each true cause is simulated at its best-fitting onset. Pairs of expected and observed states are counted and
-added to the prior, with each state series of an incident weighing one observation. State changes before any
+added to the prior, and each series of an incident counts as one observation. State changes before any
 fault count as noise.
 """
 
@@ -44,7 +47,11 @@ FULL_WEIGHT_S = 15.0
 SPREADS = {"machine": 0.2, "boot": 0.2}
 """Narrower timing spreads, because a machine stops responding as soon as it loses power."""
 DIRECTLY_REPORTED = ("member", "kubelet", "node", "boot", "management", "disk")
-"""Series whose state is reported, not inferred. `RARITY_FACTOR` scales their error rate, and that of unreachability."""
+"""The kinds of series whose state is reported directly instead of inferred.
+
+`RARITY_FACTOR` scales down their prior error rate, and also the prior for a machine that wrongly appears
+unreachable.
+"""
 RARITY_FACTOR = 0.03
 
 
@@ -75,21 +82,25 @@ class ObservationCounts:
             series = prediction.expected[prediction.rows.index(row)] if row in prediction.rows else None
             seconds: Counter[tuple[int, int]] = Counter()
             for interval in intervals if not intervals[0].sign else ():
-                for since in np.arange(max(interval.start - score.time, 0.0), interval.end - score.time):
-                    shares = (
+                for elapsed_s in np.arange(max(interval.start - score.time, 0.0), interval.end - score.time):
+                    probabilities = (
                         np.ones(1)
                         if series is None
-                        else series[np.searchsorted(prediction.instants[:-1], since)]
+                        else series[np.searchsorted(prediction.instants[:-1], elapsed_s)]
                     )
-                    seconds[int(shares.argmax()), interval.sign] += float(shares.max() > 0.7)
+                    seconds[int(probabilities.argmax()), interval.sign] += float(probabilities.max() > 0.7)
             for (expected, state), duration_s in seconds.items():
-                total_s = sum(pair_s for (other, _), pair_s in seconds.items() if other == expected)
+                total_s = sum(
+                    pair_s for (pair_expected, _), pair_s in seconds.items() if pair_expected == expected
+                )
                 if (series_kind, SIGNS[series_kind][expected]) not in CERTAIN_STATES or state == expected:
                     self.pairs[series_kind, expected, state] += duration_s / max(total_s, FULL_WEIGHT_S)
-            first = next((interval.start for interval in intervals[1:] if interval.sign), None)
-            if series is not None and first is not None and (series[:, 0] < 0.5).any():
-                due = prediction.instants[(series[:, 0] < 0.5).argmax()] - model[f"{series_kind}.lag"]
-                self.lags[series_kind].append(first - score.time - due)
+            first_abnormal_time = next((interval.start for interval in intervals[1:] if interval.sign), None)
+            if series is not None and first_abnormal_time is not None and (series[:, 0] < 0.5).any():
+                predicted_delay_s = (
+                    prediction.instants[(series[:, 0] < 0.5).argmax()] - model[f"{series_kind}.lag"]
+                )
+                self.lags[series_kind].append(first_abnormal_time - score.time - predicted_delay_s)
 
     def iter_rows(self) -> Iterator[tuple[str, float, str]]:
         for series_kind, states in SIGNS.items():
@@ -107,16 +118,16 @@ class ObservationCounts:
                 _format_source(quiet_s, "s"),
             )
             for expected, name in enumerate(states):
-                counted = [self.pairs[series_kind, expected, state] for state in range(len(states))]
-                shares = [
+                observed_counts = [self.pairs[series_kind, expected, state] for state in range(len(states))]
+                posterior_counts = [
                     count + compute_pseudo_count(series_kind, expected, state)
-                    for state, count in enumerate(counted)
+                    for state, count in enumerate(observed_counts)
                 ]
-                for state, count in zip(states, shares, strict=True):
+                for state, count in zip(states, posterior_counts, strict=True):
                     yield (
                         f"{series_kind}.{name}.{state}",
-                        count / sum(shares),
-                        _format_source(sum(counted), "lanes"),
+                        count / sum(posterior_counts),
+                        _format_source(sum(observed_counts), "lanes"),
                     )
 
     def build_model(self) -> ObservationModel:
@@ -125,21 +136,21 @@ class ObservationCounts:
 
 def compute_pseudo_count(series_kind: str, expected: int, state: int) -> float:
     """Return the prior count for observing `state` when `expected` is predicted."""
-    same, other = FAULTY_PRIOR if expected else HEALTHY_PRIOR
+    match_count, mismatch_count = FAULTY_PRIOR if expected else HEALTHY_PRIOR
     if state == expected:
-        return same
+        return match_count
     if (series_kind, SIGNS[series_kind][expected]) in CERTAIN_STATES:
-        return other * RARITY_FACTOR**5
+        return mismatch_count * RARITY_FACTOR**5
     if series_kind == "machine" and SIGNS[series_kind][state] is State.UNREACHABLE:
-        return other * RARITY_FACTOR ** (3 if expected else 1)
+        return mismatch_count * RARITY_FACTOR ** (3 if expected else 1)
     if series_kind == "disk" and expected:  # a disk that only returns errors is still listed
-        return same
+        return match_count
     if series_kind in DIRECTLY_REPORTED:
-        return other * RARITY_FACTOR ** (2 if expected else 1)
+        return mismatch_count * RARITY_FACTOR ** (2 if expected else 1)
     if not expected and (series_kind, SIGNS[series_kind][state]) in ANSWERED:
-        return other * RARITY_FACTOR
-    refuses = series_kind in ("etcd", "api", "vault") and SIGNS[series_kind][state] is State.DOWN
-    return other / 10 if refuses else other
+        return mismatch_count * RARITY_FACTOR
+    is_service_down = series_kind in ("etcd", "api", "vault") and SIGNS[series_kind][state] is State.DOWN
+    return mismatch_count / 10 if is_service_down else mismatch_count
 
 
 def _format_source(count: float, unit: str) -> str:
@@ -161,26 +172,26 @@ def count_observations(cases: Sequence[Path], model: ObservationModel) -> Observ
     counts = ObservationCounts()
     for case in cases:
         incident = Incident.load(case)
-        truths = load_case(case)[0]
+        true_causes = load_case(case)[0]
         assert incident.recorded_timeline is not None
         topology = incident.topology
-        observed = without_stalls(with_parts(incident.recorded_timeline), incident.topology)
-        window = Window(0.0, observed.horizon, ())
-        observations = seen(observed, sorts_of(topology), window, model)
-        if truths[0].kind == NO_FAULT:
-            counts.add_quiet_period(observations, observed.horizon)
+        timeline = without_stalls(with_parts(incident.recorded_timeline), incident.topology)
+        window = Window(0.0, timeline.horizon, ())
+        observations = seen(timeline, sorts_of(topology), window, model)
+        if true_causes[0].kind == NO_FAULT:
+            counts.add_quiet_period(observations, timeline.horizon)
         elif (
             observations.troubles
-            and len(truths) == 1
-            and (true_candidates := find_true_candidates(truths[0], topology))
+            and len(true_causes) == 1
+            and (true_candidates := find_true_candidates(true_causes[0], topology))
         ):
             stage = staged(
-                topology, observed, window, observations.troubles[0].start, Parameters.embedded(), 0, {}
+                topology, timeline, window, observations.troubles[0].start, Parameters.embedded(), 0, {}
             )
-            ranked = (
+            hypotheses = (
                 Search(stage, Scales(observations, model), window, true_candidates, {}, None).found().ranked
             )
-            for best in [hypothesis for hypothesis in ranked if len(hypothesis.parts) == 1][:1]:
+            for best in [hypothesis for hypothesis in hypotheses if len(hypothesis.parts) == 1][:1]:
                 counts.add(observations, best.score, model)
     return counts
 
@@ -189,7 +200,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("folders", type=Path, nargs="*", help="in which incidents are kept")
+    parser.add_argument("folders", type=Path, nargs="*", help="folders of recorded incidents")
     cases = find_cases(parser.parse_args().folders)
     counts = ObservationCounts()
     for _ in range(2):  # the second pass uses the lags fitted by the first

@@ -46,24 +46,28 @@ def main() -> int:
     check = parser.parse_args().check
     with tempfile.TemporaryDirectory() as scratch:
         compile_into(Path(scratch))
-        fresh = read_generated(Path(scratch) / PACKAGE)
+        generated_files = read_generated(Path(scratch) / PACKAGE)
     if check:
-        stale = sorted(
+        outdated_names = sorted(
             name
-            for name in fresh.keys() | read_generated(TARGET).keys()
-            if fresh.get(name) != read_generated(TARGET).get(name)
+            for name in generated_files.keys() | read_generated(TARGET).keys()
+            if generated_files.get(name) != read_generated(TARGET).get(name)
         )
-        print("up to date" if not stale else f"out of date, run scripts/protoc.py: {', '.join(stale)}")
-        return 1 if stale else 0
+        print(
+            "up to date"
+            if not outdated_names
+            else f"out of date, run scripts/protoc.py: {', '.join(outdated_names)}"
+        )
+        return 1 if outdated_names else 0
     TARGET.mkdir(parents=True, exist_ok=True)
     for path in TARGET.glob("*_pb2.py*"):
         path.unlink()
-    for name, text in fresh.items():
+    for name, text in generated_files.items():
         (TARGET / name).write_text(text)
     (TARGET / "__init__.py").write_text(
         '"""Generated from src/meshlab/live/proto by scripts/protoc.py; do not edit."""\n'
     )
-    print(f"{len(fresh)} files in {TARGET.relative_to(ROOT)}")
+    print(f"{len(generated_files)} files in {TARGET.relative_to(ROOT)}")
     return 0
 
 

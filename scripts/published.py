@@ -23,10 +23,10 @@ def compare_split_votes(count: int) -> Iterator[str]:
     """Yield rows for the split-vote rate, with four of five members alive and a timeout range of 100 ms."""
     for latency, published in ((0.001, 0.06), (0.01, 5.2), (0.02, 18.1)):
         results = simulate_elections(ElectionStudy((0.1, 0.2), (latency, latency)), count)
-        split = estimate_proportion(sum(election.terms > 1 for election in results), count)
+        rate = estimate_proportion(sum(election.terms > 1 for election in results), count)
         yield (
             f"| split votes, {1000 * latency:g} ms one way | {published} % "
-            f"| {100 * split.share:.2f} % [{100 * split.low:.2f}, {100 * split.high:.2f}] |"
+            f"| {100 * rate.share:.2f} % [{100 * rate.low:.2f}, {100 * rate.high:.2f}] |"
         )
 
 
@@ -39,7 +39,7 @@ def compare_wan_elections(count: int) -> Iterator[str]:
         durations = np.array([election.after for election in simulate_elections(study, count)])
         margin = 1.96 * durations.std() / count**0.5
         yield (
-            f"| new leader far apart, {failed} of 5 failed | mean about {mean} ms, 99.9 % within {bound_s:g} s "
+            f"| election over a WAN, {failed} of 5 failed | mean about {mean} ms, 99.9 % within {bound_s:g} s "
             f"| {1000 * durations.mean():.0f} ms "
             f"[{1000 * (durations.mean() - margin):.0f}, {1000 * (durations.mean() + margin):.0f}], "
             f"{np.quantile(durations, 0.999):.1f} s |"
@@ -60,15 +60,15 @@ def compare_lan_elections(count: int) -> Iterator[str]:
         (12, 24, "mean 35 ms, longest 152 ms"),
     ):
         summaries = []
-        for write in (0.0, 0.015):
-            study = ElectionStudy((low / 1000, high / 1000), (1e-4, 2e-4), (0.0, write))
+        for write_s in (0.0, 0.015):
+            study = ElectionStudy((low / 1000, high / 1000), (1e-4, 2e-4), (0.0, write_s))
             rng = random.Random(1)
             durations = 1000 * np.array([election.after for election in simulate_elections(study, count)])
             durations -= [rng.uniform(0, low / 2) for _ in durations]
             summaries.append(
                 f"median {np.median(durations):.0f}, mean {durations.mean():.0f}, longest {durations.max():.0f} ms"
             )
-        yield f"| new leader in one room, time-outs {low} to {high} ms | {published} | {' to '.join(summaries)} |"
+        yield f"| election on a LAN, timeouts {low} to {high} ms | {published} | {' to '.join(summaries)} |"
 
 
 def compare_rolling_replacements(count: int) -> Iterator[str]:
@@ -86,19 +86,19 @@ def compare_rolling_replacements(count: int) -> Iterator[str]:
         faults = [f"  - {{at: {10 * n}m, {fault.format(f'master-{m}')}}}" for n, m in enumerate((2, 3, 1), 1)]
         text = "\n".join(("name: roll", "horizon: 1h", "leaders: {etcd: master-1}", "faults:", *faults))
         result = simulate(cluster, parse_scenario(text, cluster), replicates=count, seed=1)
-        longest = [
+        longest_outages_s = [
             max(
-                i.end - i.start
-                for i in timeline.intervals
-                if i.component == "kubernetes-api" and not i.state.serving
+                interval.end - interval.start
+                for interval in timeline.intervals
+                if interval.component == "kubernetes-api" and not interval.state.serving
             )
             for timeline in result.timelines
         ]
-        low, mid, high = np.quantile(longest, (0.05, 0.5, 0.95))
-        write = result.clients["kubernetes-api"]["write"].p50
+        low, mid, high = np.quantile(longest_outages_s, (0.05, 0.5, 0.95))
+        median_write_s = result.clients["kubernetes-api"]["write"].p50
         yield (
             f"| masters replaced, {label} | {published} | {mid:.2g} s ({low:.2g} to {high:.2g}); "
-            f"a write under way {write:.2g} s |"
+            f"an in-flight write {median_write_s:.2g} s |"
         )
 
 

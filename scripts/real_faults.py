@@ -54,10 +54,15 @@ def plan_fault(truth: str, *commands: str, heals: bool = False) -> PlannedFault:
 
 
 def plan_single_faults(topology: Topology, rng: Random) -> Iterator[PlannedFault]:
-    """Yield each fault once, with random targets."""
+    """Yield each fault once, with random targets.
+
+    In the templates, ``m`` is a control-plane node, ``w`` a worker and ``any`` either. ``joined`` is the last
+    control-plane node. ``chain`` is a blockchain workload that runs on the machine ``on``, and ``quick`` is one
+    other than Ethereum. ``geth`` is an Ethereum machine. ``cloud`` and ``racks`` are the two sites.
+    """
     cloud, racks = (site.name for site in topology.sites if topology.machines_in(site.name))
-    chains = [workload for workload in topology.workloads if workload.role != "vault"]
-    masters = [machine.name for machine in topology.control_plane]
+    blockchains = [workload for workload in topology.workloads if workload.role != "vault"]
+    control_plane_nodes = [machine.name for machine in topology.control_plane]
     workers = [machine.name for machine in topology.workers]
     for truth, *commands in (
         ("machine-lost={m}", "kill {m}"),
@@ -122,29 +127,31 @@ def plan_single_faults(topology: Topology, rng: Random) -> Iterator[PlannedFault
         ("unclean-shutdown=ethereum", "say unclean-shutdown {geth}", "restart ethereum --machine {geth}"),
         ("missed-fork=ethereum", "say missed-fork {geth}", "kill ethereum --machine {geth}"),
     ):
-        chain = rng.choice(chains)
-        names = {
-            "m": rng.choice(masters),
-            "joined": masters[-1],
+        blockchain = rng.choice(blockchains)
+        placeholders = {
+            "m": rng.choice(control_plane_nodes),
+            "joined": control_plane_nodes[-1],
             "w": rng.choice(workers),
-            "any": rng.choice(masters + workers),
-            "chain": chain.name,
-            "on": chain.machines[0],
-            "quick": rng.choice([workload.name for workload in chains if workload.role != "ethereum"]),
-            "geth": next(workload.machines[0] for workload in chains if workload.role == "ethereum"),
+            "any": rng.choice(control_plane_nodes + workers),
+            "chain": blockchain.name,
+            "on": blockchain.machines[0],
+            "quick": rng.choice([workload.name for workload in blockchains if workload.role != "ethereum"]),
+            "geth": next(workload.machines[0] for workload in blockchains if workload.role == "ethereum"),
             "cloud": cloud,
             "racks": racks,
         }
-        resolved = [command.format(**names) for command in commands]
-        heals = resolved[0].split()[0] in ("kill", "pause", "stall-disk", "fill", "delay")
-        yield plan_fault(truth.format(**names), *resolved, heals=heals and rng.random() < 0.4)
+        resolved_commands = [command.format(**placeholders) for command in commands]
+        heals = resolved_commands[0].split()[0] in ("kill", "pause", "stall-disk", "fill", "delay")
+        yield plan_fault(truth.format(**placeholders), *resolved_commands, heals=heals and rng.random() < 0.4)
 
 
 def plan_fault_pairs(topology: Topology, rng: Random) -> Iterator[tuple[PlannedFault, PlannedFault]]:
     """Yield pairs of independent faults."""
     master, other_master = (machine.name for machine in rng.sample(topology.control_plane, 2))
-    first, second = rng.sample([workload for workload in topology.workloads if workload.role != "vault"], 2)
-    worker = first.machines[0]
+    first_blockchain, second_blockchain = rng.sample(
+        [workload for workload in topology.workloads if workload.role != "vault"], 2
+    )
+    worker = first_blockchain.machines[0]
 
     def plan_loss(name: str) -> PlannedFault:
         return plan_fault(f"machine-lost={name}", f"kill {name}")
@@ -160,7 +167,10 @@ def plan_fault_pairs(topology: Topology, rng: Random) -> Iterator[tuple[PlannedF
         plan_fault(f"ended={other_master}", f"restart vault --machine {other_master}"),
     )
     yield (
-        plan_fault(f"process-lost={second.name}", f"kill {second.name} --machine {second.machines[0]}"),
+        plan_fault(
+            f"process-lost={second_blockchain.name}",
+            f"kill {second_blockchain.name} --machine {second_blockchain.machines[0]}",
+        ),
         plan_loss(master),
     )
 
@@ -189,7 +199,7 @@ def restore_cluster(topology: Topology, target: Target) -> bool:
             ):
                 return True
         except MeshlabError as error:
-            print(f"not yet: {error}", file=sys.stderr)
+            print(f"cluster not ready: {error}", file=sys.stderr)
         time.sleep(2.0)
     return False
 
@@ -233,7 +243,7 @@ def record(topology: Topology, target: Target, faults: Sequence[PlannedFault], f
             emulate(target, f"heal {fault.truth.components[0]}")
     if injected.is_set():
         save_unranked_case(folder, [planned.truth for planned in faults] or [KnownCause(NO_FAULT)])
-    print(f"{folder.name}: {'kept' if injected.is_set() else 'the fault was not made'}", flush=True)
+    print(f"{folder.name}: {'saved' if injected.is_set() else 'fault injection failed'}", flush=True)
 
 
 def main() -> None:
@@ -241,45 +251,45 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument(
-        "folder", type=Path, help="gets a folder for each incident; those that are there stay"
+        "folder", type=Path, help="output folder; incidents already recorded there are skipped"
     )
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--part", default="1/1", metavar="K/N", help="only every Nth, from the Kth on")
-    parser.add_argument("--only", nargs="+", metavar="FAULT", help="only incidents of these")
-    parser.add_argument("--list", action="store_true", help="only say which incidents there would be")
+    parser.add_argument("--part", default="1/1", metavar="K/N", help="run every Nth incident, starting at K")
+    parser.add_argument("--only", nargs="+", metavar="FAULT", help="run only incidents with these faults")
+    parser.add_argument("--list", action="store_true", help="list the incidents without running them")
     options = parser.parse_args()
     spec = data_file("reference.yaml")
     topology = load(spec)
-    first, stride = map(int, options.part.split("/"))
-    selected = list(plan_incidents(topology, options.seed).items())[first - 1 :: stride]
-    selected = [
+    part_number, stride = map(int, options.part.split("/"))
+    incidents = list(plan_incidents(topology, options.seed).items())[part_number - 1 :: stride]
+    incidents = [
         incident
-        for incident in selected
+        for incident in incidents
         if not options.only or any(f.truth.kind in options.only for f in incident[1])
     ]
     if options.list:
-        print("\n".join(name for name, _ in selected))
+        print("\n".join(name for name, _ in incidents))
         return
     pending = [
-        (name, faults) for name, faults in selected if not (options.folder / name / CASE_FILE).exists()
+        (name, faults) for name, faults in incidents if not (options.folder / name / CASE_FILE).exists()
     ]
     while pending:
         with tempfile.TemporaryDirectory(prefix="meshlab-") as scratch:
             state = Path(scratch) / "embedded"
-            before = len(pending)
+            initial_pending_count = len(pending)
             try:
                 target = lifecycle.up(spec, state=state)
                 while (
                     pending
-                    and before - len(pending) < MAX_INCIDENTS_PER_CLUSTER
+                    and initial_pending_count - len(pending) < MAX_INCIDENTS_PER_CLUSTER
                     and restore_cluster(topology, target)
                 ):
                     name, faults = pending.pop(0)
                     record(topology, target, faults, options.folder / name)
             finally:
                 lifecycle.down(state)
-            if len(pending) == before:
-                raise SystemExit("the cluster does not come up")
+            if len(pending) == initial_pending_count:
+                raise SystemExit("the emulated cluster failed to start")
 
 
 if __name__ == "__main__":

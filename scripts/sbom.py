@@ -100,22 +100,29 @@ def resolve_dependencies(roots: Iterable[str], locked: Iterable[LockedPackage]) 
 def build_sbom(root: Path = ROOT) -> dict[str, Any]:
     """Return the CycloneDX document. The output is reproducible."""
     project = tomllib.loads((root / "pyproject.toml").read_text())["project"]
-    locked = {
+    packages_by_purl = {
         pin.purl: pin for file in LOCK_NAMES for pin in parse_lock((root / f"locks/{file}.txt").read_text())
     }
     extras = sorted(set(project["optional-dependencies"]) - DEVELOPMENT_EXTRAS)
-    base = resolve_dependencies(find_requirements(project, None), locked.values())
+    base = resolve_dependencies(find_requirements(project, None), packages_by_purl.values())
     packages_by_extra = {
-        extra: resolve_dependencies(find_requirements(project, extra), locked.values()) for extra in extras
+        extra: resolve_dependencies(find_requirements(project, extra), packages_by_purl.values())
+        for extra in extras
     }
-    used = [pin for pin in locked.values() if pin.name in base.union(*packages_by_extra.values())]
-    used.sort(key=lambda pin: pin.purl)
+    runtime_packages = [
+        pin for pin in packages_by_purl.values() if pin.name in base.union(*packages_by_extra.values())
+    ]
+    runtime_packages.sort(key=lambda pin: pin.purl)
     project_purl = f"pkg:pypi/{project['name']}@{project['version']}"
-    direct = find_requirements(project, None).union(*(find_requirements(project, extra) for extra in extras))
-    depends = [{"ref": project_purl, "dependsOn": [pin.purl for pin in used if pin.name in direct]}]
-    depends += [
-        {"ref": pin.purl, "dependsOn": [other.purl for other in used if pin.name in other.via]}
-        for pin in used
+    direct_names = find_requirements(project, None).union(
+        *(find_requirements(project, extra) for extra in extras)
+    )
+    dependencies = [
+        {"ref": project_purl, "dependsOn": [pin.purl for pin in runtime_packages if pin.name in direct_names]}
+    ]
+    dependencies += [
+        {"ref": pin.purl, "dependsOn": [other.purl for other in runtime_packages if pin.name in other.via]}
+        for pin in runtime_packages
     ]
     sbom = {
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
@@ -132,8 +139,8 @@ def build_sbom(root: Path = ROOT) -> dict[str, Any]:
                 "licenses": [{"license": {"id": project["license"]}}],
             }
         },
-        "components": [build_component(pin, base, packages_by_extra) for pin in used],
-        "dependencies": depends,
+        "components": [build_component(pin, base, packages_by_extra) for pin in runtime_packages],
+        "dependencies": dependencies,
     }
     digest = uuid.uuid5(uuid.NAMESPACE_URL, json.dumps(sbom, sort_keys=True))
     return {**sbom, "serialNumber": f"urn:uuid:{digest}"}

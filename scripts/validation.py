@@ -36,12 +36,19 @@ Document = dict[str, Any]
 def render_page() -> str:
     """Return the page as Markdown."""
     results = load_compared_results(DATA)
-    before, _, after = PROSE.read_text().partition("<!-- tables -->\n")
-    parts = [before.rstrip(), "", "## Targets", "", *_render_targets(results), ""]
-    for title, selected in _group_sections(results):
-        parts += [f"## {title}", "", *_render_table(selected), ""]
-    parts += ["## Machine and versions", "", *_render_machines(results.values()), "", after.strip(), ""]
-    return "\n".join(parts)
+    introduction, _, closing_text = PROSE.read_text().partition("<!-- tables -->\n")
+    lines = [introduction.rstrip(), "", "## Targets", "", *_render_targets(results), ""]
+    for title, documents in _group_sections(results):
+        lines += [f"## {title}", "", *_render_table(documents), ""]
+    lines += [
+        "## Machine and versions",
+        "",
+        *_render_machines(results.values()),
+        "",
+        closing_text.strip(),
+        "",
+    ]
+    return "\n".join(lines)
 
 
 def _group_sections(results: dict[str, Document]) -> Iterable[tuple[str, list[Document]]]:
@@ -114,9 +121,9 @@ def _render_quantile_row(cell: str, title: str, comparison: Document, load: list
 
 def _render_proportion_row(cell: str, title: str, comparison: Document) -> str:
     real = comparison["real"]
-    inside = "inside" if real["low"] <= comparison["simulated"] <= real["high"] else "outside"
+    verdict = "inside" if real["low"] <= comparison["simulated"] <= real["high"] else "outside"
     shares = f"{real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}]"
-    return f"| {cell} | share: {title} | {real['of']} | {shares} | {comparison['simulated']:.4f} | {inside} | | | |"
+    return f"| {cell} | share: {title} | {real['of']} | {shares} | {comparison['simulated']:.4f} | {verdict} | | | |"
 
 
 def _render_targets(results: dict[str, Document]) -> list[str]:
@@ -135,10 +142,10 @@ def _render_machines(results: Iterable[Document]) -> list[str]:
             "grpcio": machine["grpcio"],
             **programs,
         }
-        listed = ", ".join(f"{name} {number}" for name, number in software.items())
+        version_list = ", ".join(f"{name} {number}" for name, number in software.items())
         line = (
             f"- {machine['processor']}, {machine['cpus']} CPUs, {machine['system'].split('-')[0]}; "
-            f"{listed}; {document['when']}"
+            f"{version_list}; {document['when']}"
         )
         if line not in lines:
             lines.append(line)

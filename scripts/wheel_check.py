@@ -65,10 +65,10 @@ CHECKS = {
 
 def run_check(extra: str, wheel: Path, scratch: Path) -> bool:
     """Install meshlab for one check and run its commands in an empty folder."""
-    home = scratch / extra
+    venv_dir = scratch / extra
     folder = scratch / f"{extra}-project"
     folder.mkdir()
-    venv.create(home, with_pip=True)
+    venv.create(venv_dir, with_pip=True)
     url = ROOT.as_uri().replace(
         "file://", "git+file://localhost", 1
     )  # pip 23 rejects a git URL without a host
@@ -86,29 +86,31 @@ def run_check(extra: str, wheel: Path, scratch: Path) -> bool:
     for argv in [install, [PYTHON, "-m", "pip", "check"], *CHECKS[extra]]:
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
         environment["MESHLAB_STATE"] = str(scratch / "state")
-        environment["PATH"] = os.pathsep.join([str(home / "bin"), *os.get_exec_path()])
-        command = [str(home / "bin" / argv[0]), *argv[1:]]
+        environment["PATH"] = os.pathsep.join([str(venv_dir / "bin"), *os.get_exec_path()])
+        command = [str(venv_dir / "bin" / argv[0]), *argv[1:]]
         result = subprocess.run(
             command, cwd=folder, env=environment, capture_output=True, text=True, check=False
         )
         if result.returncode != 0:
-            print(f"{extra}: {' '.join(argv)} ended with {result.returncode}\n{result.stdout}{result.stderr}")
+            print(
+                f"{extra}: {' '.join(argv)} exited with {result.returncode}\n{result.stdout}{result.stderr}"
+            )
             return False
-    print(f"{extra}: installed and tried", flush=True)
+    print(f"{extra}: passed", flush=True)
     return True
 
 
 def main() -> int:
     """Build the wheel and run the selected checks."""
-    chosen = sys.argv[1:] or list(CHECKS)
-    if unknown := [name for name in chosen if name not in CHECKS]:
-        sys.exit(f"unknown check {unknown[0]!r}; choose from {', '.join(CHECKS)}")
+    check_names = sys.argv[1:] or list(CHECKS)
+    if unknown_names := [name for name in check_names if name not in CHECKS]:
+        sys.exit(f"unknown check {unknown_names[0]!r}; choose from {', '.join(CHECKS)}")
     with tempfile.TemporaryDirectory(prefix="meshlab-wheel-") as folder:
         scratch = Path(folder)
         build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder]
         subprocess.run(build, cwd=ROOT, check=True, capture_output=True)
         [wheel] = scratch.glob("meshlab-*.whl")
-        results = [run_check(extra, wheel, scratch) for extra in chosen]
+        results = [run_check(extra, wheel, scratch) for extra in check_names]
     return 0 if all(results) else 1
 
 

@@ -50,21 +50,21 @@ def fill_histogram(
     `order` lists the running machines by site, and site s starts at ``bounds[s]``.
     """
     sites = delay.shape[0]
-    last = counts.shape[0] - 1
-    for x in range(sites):
-        for y in range(sites):
-            across = delay[x, y]
-            if across == np.inf or delay[y, x] == np.inf:
+    last_bin = counts.shape[0] - 1
+    for source_site in range(sites):
+        for target_site in range(sites):
+            site_delay = delay[source_site, target_site]
+            if site_delay == np.inf or delay[target_site, source_site] == np.inf:
                 continue
-            for i in range(bounds[x], bounds[x + 1]):
+            for i in range(bounds[source_site], bounds[source_site + 1]):
                 a = order[i]
-                start = access[a] + across
-                for j in range(bounds[y], bounds[y + 1]):
+                start = access[a] + site_delay
+                for j in range(bounds[target_site], bounds[target_site + 1]):
                     b = order[j]
-                    if a == b or (x != y and nat[a] and nat[b]):
+                    if a == b or (source_site != target_site and nat[a] and nat[b]):
                         continue
                     bin_index = int((start + access[b]) / width)
-                    counts[min(bin_index, last)] += 1
+                    counts[min(bin_index, last_bin)] += 1
 
 
 @dataclass(frozen=True)
@@ -101,9 +101,9 @@ class Mesh:
             or np.isnan(delays).any()
             or (delays < 0).any()
         ):
-            raise ValueError(f"delays between sites are a square of non-negative seconds, not {delays.shape}")
+            raise ValueError(f"site delays must be a square, non-negative matrix, got shape {delays.shape}")
         if len(access) != machines or (nat is not None and len(nat) != machines):
-            raise ValueError(f"{machines} machines have a site; access and NAT must say as many")
+            raise ValueError(f"{machines} machines have a site; access and NAT must have that length")
         if machines and not 0 <= sites.min() <= sites.max() < len(delays):
             raise ValueError(f"a machine's site is one of 0..{len(delays) - 1}")
         nat_flags = np.zeros(machines, bool) if nat is None else np.asarray(nat, bool)

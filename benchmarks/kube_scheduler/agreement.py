@@ -1,7 +1,8 @@
-"""Submit the pods of random clusters to kube-scheduler and to meshlab, then lose a node.
+"""Compare meshlab's pod placement with a real kube-scheduler on random clusters, before and after a node loss.
 
-Each decision is compared from the same state: meshlab predicts, then adopts kube-scheduler's choice. The N+1 row is
-also predicted without such help, while kube-scheduler receives the replacements of one priority in random order.
+Each decision is compared from the same state: meshlab predicts, then adopts kube-scheduler's choice. meshlab
+also predicts the outcome of the whole node loss (its N+1 result) without seeing those choices. kube-scheduler
+receives replacement pods of equal priority in random order.
 """
 
 from __future__ import annotations
@@ -63,32 +64,34 @@ class _Trial:
         pods = [state.add(w) for w, workload in enumerate(self.workloads) for _ in range(workload.replicas)]
         for pod in self.rng.sample(pods, len(pods)):
             self.submit(pod, "schedulable")
-        lost = self.rng.choice([n for n, node_pods in enumerate(state.pods) if node_pods] or [0])
-        predicted = self.predict(lost)
-        waiting = list(state.pods[lost])
+        lost_node = self.rng.choice([n for n, node_pods in enumerate(state.pods) if node_pods] or [0])
+        prediction = self.predict(lost_node)
+        pending_pods = list(state.pods[lost_node])
         taints = [
             {"key": "node.kubernetes.io/unreachable", "effect": effect}
             for effect in ("NoSchedule", "NoExecute")
         ]
-        taints += node_object(self.machines[lost])["spec"]["taints"]
-        self.call("PATCH", f"nodes/{self.machines[lost].name}", {"spec": {"taints": taints}})
-        state.open[lost] = False
-        for pod in waiting:
+        taints += node_object(self.machines[lost_node])["spec"]["taints"]
+        self.call("PATCH", f"nodes/{self.machines[lost_node].name}", {"spec": {"taints": taints}})
+        state.open[lost_node] = False
+        for pod in pending_pods:
             self.call("DELETE", self.paths.pop(pod))
             state.remove(pod)
         self.synchronise()
-        self.rng.shuffle(waiting)
+        self.rng.shuffle(pending_pods)
         queue: list[Pod] = []
-        while set(queue) != set(waiting):
-            queue = sorted(waiting, key=lambda pod: -self.workloads[pod[0]].priority)
-            waiting = [unplaced for pod in queue for unplaced in self.submit(pod, "schedulable-after-loss")]
+        while set(queue) != set(pending_pods):
+            queue = sorted(pending_pods, key=lambda pod: -self.workloads[pod[0]].priority)
+            pending_pods = [
+                unplaced for pod in queue for unplaced in self.submit(pod, "schedulable-after-loss")
+            ]
         expected = {
-            entry.workload: sum(p.pods for p in predicted.pending if p.workload == entry.workload)
-            for entry in predicted.pending
+            entry.workload: sum(p.pods for p in prediction.pending if p.workload == entry.workload)
+            for entry in prediction.pending
         }
-        actual = dict(Counter(self.workloads[w].name for w, _ in (*waiting, *state.pods[lost])))
+        actual = dict(Counter(self.workloads[w].name for w, _ in (*pending_pods, *state.pods[lost_node])))
         self.result.exercised["loss-with-pending"] += bool(actual)
-        if predicted.may_rebind and not expected:
+        if prediction.may_rebind and not expected:
             self.result.exercised["n+1-verdict-unknown"] += 1
             return
         self.record("n+1-verdict", bool(expected) == bool(actual), f"ours {expected}, theirs {actual}")
@@ -134,9 +137,11 @@ class _Trial:
             return [pod]
         victims = []
         if workload.priority:
-            alive = {item["metadata"]["name"] for item in self.call("GET", "pods")["items"]}
+            existing_pod_names = {item["metadata"]["name"] for item in self.call("GET", "pods")["items"]}
             victims = [
-                other for other, pod_path in self.paths.items() if pod_path.rpartition("/")[2] not in alive
+                other
+                for other, pod_path in self.paths.items()
+                if pod_path.rpartition("/")[2] not in existing_pod_names
             ]
         for victim in victims:
             del self.paths[victim]
@@ -180,8 +185,10 @@ class _Trial:
         size = {"storage": "1Gi"}
         modes = {"accessModes": ["ReadWriteOnce"]}
         spec: Object = {"capacity": size, "csi": {"driver": "example.com", "volumeHandle": name}, **modes}
-        if needed := [{"key": key, "operator": "In", "values": [value]} for key, value in labels.items()]:
-            spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": needed}]}}
+        if expressions := [
+            {"key": key, "operator": "In", "values": [value]} for key, value in labels.items()
+        ]:
+            spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": expressions}]}}
         self.call("POST", "persistentvolumes", {"metadata": {"name": name}, "spec": spec})
         claim = {
             "metadata": {"name": name, "annotations": {"pv.kubernetes.io/bind-completed": "yes"}},

@@ -57,7 +57,7 @@ def random_cluster(seed: int) -> tuple[Topology, list[Object]]:
 
 
 def node_object(machine: Machine) -> Object:
-    """Return the Node of a machine with stated reservations."""
+    """Return the Kubernetes Node for a machine, with its reserved resources subtracted from the allocatable ones."""
     resources = {
         "cpu": machine.cores - (machine.reserved_cores or 0),
         "memory": machine.memory - (machine.reserved_memory or 0),
@@ -78,8 +78,10 @@ def node_object(machine: Machine) -> Object:
 
 
 def _draw_machine(rng: Random, name: str) -> Machine:
-    optional = {"disk": rng.choice(("ssd", "ssd", "hdd")), "rack": rng.choice("123")}
-    labels = {ZONE: rng.choice("abc")} | {key: value for key, value in optional.items() if rng.random() < 0.8}
+    optional_labels = {"disk": rng.choice(("ssd", "ssd", "hdd")), "rack": rng.choice("123")}
+    labels = {ZONE: rng.choice("abc")} | {
+        key: value for key, value in optional_labels.items() if rng.random() < 0.8
+    }
     return Machine(
         name=name,
         role="worker",
@@ -135,10 +137,10 @@ def _draw_node_rules(rng: Random, spec: Object) -> Object:
         spec["nodeSelector"] = {"disk": "ssd"}
         fields["node_selector"] = "disk=ssd"
     if rng.random() < 0.2:
-        chosen = [rng.sample(_EXPRESSIONS, rng.randint(1, 2)) for _ in range(rng.randint(1, 2))]
+        expression_groups = [rng.sample(_EXPRESSIONS, rng.randint(1, 2)) for _ in range(rng.randint(1, 2))]
         terms = [
             {"matchExpressions": [{"key": k, "operator": o, "values": v} for k, o, v in expressions]}
-            for expressions in chosen
+            for expressions in expression_groups
         ]
         spec["affinity"]["nodeAffinity"] = {_REQUIRED: {"nodeSelectorTerms": terms}}
         fields["node_affinity"] = tuple(map(format_selector, terms))

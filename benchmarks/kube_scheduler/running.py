@@ -65,11 +65,15 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     parent = make_object("Deployment", name, None, spec, counts)
     replica_set = make_object("ReplicaSet", f"{name}-{_HASH}", parent, spec, counts)
     yield from (parent, replica_set)
-    running = {"name": "main", "image": container["image"], "state": {"running": {"startedAt": _TIME}}}
+    container_status = {
+        "name": "main",
+        "image": container["image"],
+        "state": {"running": {"startedAt": _TIME}},
+    }
     status = {
         "phase": "Running",
         "conditions": _make_conditions("True", "Ready", "Initialized", "ContainersReady", "PodScheduled"),
-        "containerStatuses": [{**running, "ready": True}],
+        "containerStatuses": [{**container_status, "ready": True}],
     }
     for number, host in enumerate(hosts):
         pod_spec = {"nodeName": host, "containers": [container]}

@@ -129,18 +129,18 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
         ca = pki.create_ca("ecdsa", common_name="benchmark")
         token = secrets.token_hex()
         port = free_port()
-        serving = pki.issue(ca, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
-        key = write("serving.key", pki.standard_key_pem(serving.key).reveal())
-        etcd, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        server_pair = pki.issue(ca, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
+        key = write("serving.key", pki.standard_key_pem(server_pair.key).reveal())
+        etcd_client_url, etcd_peer_url = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
         start(
             "etcd",
             f"--data-dir={folder}/etcd",
             "--unsafe-no-fsync",
-            f"--listen-client-urls={etcd}",
-            f"--advertise-client-urls={etcd}",
-            f"--listen-peer-urls={peer}",
-            f"--initial-advertise-peer-urls={peer}",
-            f"--initial-cluster=default={peer}",
+            f"--listen-client-urls={etcd_client_url}",
+            f"--advertise-client-urls={etcd_client_url}",
+            f"--listen-peer-urls={etcd_peer_url}",
+            f"--initial-advertise-peer-urls={etcd_peer_url}",
+            f"--initial-cluster=default={etcd_peer_url}",
         )
         tokens = {"admin": token, "reader": secrets.token_hex()}
         users = f"{token},admin,1,system:masters\n{tokens['reader']},reader,2"
@@ -150,12 +150,12 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
             *(audit if audit_log else ()),
             "--authorization-mode=RBAC",
             "--allow-privileged",
-            f"--etcd-servers={etcd}",
+            f"--etcd-servers={etcd_client_url}",
             "--bind-address=127.0.0.1",
             "--advertise-address=127.0.0.1",
             f"--secure-port={port}",
             "--endpoint-reconciler-type=none",
-            f"--tls-cert-file={write('serving.crt', serving.certificate)}",
+            f"--tls-cert-file={write('serving.crt', server_pair.certificate)}",
             f"--tls-private-key-file={key}",
             f"--service-account-key-file={key}",
             f"--service-account-signing-key-file={key}",

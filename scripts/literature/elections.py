@@ -102,5 +102,5 @@ def _simulate_election(study: ElectionStudy, rng: np.random.Generator) -> Electi
     )
     with suppress(_LeaderElected):
         group.run(HORIZON_S)
-    won = next(event for event in group.recorder.log if event.kind == "leader")
-    return ElectionTrial(won.time - FAILURE_TIME_S, won.term - 1)
+    leader_event = next(event for event in group.recorder.log if event.kind == "leader")
+    return ElectionTrial(leader_event.time - FAILURE_TIME_S, leader_event.term - 1)

@@ -28,13 +28,14 @@ class ReportedEffect:
 
     Parameters
     ----------
-    part, counts
-        The matching reference component, and which time to count: not serving ("away") or not up ("not well").
-    least, most
-        Bounds in seconds, or None if not reported.
-    known
-        The precision of the report.
-    because
+    component, metric
+        The matching component of the reference cluster, and which time to count: while it is not serving
+        ("away"), or while it is not fully healthy ("not well").
+    min_duration_s, max_duration_s
+        The reported bounds, or None if not reported.
+    precision_note
+        How precisely the source reports the duration.
+    mismatch_reason
         Why the model disagrees, if it does.
     """
 
@@ -87,8 +88,10 @@ def predict_durations(
 ) -> tuple[tuple[float, float], ...]:
     """Return each effect's minimum and maximum simulated duration in seconds."""
     scenario = load_scenario(data_file("published") / f"{incident.name}.yaml", topology)
-    histories = simulate(topology, scenario, replicates=REPLICATES, seed=seed).timelines
-    durations = ([effect.measure_duration_s(history) for history in histories] for effect in incident.effects)
+    timelines = simulate(topology, scenario, replicates=REPLICATES, seed=seed).timelines
+    durations = (
+        [effect.measure_duration_s(timeline) for timeline in timelines] for effect in incident.effects
+    )
     return tuple((min(seconds), max(seconds)) for seconds in durations)
 
 
@@ -105,14 +108,14 @@ def _parse_incident(name: str, entry: dict[str, Any]) -> PublishedIncident:
 
 def _parse_effects(items: list[dict[str, Any]]) -> Iterator[ReportedEffect]:
     for item in items:
-        lasted = item["lasted"]
-        least, most = lasted if isinstance(lasted, list) else (lasted, lasted)
+        duration = item["lasted"]
+        min_duration, max_duration = duration if isinstance(duration, list) else (duration, duration)
         yield ReportedEffect(
             item["what"],
             item["part"],
             item["counts"],
-            _parse_duration(least),
-            _parse_duration(most),
+            _parse_duration(min_duration),
+            _parse_duration(max_duration),
             item.get("known", ""),
             item.get("because", ""),
         )

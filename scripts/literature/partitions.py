@@ -30,7 +30,11 @@ Outcome = Literal["stable", "no leader", "leaders come and go"]
 
 @dataclass(frozen=True)
 class PartialPartition:
-    """Single-character members, their initial leader and the surviving links. `behind` lacks the last entry."""
+    """A Raft group in which only some links survive.
+
+    Each character of `members` names a member, and each link is a pair of such characters. `dead` members are
+    down throughout, and the member `behind` lacks the last log entry.
+    """
 
     members: str
     leader: str
@@ -61,12 +65,18 @@ def simulate_partition(partition: PartialPartition, settings: RaftSettings, seed
     """
     import numpy as np
 
-    reigns, _ = _build_group(partition, settings, np.random.default_rng(seed)).run(HORIZON_S)
-    late = [reign for reign in reigns if reign.end > CUT_S + 60]
-    serving = [reign for reign in late if _reaches_quorum(partition, reign.leader)]
-    if len(serving) == 1 and serving[0].serving < CUT_S + 60 and serving[0].end > HORIZON_S:
+    leaderships, _ = _build_group(partition, settings, np.random.default_rng(seed)).run(HORIZON_S)
+    late_leaderships = [leadership for leadership in leaderships if leadership.end > CUT_S + 60]
+    leaderships_with_quorum = [
+        leadership for leadership in late_leaderships if _reaches_quorum(partition, leadership.leader)
+    ]
+    if (
+        len(leaderships_with_quorum) == 1
+        and leaderships_with_quorum[0].serving < CUT_S + 60
+        and leaderships_with_quorum[0].end > HORIZON_S
+    ):
         return "stable"
-    return "leaders come and go" if serving else "no leader"
+    return "leaders come and go" if leaderships_with_quorum else "no leader"
 
 
 def _reaches_quorum(partition: PartialPartition, leader: str) -> bool:
@@ -78,10 +88,10 @@ def _build_group(partition: PartialPartition, settings: RaftSettings, rng: np.ra
     flows = {(a, b): Track(True) for a in names for b in names if a != b}
     for a, b in combinations(names, 2):
         if a + b not in partition.links and b + a not in partition.links:
-            early = partition.leader in (a, b) and partition.behind in (a, b)
+            cut_early = partition.leader in (a, b) and partition.behind in (a, b)
             for pair in ((a, b), (b, a)):
-                flows[pair].set(CUT_S - (LAG_S if early else 0.0), False, "cut")
-    world = RaftEnvironment(
+                flows[pair].set(CUT_S - (LAG_S if cut_early else 0.0), False, "cut")
+    environment = RaftEnvironment(
         members=names,
         running={name: Track(name not in partition.dead) for name in names},
         frozen={name: Track(False) for name in names},
@@ -89,4 +99,4 @@ def _build_group(partition: PartialPartition, settings: RaftSettings, rng: np.ra
         delay=lambda a, b, time: 0.001,
         fsync=lambda member: 0.001,
     )
-    return TimedGroup(world, settings, TICK_S, rng, leader=partition.leader)
+    return TimedGroup(environment, settings, TICK_S, rng, leader=partition.leader)

@@ -62,18 +62,20 @@ def check_version(software: str, version: str) -> CheckResult:
     >>> check_version("talos", "v1.13.9").status, check_version("omni", "v2.0.0").status
     ('pass', 'unknown')
     """
-    check = f"version.{software}"
-    supported = find_compatibility_range("meshlab", software)
-    if supported is None:
+    check_id = f"version.{software}"
+    supported_range = find_compatibility_range("meshlab", software)
+    if supported_range is None:
         return CheckResult(
-            check, "unknown", f"meshlab has no supported versions of {software}", _REHEARSAL_HINT
+            check_id, "unknown", f"meshlab has no supported versions of {software}", _REHEARSAL_HINT
         )
-    limits = " to ".join(dict.fromkeys(map(format_version, (supported.lowest, supported.highest))))
+    range_text = " to ".join(
+        dict.fromkeys(map(format_version, (supported_range.lowest, supported_range.highest)))
+    )
     version_numbers = parse_version(version)
-    if len(version_numbers) > 1 and supported.includes(version_numbers):
-        return CheckResult(check, "pass", f"{software} {version} is supported ({limits})")
+    if len(version_numbers) > 1 and supported_range.includes(version_numbers):
+        return CheckResult(check_id, "pass", f"{software} {version} is supported ({range_text})")
     detail = f"{software} {version} is untested" if version_numbers else f"the {software} version is unknown"
-    return CheckResult(check, "unknown", detail, f"use {software} {limits}, or {_REHEARSAL_HINT}")
+    return CheckResult(check_id, "unknown", detail, f"use {software} {range_text}, or {_REHEARSAL_HINT}")
 
 
 _REHEARSAL_HINT = "rehearse on disposable machines first"

@@ -1,4 +1,7 @@
-"""Client objects supplied by the user, used in place of clients built from a target."""
+"""Client objects that the user passes to `bind` or `connect`, such as a boto3 session.
+
+A system with such a client is called bound: meshlab uses that client instead of creating one from a target.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from typing import Any, NoReturn
 from meshlab.live.secret import Secret
 
 SYSTEMS = {"aws": "AWS", "talos": "Talos", "kubernetes": "Kubernetes", "vault": "Vault", "omni": "Omni"}
-"""Display name of each system, by its argument of `bind`."""
+"""The display name of each system, keyed by the name of its `bind` argument."""
 
 BOUND_VAULT_TOKEN: Secret[str] = Secret("", name="token of the bound Vault client")
 """Passed in place of a token to select the user's Vault client, whose own token is never copied."""

@@ -62,7 +62,7 @@ class CredentialPlugin:
         has_terminal = sys.stdin is not None and sys.stdin.isatty()
         interactive = has_terminal and self._settings.get("interactiveMode") != "Never"
         try:
-            finished = subprocess.run(
+            process = subprocess.run(
                 [self._command, *map(str, self._settings.get("args") or ())],
                 env=self._build_environment(interactive),
                 stdin=None if interactive else subprocess.DEVNULL,
@@ -74,9 +74,9 @@ class CredentialPlugin:
             raise self._error(f"did not finish within {LOGIN_TIMEOUT_S:g} s") from None
         except OSError as error:
             raise self._error(f"cannot be started ({error.strerror})") from None
-        if finished.returncode:
-            raise self._error(f"exited with code {finished.returncode}")
-        return finished.stdout
+        if process.returncode:
+            raise self._error(f"exited with code {process.returncode}")
+        return process.stdout
 
     def _build_environment(self, interactive: bool) -> dict[str, str]:
         spec: dict[str, Any] = {"interactive": interactive}

@@ -24,8 +24,8 @@ def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
         A system call failed, for example because too many files are open.
     """
     try:
-        with _serve_through_pipe(certificate) as public, _serve_through_pipe(key) as private:
-            context.load_cert_chain(public, private)
+        with _serve_through_pipe(certificate) as certificate_path, _serve_through_pipe(key) as key_path:
+            context.load_cert_chain(certificate_path, key_path)
     except OSError as error:
         # Invalid PEM data causes either an SSLError or a failed seek on the pipe.
         if isinstance(error, ssl.SSLError) or error.errno == errno.ESPIPE:

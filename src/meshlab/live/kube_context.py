@@ -150,14 +150,16 @@ def load_context(file: str | os.PathLike[str] | None = None, context: str | None
     if context is None or context not in sections["context"]:
         problem = f"has no context {context!r}" if context else "has no current context"
         raise InputError.single(paths[0], problem, f"choose one of: {', '.join(sections['context'])}")
-    chosen = sections["context"][context]
-    sections["user"].setdefault("", _KubeconfigEntry({}, chosen.file))
+    context_entry = sections["context"][context]
+    sections["user"].setdefault("", _KubeconfigEntry({}, context_entry.file))
     for section in ("cluster", "user"):
-        if chosen.text(section) not in sections[section]:
-            message = f"context {context!r} refers to the undefined {section} {chosen.text(section)!r}"
-            raise chosen.error(section, message)
-    cluster = sections["cluster"][chosen.text("cluster")]
-    return KubeContext(context, chosen.text("cluster"), cluster, sections["user"][chosen.text("user")])
+        if context_entry.text(section) not in sections[section]:
+            message = f"context {context!r} refers to the undefined {section} {context_entry.text(section)!r}"
+            raise context_entry.error(section, message)
+    cluster = sections["cluster"][context_entry.text("cluster")]
+    return KubeContext(
+        context, context_entry.text("cluster"), cluster, sections["user"][context_entry.text("user")]
+    )
 
 
 def _default_paths() -> list[Path]:

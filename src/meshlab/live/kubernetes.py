@@ -83,7 +83,7 @@ class KubernetesApi(KubernetesTransport):
     """Why the last failed `ready` call got no usable response, such as a rejected certificate."""
 
     def authenticate(self) -> None:
-        """Prepare the credential for a series of requests. That of a stored kubeconfig needs no preparation."""
+        """Prepare the credential for a series of requests. This does nothing for a static kubeconfig."""
 
     # --- paths ---
 
@@ -366,8 +366,11 @@ class KubernetesApi(KubernetesTransport):
             try:
                 if not version:
                     items, version = self._list_with_version(api_version, kind, namespace, labels, fields)
-                    before, objects_by_uid = objects_by_uid, {item["metadata"]["uid"]: item for item in items}
-                    yield from _diff_objects(before, objects_by_uid)
+                    previous_objects, objects_by_uid = (
+                        objects_by_uid,
+                        {item["metadata"]["uid"]: item for item in items},
+                    )
+                    yield from _diff_objects(previous_objects, objects_by_uid)
                 for event, item in self._stream(
                     api_version, kind, namespace, labels, fields, version, deadline
                 ):
@@ -471,9 +474,11 @@ class KubernetesApi(KubernetesTransport):
                     raise
                 last_status = str(error)
             if time.monotonic() + every_s > deadline:
-                wanted = description or f"{kind} {name or labels or 'as wanted'}"
+                condition_text = description or f"{kind} {name or labels or 'as wanted'}"
                 raise KubernetesError(
-                    f"timed out after {deadline_s:g} s waiting for {wanted} ({last_status})", 0, "Timeout"
+                    f"timed out after {deadline_s:g} s waiting for {condition_text} ({last_status})",
+                    0,
+                    "Timeout",
                 )
             time.sleep(every_s)
 

@@ -64,8 +64,8 @@ class BoundKubernetesApi(KubernetesApi):
         except urllib3.exceptions.HTTPError as error:
             connection.close()
             raise OSError(without_userinfo(str(error))) from None
-        opened: socket.socket = connection.sock
-        return opened
+        api_socket: socket.socket = connection.sock
+        return api_socket
 
     def official(self) -> Any:
         """Return the user's `ApiClient`, or a new one for a kubeconfig context."""
@@ -123,10 +123,10 @@ class _AuthenticatedPool:
         return self.access.headers() if self.pinned_headers is None else self.pinned_headers
 
     def request(self, method: str, url: str, *, headers: dict[str, str], **options: Any) -> Any:
-        merged = urllib3.HTTPHeaderDict(self.headers())
-        merged.update(headers)
+        all_headers = urllib3.HTTPHeaderDict(self.headers())
+        all_headers.update(headers)
         try:
-            response = self.access.pool.request(method, url, headers=merged, **options)
+            response = self.access.pool.request(method, url, headers=all_headers, **options)
         except urllib3.exceptions.HTTPError:
             raise
         except Exception as error:

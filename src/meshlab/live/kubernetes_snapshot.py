@@ -19,9 +19,10 @@ Progress = Callable[[str, int], None]
 
 def read_kubernetes(api: KubernetesApi, kinds: Iterable[str] = KUBERNETES_KINDS) -> Snapshot:
     """List some of `KUBERNETES_KINDS`, one after the other. A failed list is recorded in the coverage, not raised."""
-    parts = [list_kind(api, kind) for kind in kinds]
+    snapshots = [list_kind(api, kind) for kind in kinds]
     return Snapshot(
-        (record for part in parts for record in part), (read for part in parts for read in part.reads)
+        (record for snapshot in snapshots for record in snapshot),
+        (coverage for snapshot in snapshots for coverage in snapshot.reads),
     )
 
 

@@ -146,12 +146,12 @@ class _PortForwardRelay(threading.Thread):
             selector.register(self._channels.socket, selectors.EVENT_READ, self._receive)
             while True:
                 # select() does not see data that the TLS layer has already buffered.
-                ready = (
+                ready_handlers = (
                     [self._receive]
                     if isinstance(self._channels.socket, ssl.SSLSocket) and self._channels.socket.pending()
                     else [key.data for key, _ in selector.select()]
                 )
-                if not all(handler() for handler in ready):
+                if not all(handler() for handler in ready_handlers):
                     return
 
     def _send(self) -> bool:
@@ -165,12 +165,12 @@ class _PortForwardRelay(threading.Thread):
         if message is None:
             return False
         channel, data = message
-        skipped = min(len(data), _PORT_BYTES - self._header_bytes_read.get(channel, 0))
-        self._header_bytes_read[channel] = self._header_bytes_read.get(channel, 0) + skipped
+        header_bytes = min(len(data), _PORT_BYTES - self._header_bytes_read.get(channel, 0))
+        self._header_bytes_read[channel] = self._header_bytes_read.get(channel, 0) + header_bytes
         if channel == _DATA_CHANNEL:
-            self._socket.sendall(data[skipped:])
+            self._socket.sendall(data[header_bytes:])
         elif channel == _PORT_ERROR_CHANNEL:
-            self.kubelet_error = data[skipped:].decode(errors="replace")
+            self.kubelet_error = data[header_bytes:].decode(errors="replace")
         return not self.kubelet_error
 
 

@@ -50,7 +50,11 @@ class KubernetesError(LiveError):
 
 @dataclass(frozen=True)
 class Timeouts:
-    """Connect, read and watch-idle timeouts. Servers send a watch bookmark every minute."""
+    """Timeouts for Kubernetes requests, in seconds.
+
+    `connect_s` limits connecting and `answer_s` limits each read. A watch that is idle for `watch_silence_s` is
+    reopened; healthy servers send a bookmark every minute.
+    """
 
     connect_s: float = 3.0
     answer_s: float = 10.0
@@ -114,11 +118,11 @@ class KubernetesTransport:
         self._servers: list[tuple[str, Any]] = []
         self._hosts: list[str] = []
         for url in endpoints or (kubeconfig.server,):
-            parts = urlsplit(url)
-            host = parts.hostname or ""
+            parsed_url = urlsplit(url)
+            host = parsed_url.hostname or ""
             pool = create_pool(host, self.create_tls_context(), POOL_SIZE)
             self._hosts.append(host)
-            self._servers.append((f"{parts.scheme}://{{}}:{parts.port or 443}", pool))
+            self._servers.append((f"{parsed_url.scheme}://{{}}:{parsed_url.port or 443}", pool))
         self._current = 0
         self._kinds: dict[str, dict[str, Object]] = {}
 
@@ -132,9 +136,11 @@ class KubernetesTransport:
     def open_socket(self) -> socket.socket:
         """Open a dedicated TLS connection to the API server in use, for a protocol upgrade."""
         server = urlsplit(self.server)
-        plain = socket.create_connection((server.hostname, server.port or 443), self._timeouts.connect_s)
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each small message waits for an ack
-        return self.create_tls_context().wrap_socket(plain, server_hostname=self.host)
+        tcp_socket = socket.create_connection((server.hostname, server.port or 443), self._timeouts.connect_s)
+        tcp_socket.setsockopt(
+            socket.IPPROTO_TCP, socket.TCP_NODELAY, 1
+        )  # or each small message waits for an ack
+        return self.create_tls_context().wrap_socket(tcp_socket, server_hostname=self.host)
 
     @property
     def timeouts(self) -> Timeouts:
@@ -202,8 +208,8 @@ class KubernetesTransport:
         import urllib3
 
         failures = []
-        first = self._current
-        for index in (*range(first, len(self._servers)), *range(first)):
+        start_index = self._current
+        for index in (*range(start_index, len(self._servers)), *range(start_index)):
             url = self._hosts[index]
             pool = self._servers[index][1]
             headers = {**(extra or {}), **self._headers}

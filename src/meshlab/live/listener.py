@@ -33,7 +33,7 @@ class SocketListener:
 
     Parameters
     ----------
-    listening
+    listening_socket
         A listening socket, which is closed with this object.
     serve
         The connection handler. The socket is closed when its task finishes, even if it never started.
@@ -59,7 +59,7 @@ class SocketListener:
     def _accept(self) -> None:
         for _ in range(self._backlog):
             try:
-                accepted, peer = self._socket.accept()
+                client_socket, peer = self._socket.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:
@@ -68,11 +68,11 @@ class SocketListener:
                 self._loop.remove_reader(self._socket)  # it stays readable, so pause to avoid spinning
                 self._pause = self._loop.call_later(_EXHAUSTION_PAUSE_S, self._resume_accepting)
                 return
-            accepted.setblocking(False)
-            task = self._loop.create_task(self._serve(accepted, peer), name=f"connection from {peer}")
+            client_socket.setblocking(False)
+            task = self._loop.create_task(self._serve(client_socket, peer), name=f"connection from {peer}")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
-            task.add_done_callback(functools.partial(_close, accepted))
+            task.add_done_callback(functools.partial(_close, client_socket))
 
     def _resume_accepting(self) -> None:
         self._pause = None

@@ -1,4 +1,4 @@
-"""Read the metrics endpoint of etcd."""
+"""Stream the Prometheus metrics of a control-plane node's etcd member over mutual TLS."""
 
 from __future__ import annotations
 
@@ -74,6 +74,6 @@ def stream_etcd_metrics(
 
 def _describe_cause(error: Exception) -> str:
     """Return an error's underlying reason, without object representations or the URL."""
-    inner = error.args[0] if error.args else error
-    text = str(getattr(inner, "reason", None) or getattr(error, "reason", None) or inner)
+    cause = error.args[0] if error.args else error
+    text = str(getattr(cause, "reason", None) or getattr(error, "reason", None) or cause)
     return re.split(r">: |\): ", text)[-1]

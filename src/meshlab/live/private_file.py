@@ -21,13 +21,13 @@ def write(path: Path, text: str) -> None:
     if not path.is_symlink() and path.exists() and not path.is_file():
         file_type = "a directory" if path.is_dir() else "not a regular file"
         raise InputError.single(path, f"the output path is {file_type}", "specify a file path")
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
+    temporary_path = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
-        with os.fdopen(os.open(temporary, flags, 0o600), "w", encoding="utf-8") as file:
+        with os.fdopen(os.open(temporary_path, flags, 0o600), "w", encoding="utf-8") as file:
             file.write(text)
-        temporary.replace(path)
+        temporary_path.replace(path)
     except OSError as error:
         with contextlib.suppress(OSError):
-            temporary.unlink()
+            temporary_path.unlink()
         raise InputError.single(path, f"cannot be written: {error.strerror or error}") from None

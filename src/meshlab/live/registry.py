@@ -33,7 +33,11 @@ Failure = Literal["invalid", "not-found", "denied", "unavailable"]
 
 
 class RegistryError(LiveError):
-    """An image could not be inspected. Only the `kind` ``unavailable`` leaves open whether it can be pulled."""
+    """An image could not be inspected.
+
+    If `kind` is ``unavailable``, the nodes may still be able to pull the image. Any other kind means that they
+    cannot.
+    """
 
     def __init__(self, kind: Failure, message: str) -> None:
         super().__init__(message)
@@ -152,17 +156,17 @@ class _Repository:
     def _authenticate(self, challenge: str) -> Secret[str]:
         from requests.utils import parse_dict_header
 
-        scheme, _, rest = challenge.partition(" ")
+        scheme, _, parameter_text = challenge.partition(" ")
         if scheme.lower() != "bearer":
             return self._basic
-        parameters = {key.lower(): value or "" for key, value in parse_dict_header(rest).items()}
+        parameters = {key.lower(): value or "" for key, value in parse_dict_header(parameter_text).items()}
         query = {
             "service": parameters.get("service", ""),
             "scope": f"repository:{self._image.repository}:pull",
         }
         url = parameters["realm"] + ("&" if "?" in parameters["realm"] else "?") + urlencode(query)
-        granted = self._decode(self._get(url, self._basic))
-        return Secret(f"Bearer {granted.get('token') or granted['access_token']}")
+        token_response = self._decode(self._get(url, self._basic))
+        return Secret(f"Bearer {token_response.get('token') or token_response['access_token']}")
 
     def _decode(self, response: _Response) -> Any:
         host = self._image.host
@@ -184,8 +188,8 @@ class _Repository:
         origin = urlsplit(url).netloc
         for _ in range(_MAX_REDIRECTS):
             if not (is_loopback(url) if self._image.local else urlsplit(url).scheme == "https"):
-                allowed = "on this machine" if self._image.local else "HTTPS"
-                raise RegistryError("unavailable", f"{host} refers to a URL that is not {allowed}")
+                requirement = "on this machine" if self._image.local else "HTTPS"
+                raise RegistryError("unavailable", f"{host} refers to a URL that is not {requirement}")
             headers = {"Accept": _ACCEPT}
             if authorization and urlsplit(url).netloc == origin:
                 headers["Authorization"] = authorization.reveal()

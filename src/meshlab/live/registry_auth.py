@@ -16,7 +16,7 @@ from meshlab.model.parsing import read_json
 DOCKER_HUB = "registry-1.docker.io"
 HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
 _AUTH_KEY_PATTERN = re.compile(rf"(?:https?://)?({HOST})(?:/[\w./-]*)?")
-# `docker login` stores these beside the login that pulls use.
+# A browser-based `docker login` stores these extra entries. Image pulls do not use them.
 _BROWSER_LOGIN = ("https://index.docker.io/v1/access-token", "https://index.docker.io/v1/refresh-token")
 _HINT = 'registry_auth_file must contain {"auths": {"HOST": {"username": "...", "password": "..."}}}'
 

@@ -31,13 +31,15 @@ class Stub:
     """A client stub with one callable attribute per service method, on a sync or asyncio channel."""
 
     def __init__(self, channel: Any, service: Any) -> None:
-        for method, path, request, response in iter_methods(service):
-            kind = ("stream" if method.client_streaming else "unary") + (
+        for method, path, request_class, response_class in iter_methods(service):
+            rpc_type = ("stream" if method.client_streaming else "unary") + (
                 "_stream" if method.server_streaming else "_unary"
             )
-            make = getattr(channel, kind)
-            call = make(
-                path, request_serializer=request.SerializeToString, response_deserializer=response.FromString
+            create_callable = getattr(channel, rpc_type)
+            call = create_callable(
+                path,
+                request_serializer=request_class.SerializeToString,
+                response_deserializer=response_class.FromString,
             )
             setattr(self, method.name, call)
 
@@ -52,16 +54,18 @@ def create_handler(service: Any, implementation: object) -> Any:
     """
     import grpc
 
-    table = {}
-    for method, _, request, response in iter_methods(service):
-        behaviour = getattr(implementation, method.name, None)
-        if behaviour is None:
+    handlers = {}
+    for method, _, request_class, response_class in iter_methods(service):
+        function = getattr(implementation, method.name, None)
+        if function is None:
             continue
-        kind = ("stream" if method.client_streaming else "unary") + (
+        rpc_type = ("stream" if method.client_streaming else "unary") + (
             "_stream" if method.server_streaming else "_unary"
         )
-        make = getattr(grpc, f"{kind}_rpc_method_handler")
-        table[method.name] = make(
-            behaviour, request_deserializer=request.FromString, response_serializer=response.SerializeToString
+        create_method_handler = getattr(grpc, f"{rpc_type}_rpc_method_handler")
+        handlers[method.name] = create_method_handler(
+            function,
+            request_deserializer=request_class.FromString,
+            response_serializer=response_class.SerializeToString,
         )
-    return grpc.method_handlers_generic_handler(service.full_name, table)
+    return grpc.method_handlers_generic_handler(service.full_name, handlers)

@@ -1,4 +1,8 @@
-"""Targets: the endpoints, access rules and timeouts for real infrastructure or a local emulated cluster."""
+"""Targets: where a cluster's systems are and how to connect to them.
+
+A target holds endpoints, access rules and timeouts. It describes either real infrastructure or the embedded
+cluster, which is an emulated cluster that a supervisor process runs on this host's loopback addresses.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +59,8 @@ def state_root() -> Path:
 
     ``$MESHLAB_STATE``, else ``~/.local/state/meshlab``.
     """
-    chosen = os.environ.get("MESHLAB_STATE")
-    return Path(chosen).expanduser() if chosen else Path.home() / ".local" / "state" / "meshlab"
+    override = os.environ.get("MESHLAB_STATE")
+    return Path(override).expanduser() if override else Path.home() / ".local" / "state" / "meshlab"
 
 
 @dataclass(frozen=True)
@@ -81,11 +85,11 @@ class DialRule:
         except ValueError:
             return None
         source = ipaddress.ip_network(self.source)
-        to = ipaddress.ip_network(self.to)
+        destination = ipaddress.ip_network(self.to)
         if host not in source:
             return None
         offset = int(host) - int(source.network_address)
-        return str(to.network_address + offset)
+        return str(destination.network_address + offset)
 
 
 @dataclass(frozen=True)
@@ -116,6 +120,10 @@ class Patience:
 
     The defaults suit real systems: an AMI boots in 40-90 s, a bare-metal install takes minutes, and an etcd
     learner is promoted within 10 min.
+
+    `poll` is the polling interval and `call` the timeout of one request. `read_lag` is how long a new resource may
+    be missing from reads, and `retries` how long transient errors are retried. Every other field limits the wait
+    for the state that it names: `chains_ready`, for example, for blockchain nodes to become ready.
     """
 
     poll: float = 5.0
@@ -159,11 +167,11 @@ class Patience:
         """Override the defaults from a mapping. Raise `ValueError` for an unknown name or invalid duration."""
         if not isinstance(data, Mapping):
             raise ValueError(f"`patience` must map timeout names to seconds, got {str(data)[:60]!r}")
-        known = {f.name for f in fields(cls)}
+        known_names = {f.name for f in fields(cls)}
         for name, value in data.items():
-            if name not in known:
+            if name not in known_names:
                 raise ValueError(
-                    f"unknown `patience` timeout {name[:40]!r}; known: {', '.join(sorted(known))}"
+                    f"unknown `patience` timeout {name[:40]!r}; known: {', '.join(sorted(known_names))}"
                 )
             if isinstance(value, bool) or not isinstance(value, (int, float)) or not 0 < value < 1e9:
                 raise ValueError(f"timeout patience.{name} must be seconds above 0, got {str(value)[:40]!r}")
@@ -235,12 +243,12 @@ class Target:
 
     def dial(self, address: str) -> str:
         """Return a machine's address after `dial_rules`; raise `NoTarget` if it leaves an embedded cluster."""
-        translated = next(
-            (to for rule in self.dial_rules if (to := rule.apply(address)) is not None), address
+        dial_address = next(
+            (candidate for rule in self.dial_rules if (candidate := rule.apply(address)) is not None), address
         )
-        if not self.real and not _is_loopback(translated):
+        if not self.real and not _is_loopback(dial_address):
             raise NoTarget(f"refusing to connect to {address}: outside the embedded cluster")
-        return translated
+        return dial_address
 
     def get_reach_rule(self, address: str) -> ReachRule:
         """Return the `reach` rule for an address."""
@@ -339,9 +347,9 @@ class Target:
         if registry_auth_file := data.pop("registry_auth_file"):
             data["registry_auth_file"] = str(Path(registry_auth_file).expanduser().absolute())
         data["format"] = make_format_marker("target")
-        scratch = path.with_suffix(".new")
-        scratch.write_text(json.dumps(data, indent=2))
-        scratch.replace(path)
+        temporary_path = path.with_suffix(".new")
+        temporary_path.write_text(json.dumps(data, indent=2))
+        temporary_path.replace(path)
 
     @classmethod
     def for_loopback(cls, directory: Path, **settings: Any) -> Target:
@@ -403,9 +411,9 @@ def _parse_list(data: Mapping[str, Any], key: str) -> list[Any]:
 def _parse_dial_rule(value: Any) -> DialRule:
     if not isinstance(value, dict) or set(value) != {"source", "to"}:
         raise ValueError(f"each of `dial_rules` needs exactly `source` and `to`, got {str(value)[:60]!r}")
-    source, to = (ipaddress.ip_network(str(value[key])) for key in ("source", "to"))
-    if source.version != to.version or source.num_addresses > to.num_addresses:
-        raise ValueError(f"`dial_rules`: network {to} cannot hold every address of {source}")
+    source, destination = (ipaddress.ip_network(str(value[key])) for key in ("source", "to"))
+    if source.version != destination.version or source.num_addresses > destination.num_addresses:
+        raise ValueError(f"`dial_rules`: network {destination} cannot hold every address of {source}")
     return DialRule(str(value["source"]), str(value["to"]))
 
 

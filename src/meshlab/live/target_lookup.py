@@ -9,17 +9,21 @@ from meshlab.model import Topology
 
 
 def target_for(name: str, topology: Topology) -> Target:
-    """Return the target ``embedded``, ``live`` or that of a file.
+    """Return the target for `name`, which is ``embedded``, ``live`` or the path of a target file.
 
-    ``live`` is in the spec's AWS region, and reaches its instances at their public addresses if all have one. A real
-    target without an Omni endpoint gets the spec's.
+    ``live`` uses the spec's AWS region, and connects to instances at their public addresses if all have one. A
+    real target without an Omni endpoint uses the endpoint in the spec.
     """
     target = Target.named(name)
     region = topology.aws_region
     site = next((s for s in topology.sites if s.place == "aws-region" and s.region == region), None)
     if name == "live" and region and site is not None:
-        public = site.network and all(m.public_address for m in topology.machines if m.site == site.name)
-        target = replace(target, region=region, reach=(ReachRule(site.network, "public"),) if public else ())
+        all_machines_public = site.network and all(
+            m.public_address for m in topology.machines if m.site == site.name
+        )
+        target = replace(
+            target, region=region, reach=(ReachRule(site.network, "public"),) if all_machines_public else ()
+        )
     if target.real and topology.orchestrator is not None and not target.omni_endpoint:
         return replace(target, omni_endpoint=topology.orchestrator.endpoint)
     return target

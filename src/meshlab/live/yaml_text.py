@@ -1,4 +1,4 @@
-"""YAML documents to and from text, plain data only (no tags, no anchors written)."""
+"""Parse and serialize YAML that holds plain data. Tags and anchors are never written."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ def _dump_like_go(value: Any) -> str:
     from ruamel.yaml import YAML
     from ruamel.yaml.representer import SafeRepresenter
 
-    def text(writer: Any, value: str) -> Any:
+    def represent_string(writer: Any, value: str) -> Any:
         """Double-quote Unicode line breaks, which ruamel would leave unescaped in single quotes."""
         has_breaks = any(char in value for char in "\x85\u2028\u2029")
         return writer.represent_scalar("tag:yaml.org,2002:str", value, style='"' if has_breaks else None)
 
     yaml: Any = YAML(typ="safe", pure=True)
     yaml.Representer = type("Representer", (SafeRepresenter,), {})
-    yaml.Representer.add_representer(str, text)
+    yaml.Representer.add_representer(str, represent_string)
     yaml.default_flow_style = False
     yaml.sort_base_mapping_type_on_output = True
     yaml.indent(mapping=4, sequence=6, offset=4)
@@ -66,8 +66,8 @@ def load_all(text: str) -> list[Any]:
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         location = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        duplicate = "duplicate key in a mapping" if isinstance(error, DuplicateKeyError) else None
-        raise ValueError(f"{location}{duplicate or error.problem or 'not YAML'}") from None
+        duplicate_message = "duplicate key in a mapping" if isinstance(error, DuplicateKeyError) else None
+        raise ValueError(f"{location}{duplicate_message or error.problem or 'not YAML'}") from None
     except YAMLError as error:
         raise ValueError(f"not YAML: {type(error).__name__}") from None
 

@@ -20,7 +20,7 @@ from meshlab.prometheus.transport import PrometheusError, Transport, direct_get
 TOKEN_VARIABLE = "MESHLAB_PROMETHEUS_TOKEN"
 TIMEOUT_S = 120.0
 _QUERY_PARAMETERS = re.compile(r"query|start|end|step|time|g\d+\..*")
-"""Parameters of a pasted API or web UI URL that belong to its own query."""
+"""Matches the parameters to discard from a pasted API or web UI URL, because they describe that URL's query."""
 _CREDENTIAL_NAME = re.compile(r"auth|token|key|secret|pass|cookie|sig|jwt", re.IGNORECASE)
 _BASE_URL_HINT = "check that this is the base URL of the Prometheus API"
 
@@ -85,23 +85,23 @@ class Prometheus:
 
     def _use_url(self, url: str) -> None:
         try:
-            parts = urlsplit(url)
-            valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+            parsed_url = urlsplit(url)
+            is_valid = parsed_url.scheme in ("http", "https") and parsed_url.hostname and parsed_url.port != 0
         except ValueError:
-            valid = False
+            is_valid = False
         # An @ after the host indicates a password with an unescaped /, ? or #.
-        if not valid or "@" in parts.path + parts.query + parts.fragment:
+        if not is_valid or "@" in parsed_url.path + parsed_url.query + parsed_url.fragment:
             hint = "use the form http://localhost:9090 or namespace/service:port"
             raise InputError.single("prometheus", "invalid URL", hint)
-        path = parts.path.partition("/api/v1/query")[0].rstrip("/")
+        path = parsed_url.path.partition("/api/v1/query")[0].rstrip("/")
         path = path.removesuffix("/graph").removesuffix("/query")
-        self.url = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{path}"
+        self.url = f"{parsed_url.scheme}://{parsed_url.netloc.rpartition('@')[2]}{path}"
         self._transport = direct_get
-        parameters = parse_qsl(parts.query, keep_blank_values=True)
+        parameters = parse_qsl(parsed_url.query, keep_blank_values=True)
         self._parameters = [pair for pair in parameters if not _QUERY_PARAMETERS.fullmatch(pair[0])]
-        if parts.username:
-            self._password = unquote(parts.password or "")
-            pair = f"{unquote(parts.username)}:{self._password}"
+        if parsed_url.username:
+            self._password = unquote(parsed_url.password or "")
+            pair = f"{unquote(parsed_url.username)}:{self._password}"
             self._authorize(f"Basic {base64.b64encode(pair.encode()).decode()}")
         elif token := os.environ.get(TOKEN_VARIABLE, "").strip():
             self._authorize(f"Bearer {token}")
@@ -216,8 +216,10 @@ class Prometheus:
     def _redact(self, message: object) -> str:
         """Return a server's message on one line, without the credentials that it may have echoed."""
         text = str(message)
-        sent = (*self._headers.items(), *self._parameters)
-        secrets = [value.rpartition(" ")[2] for name, value in sent if _CREDENTIAL_NAME.search(name)]
+        request_fields = (*self._headers.items(), *self._parameters)
+        secrets = [
+            value.rpartition(" ")[2] for name, value in request_fields if _CREDENTIAL_NAME.search(name)
+        ]
         for secret in filter(None, (*secrets, self._password)):
             text = text.replace(secret, "***").replace(quote_plus(secret), "***")
         return " ".join(text.split())[:300]
@@ -227,8 +229,8 @@ def response_warnings(document: object) -> list[str]:
     """Return the warnings of a decoded response. VictoriaMetrics sets ``isPartial`` instead."""
     if not isinstance(document, dict):
         return []
-    listed = document.get("warnings")
-    warnings = [str(warning) for warning in listed] if isinstance(listed, list) else []
+    raw_warnings = document.get("warnings")
+    warnings = [str(warning) for warning in raw_warnings] if isinstance(raw_warnings, list) else []
     if document.get("isPartial") is True:
         warnings.append("the response is partial")
     return warnings
@@ -243,8 +245,8 @@ def _validate_headers(headers: Mapping[str, str]) -> dict[str, str]:
     hint = "use a name and a single line of ASCII text, as in {'X-Scope-OrgID': 'tenant'}"
     if not isinstance(headers, Mapping):
         raise InputError.single("prometheus", "headers must be a dict", hint)
-    checked = {str(name).strip().title(): str(value).strip() for name, value in headers.items()}
-    for name, value in checked.items():
+    normalized_headers = {str(name).strip().title(): str(value).strip() for name, value in headers.items()}
+    for name, value in normalized_headers.items():
         if not re.fullmatch(r"[A-Za-z0-9_-]+", name) or not (value.isascii() and value.isprintable()):
             raise InputError.single("prometheus", "invalid header or token", hint)
-    return checked
+    return normalized_headers

@@ -1,4 +1,8 @@
-"""Detect series that come from more than one cluster."""
+"""Detect Prometheus series that come from more than one cluster.
+
+A shared server holds the metrics of several clusters. Combining them would give wrong results, so the user is
+asked to choose one with a label selector.
+"""
 
 from __future__ import annotations
 
@@ -53,10 +57,10 @@ class MixedClusters(NamedTuple):
     values: tuple[str, ...]
 
     def __str__(self) -> str:
-        shown = ", ".join(f'"{value[:80]}"' for value in self.values[:_MAX_VALUES])
+        value_list = ", ".join(f'"{value[:80]}"' for value in self.values[:_MAX_VALUES])
         if len(self.values) > _MAX_VALUES:
-            shown += ", ..."
-        return f"the series come from {len(self.values)} clusters: label {self.label} has the values {shown}"
+            value_list += ", ..."
+        return f"the series come from {len(self.values)} clusters: label {self.label} has the values {value_list}"
 
     def error(self, source: str) -> InputError:
         """Return the error that asks the user to choose a cluster."""
@@ -83,7 +87,7 @@ def is_cluster_label(label: str) -> bool:
 
 
 def is_infrastructure(metric: str) -> bool:
-    """Return whether a metric's ``cluster`` label can be trusted. Vault and databases use it for themselves."""
+    """Return whether a metric's ``cluster`` label names the Kubernetes cluster, and not a Vault or database cluster."""
     return metric.startswith(_INFRASTRUCTURE)
 
 
@@ -95,9 +99,9 @@ def mixed_clusters(series: Collection[SampledSeries]) -> MixedClusters | None:
     """
     labels = {label for entry in series for label in entry.labels if is_cluster_label(label)}
     for label in sorted(labels, key=lambda name: (_CLUSTER_KEYS.index(label_key(name)), name)):
-        relevant = [entry for entry in series if not _names_storage_backend(entry, label)]
-        values = {entry.labels.get(label, "") for entry in relevant}
-        if "" in values and not _unlabelled_overlaps_labelled(relevant, label):
+        relevant_series = [entry for entry in series if not _names_storage_backend(entry, label)]
+        values = {entry.labels.get(label, "") for entry in relevant_series}
+        if "" in values and not _unlabelled_overlaps_labelled(relevant_series, label):
             values.remove("")
         if len(values) > 1:
             return MixedClusters(label, tuple(sorted(values)))
@@ -110,15 +114,15 @@ def _names_storage_backend(series: SampledSeries, label: str) -> bool:
 
 
 def _unlabelled_overlaps_labelled(series: Iterable[SampledSeries], label: str) -> bool:
-    labelled: dict[str, set[float]] = {}
-    unlabelled: dict[str, set[float]] = {}
+    labelled_times: dict[str, set[float]] = {}
+    unlabelled_times: dict[str, set[float]] = {}
     for entry in series:
-        group = labelled if entry.labels.get(label) else unlabelled
+        group = labelled_times if entry.labels.get(label) else unlabelled_times
         group.setdefault(entry.metric, set()).update(entry.times)
-    for metric in labelled.keys() & unlabelled.keys():
-        first = min(labelled[metric])
-        last = max(labelled[metric])
-        overlap = sum(first <= time <= last for time in unlabelled[metric])
-        if overlap > _RELABELLING_SAMPLES or last in unlabelled[metric]:
+    for metric in labelled_times.keys() & unlabelled_times.keys():
+        first_time = min(labelled_times[metric])
+        last_time = max(labelled_times[metric])
+        overlap = sum(first_time <= time <= last_time for time in unlabelled_times[metric])
+        if overlap > _RELABELLING_SAMPLES or last_time in unlabelled_times[metric]:
             return True
     return False

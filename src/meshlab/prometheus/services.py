@@ -45,6 +45,8 @@ class ServiceAddress(NamedTuple):
 
 
 class _Product(NamedTuple):
+    """How to recognize the Service of a Prometheus-compatible server, and the path prefix of its API."""
+
     name_pattern: str
     ports: tuple[int, ...]
     prefix: str = ""
@@ -66,14 +68,14 @@ _WEB_PORTS = ("web", "http-web", "http", "https")
 
 def find_services(services: Iterable[Mapping[str, Any]]) -> list[ServiceAddress]:
     """Return the likely query endpoints among Service objects, the most likely first."""
-    ranked = []
+    ranked_addresses = []
     for service in services:
         for rank, product in enumerate(_PRODUCTS):
             if address := _match_service(service, product):
                 # The operator's headless Service selects the same pods as the chart's own Service.
-                ranked.append((rank, address.name == "prometheus-operated", address))
+                ranked_addresses.append((rank, address.name == "prometheus-operated", address))
                 break
-    return [address for *_, address in sorted(ranked)]
+    return [address for *_, address in sorted(ranked_addresses)]
 
 
 def _match_service(service: Mapping[str, Any], product: _Product) -> ServiceAddress | None:
@@ -84,18 +86,18 @@ def _match_service(service: Mapping[str, Any], product: _Product) -> ServiceAddr
         return None
     selector = as_mapping(spec.get("selector"))
     application = str(selector.get("app.kubernetes.io/name") or selector.get("app") or "")
-    named = bool(re.fullmatch(product.name_pattern, name))
-    selected = bool(re.fullmatch(product.name_pattern, application))
-    if not named and not selected:
+    name_matches = bool(re.fullmatch(product.name_pattern, name))
+    selector_matches = bool(re.fullmatch(product.name_pattern, application))
+    if not name_matches and not selector_matches:
         return None
     ports = as_mappings(spec.get("ports"))
-    usable = [port for port in ports if port.get("port") in product.ports]
-    usable += [port for port in ports if port.get("targetPort") in product.ports]
+    query_ports = [port for port in ports if port.get("port") in product.ports]
+    query_ports += [port for port in ports if port.get("targetPort") in product.ports]
     # Applications also give their own metrics Service a name such as `minio-prometheus`.
-    if named and (selected or not name.endswith("-prometheus")):
-        usable += [port for port in ports if port.get("name") in _WEB_PORTS]
-    if not usable:
+    if name_matches and (selector_matches or not name.endswith("-prometheus")):
+        query_ports += [port for port in ports if port.get("name") in _WEB_PORTS]
+    if not query_ports:
         return None
-    scheme = "https:" if "https" in (usable[0].get("name"), usable[0].get("appProtocol")) else ""
+    scheme = "https:" if "https" in (query_ports[0].get("name"), query_ports[0].get("appProtocol")) else ""
     namespace = metadata.get("namespace", "default")
-    return ServiceAddress.parse(f"{namespace}/{scheme}{name}:{usable[0].get('port')}{product.prefix}")
+    return ServiceAddress.parse(f"{namespace}/{scheme}{name}:{query_ports[0].get('port')}{product.prefix}")

@@ -1,4 +1,4 @@
-"""HTTP GET with a deadline and a size limit. It uses the standard library, so it needs no extra."""
+"""HTTP GET for Prometheus queries, with a deadline and a size limit. It needs no optional dependency."""
 
 from __future__ import annotations
 

@@ -32,8 +32,8 @@ class EndpointAccess:
     def select_host(self) -> str:
         """Return an endpoint that accepts connections, or raise `NoRouteError`."""
         with self._lock:
-            host, since = self._last_reachable
-            if self._clock() - since > CACHE_TTL_S:
+            host, checked_at = self._last_reachable
+            if self._clock() - checked_at > CACHE_TTL_S:
                 host = next(filter(self._is_reachable, self.hosts), "")
                 if not host:
                     raise NoRouteError(

@@ -49,9 +49,9 @@ class JumpHostAccess:
 
     def address(self, machine: str) -> str:
         # Check before locking, so that an existing tunnel is usable while another is slow to open.
-        existing = self._find_tunnel(machine)
-        if existing:
-            return existing
+        local_address = self._find_tunnel(machine)
+        if local_address:
+            return local_address
         with self._lock:
             return self._find_tunnel(machine) or self._open_tunnel(machine)
 
@@ -87,7 +87,7 @@ class JumpHostAccess:
             "ConnectTimeout=10",
             "LogLevel=ERROR",  # logging every refused connection would fill the unread stderr pipe
         )
-        ssh = [
+        ssh_command = [
             "ssh",
             "-N",
             f"-p{self._port}",
@@ -98,7 +98,7 @@ class JumpHostAccess:
         ]
         try:
             process = subprocess.Popen(
-                ["sh", "-c", _EXIT_WITH_PARENT_SCRIPT, "sh", *ssh],
+                ["sh", "-c", _EXIT_WITH_PARENT_SCRIPT, "sh", *ssh_command],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.PIPE,

@@ -64,13 +64,17 @@ class AccessRouter:
         from meshlab.live.talos.client import TalosClient
 
         if credentials is not None and credentials.through_omni:
-            omni = credentials.endpoints[0], require_account(self._target), credentials.cluster
+            omni_arguments = credentials.endpoints[0], require_account(self._target), credentials.cluster
             with self._lock:
-                self._omni_addresses = self._omni_addresses or MachineIdResolver(*omni)
-            return connect_through_omni(*omni, machine, resolver=self._omni_addresses, timeout_s=timeout_s)
+                self._omni_addresses = self._omni_addresses or MachineIdResolver(*omni_arguments)
+            return connect_through_omni(
+                *omni_arguments, machine, resolver=self._omni_addresses, timeout_s=timeout_s
+            )
         # The user's talosconfig is used as talosctl uses it, through its endpoints, unless the target has a rule.
-        bound = self._target.clients is not None and credentials is self._target.clients.talos
-        method = self._get_method(machine, credentials.endpoints if credentials and bound else ())
+        is_user_talosconfig = self._target.clients is not None and credentials is self._target.clients.talos
+        method = self._get_method(
+            machine, credentials.endpoints if credentials and is_user_talosconfig else ()
+        )
         if isinstance(method, EndpointAccess):
             if credentials is None:
                 raise NoRouteError(

@@ -241,10 +241,9 @@ def run_instance(
 ) -> Instance:
     """Launch an instance from a template's default version or from a spec. The token makes this idempotent.
 
-    Tags go on the instance, its volumes and its network interfaces. User data holds the cluster's private keys
-    when it
-    is a machine config; ``None`` leaves the machine in maintenance mode, to be configured over the Talos API.
-    ``volume``, under ``kms_key``, takes the place of the template's root volume.
+    The instance, its volumes and its network interfaces are tagged. User data that is a machine config contains
+    the cluster's private keys. Without user data, the machine stays in maintenance mode, to be configured over
+    the Talos API. `volume`, encrypted with `kms_key`, replaces the template's root volume.
 
     Raises
     ------
@@ -351,8 +350,8 @@ def start(aws: AwsSession, instance_id: str) -> None:
 
 def change_type(aws: AwsSession, instance_id: str, instance_type: str) -> None:
     """Change the type of a stopped instance. Idempotent."""
-    wanted = {"Value": instance_type}
-    aws.call("ec2", "modify_instance_attribute", InstanceId=instance_id, InstanceType=wanted)
+    attribute_value = {"Value": instance_type}
+    aws.call("ec2", "modify_instance_attribute", InstanceId=instance_id, InstanceType=attribute_value)
 
 
 def reboot(aws: AwsSession, instance_id: str) -> None:

@@ -36,7 +36,7 @@ class ErrorKind(StrEnum):
     PROTECTED = "protected"
     """Protection against termination or stop is set."""
     TOKEN_SPENT = "token_spent"
-    """The token belongs to other parameters or to a terminated instance: a new attempt needs a new generation."""
+    """The client token was used with other parameters, or its instance was terminated. Retry with a new token."""
     INVALID = "invalid"
     """The request is invalid."""
 
@@ -64,9 +64,9 @@ class AwsError(LiveError):
         self.message = message
         self.request_id = request_id
         self.operation = operation
-        place = f"{operation}: " if operation else ""
-        trailer = f" (request {request_id})" if request_id else ""
-        super().__init__(f"{place}{code}: {message}{trailer} [{kind}]")
+        prefix = f"{operation}: " if operation else ""
+        suffix = f" (request {request_id})" if request_id else ""
+        super().__init__(f"{prefix}{code}: {message}{suffix} [{kind}]")
 
     def __reduce__(self) -> tuple[object, ...]:
         return (_unpickle_error, (self.kind, self.code, self.message, self.request_id, self.operation))
@@ -113,7 +113,10 @@ _PROFILE_UNKNOWN = re.compile(r"Invalid IAM Instance Profile name|has no associa
 _SCALING_UNKNOWN = re.compile(r"not found|does not exist|Invalid Instance ID", re.IGNORECASE)
 """Auto Scaling has no error code of its own for a missing group, launch template or instance."""
 _SCALING_BUSY = re.compile(r"pending delete|not in InService or Standby|when attempting to assume role")
-"""Transient states. The role is the service-linked one that an account's first group has just created."""
+"""Messages about transient Auto Scaling states.
+
+An account's first group creates a service-linked role, which cannot be assumed immediately.
+"""
 
 
 def classify(code: str, message: str, status: int) -> ErrorKind:

@@ -167,11 +167,11 @@ def get_role_access(aws: AwsSession, instance_id: str) -> InstanceRoleAccess:
     )
     association = next((row for row in rows if row["State"] in ("associating", "associated")), None)
     reservations = aws.rows("ec2", "describe_instances", "Reservations", InstanceIds=[instance_id])
-    hops = int(reservations[0]["Instances"][0]["MetadataOptions"]["HttpPutResponseHopLimit"])
+    hop_limit = int(reservations[0]["Instances"][0]["MetadataOptions"]["HttpPutResponseHopLimit"])
     if association is None:
-        return InstanceRoleAccess("", "", hops)
+        return InstanceRoleAccess("", "", hop_limit)
     return InstanceRoleAccess(
-        association["AssociationId"], association["IamInstanceProfile"]["Arn"].rpartition("/")[2], hops
+        association["AssociationId"], association["IamInstanceProfile"]["Arn"].rpartition("/")[2], hop_limit
     )
 
 

@@ -229,8 +229,8 @@ def parse_subnet(row: Mapping[str, Any]) -> Subnet:
 
 def parse_gateway(row: Mapping[str, Any]) -> Gateway:
     """Convert an item of DescribeInternetGateways."""
-    attached = [a["VpcId"] for a in row.get("Attachments", []) if a.get("State") in ("available", "attached")]
-    return Gateway(row["InternetGatewayId"], attached[0] if attached else "", parse_tags(row))
+    vpc_ids = [a["VpcId"] for a in row.get("Attachments", []) if a.get("State") in ("available", "attached")]
+    return Gateway(row["InternetGatewayId"], vpc_ids[0] if vpc_ids else "", parse_tags(row))
 
 
 def parse_route_table(row: Mapping[str, Any]) -> RouteTable:
@@ -239,11 +239,13 @@ def parse_route_table(row: Mapping[str, Any]) -> RouteTable:
         sorted((r.get("DestinationCidrBlock", ""), r.get("GatewayId", "")) for r in row.get("Routes", []))
     )
     associations = row.get("Associations", [])
-    pairs = tuple(
+    subnet_associations = tuple(
         sorted((a["RouteTableAssociationId"], a["SubnetId"]) for a in associations if "SubnetId" in a)
     )
-    main = any(a.get("Main") for a in associations)
-    return RouteTable(row["RouteTableId"], row["VpcId"], routes, pairs, main, parse_tags(row))
+    is_main = any(a.get("Main") for a in associations)
+    return RouteTable(
+        row["RouteTableId"], row["VpcId"], routes, subnet_associations, is_main, parse_tags(row)
+    )
 
 
 def parse_security_group(row: Mapping[str, Any]) -> SecurityGroup:

@@ -110,7 +110,8 @@ class LaunchTemplate:
 class Instance:
     """An EC2 instance.
 
-    `state_reason` explains the last state transition. `on_demand` is False for Spot and Capacity Block instances.
+    `token` is the client token of its launch request. `state_reason` explains the last state transition.
+    `on_demand` is False for Spot and Capacity Block instances.
     """
 
     id: str
@@ -139,7 +140,11 @@ class ScheduledEvent:
 
 @dataclass(frozen=True)
 class InstanceHealth:
-    """Status checks: ``ok``, ``impaired``, ``initializing``, ``insufficient-data`` or ``not-applicable``."""
+    """An instance's EC2 status checks and scheduled events.
+
+    `instance` and `system` are the results of the two checks: ``ok``, ``impaired``, ``initializing``,
+    ``insufficient-data`` or ``not-applicable``.
+    """
 
     id: str
     state: str

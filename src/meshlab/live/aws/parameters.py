@@ -25,32 +25,32 @@ def read(aws: AwsSession, name: str) -> tuple[str, int]:
     ForeignParameterError
         The value was not written by `write`.
     """
-    value, latest = _get_parameter(aws, name)
-    version = latest
+    value, latest_version = _get_parameter(aws, name)
+    version = latest_version
     while version:
-        expected, _, text = value.partition(" ")
-        if not expected.isdecimal():
+        expected_version, _, text = value.partition(" ")
+        if not expected_version.isdecimal():
             raise ForeignParameterError(
                 f"SSM parameter {name} has a value that meshlab did not write: delete it"
             )
-        if int(expected) == version:
-            return text, latest
+        if int(expected_version) == version:
+            return text, latest_version
         value, version = _get_parameter(aws, f"{name}:{version - 1}") if version > 1 else ("", 0)
-    return "", latest
+    return "", latest_version
 
 
 def write(aws: AwsSession, name: str, text: str, version: int) -> bool:
     """Write the successor of `version`. Return False if another writer was first, which voids this write."""
     value = f"{version + 1} {text}"
     try:
-        written = aws.call(
+        response = aws.call(
             "ssm", "put_parameter", Name=name, Value=value, Type="String", Overwrite=version > 0
         )
     except AwsError as error:
         if error.code == "ParameterAlreadyExists":
             return False
         raise
-    return int(written["Version"]) == version + 1
+    return int(response["Version"]) == version + 1
 
 
 def delete(aws: AwsSession, name: str) -> None:

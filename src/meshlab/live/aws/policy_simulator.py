@@ -35,7 +35,7 @@ def simulate(
 
     The answer is None if a policy needs a key that is not given, or if the organization denies the action: the
     simulator does not evaluate the conditions of service control policies (IAM user guide, on the policy simulator).
-    IAM also reports the missing keys of statements about other actions, so those in `unrelated` are ignored.
+    IAM also reports the missing keys of statements about other actions, so `unrelated_keys` are ignored.
 
     Raises
     ------
@@ -48,17 +48,19 @@ def simulate(
     ]
     results: dict[str, bool | None] = dict.fromkeys(actions, False)
     for resource in resources:
-        if pending := [action for action, allowed in results.items() if not allowed]:
+        if pending_actions := [action for action, allowed in results.items() if not allowed]:
             decisions = _simulate_batch(
                 aws,
-                pending,
+                pending_actions,
                 unrelated,
                 PolicySourceArn=principal_arn,
                 ResourceArns=[resource],
                 ContextEntries=entries,
             )
             results |= {
-                action: decisions.get(action) for action in pending if decisions.get(action) is not False
+                action: decisions.get(action)
+                for action in pending_actions
+                if decisions.get(action) is not False
             }
     return results
 
@@ -76,23 +78,27 @@ def _simulate_batch(
         # IAM rejects a batch whose actions "require different authorization information".
         if not (half := len(actions) // 2):
             return {}
-        first = _simulate_batch(aws, actions[:half], unrelated, **params)
-        return first | _simulate_batch(aws, actions[half:], unrelated, **params)
-    ignored = {key.lower() for key in unrelated}
-    decided = {}
+        first_half_decisions = _simulate_batch(aws, actions[:half], unrelated, **params)
+        return first_half_decisions | _simulate_batch(aws, actions[half:], unrelated, **params)
+    ignored_keys = {key.lower() for key in unrelated}
+    decisions = {}
     for row in rows:
-        specific = row.get("ResourceSpecificResults", ())
-        missing = {
-            key.lower() for result in (row, *specific) for key in result.get("MissingContextValues", ())
+        resource_results = row.get("ResourceSpecificResults", ())
+        missing_keys = {
+            key.lower()
+            for result in (row, *resource_results)
+            for key in result.get("MissingContextValues", ())
         }
         allowed = "allowed" in (
             row["EvalDecision"],
-            *(result.get("EvalResourceDecision") for result in specific),
+            *(result.get("EvalResourceDecision") for result in resource_results),
         )
-        by_organization = row.get("OrganizationsDecisionDetail", {}).get("AllowedByOrganizations", True)
-        if by_organization and (allowed or missing <= ignored):
-            decided[row["EvalActionName"]] = allowed
-    return decided
+        allowed_by_organization = row.get("OrganizationsDecisionDetail", {}).get(
+            "AllowedByOrganizations", True
+        )
+        if allowed_by_organization and (allowed or missing_keys <= ignored_keys):
+            decisions[row["EvalActionName"]] = allowed
+    return decisions
 
 
 def is_simulation_unavailable(error: AwsError) -> bool:

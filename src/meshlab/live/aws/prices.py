@@ -1,4 +1,4 @@
-"""Today's list prices through the AWS Pricing API, in the form of the shipped price table."""
+"""Fetch current list prices from the AWS Pricing API, in the format of the bundled ``data/prices.csv``."""
 
 from __future__ import annotations
 
@@ -30,19 +30,24 @@ def pricing_session(target: Target) -> AwsSession | None:
 
 
 def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, RangeRow], tuple[str, ...]]:
-    """Return the prices of a design's instance and volume types by region, and notes on those that AWS lacks."""
-    machines = [m for m in topology.machines if get_billing_category(m, topology) == "aws"]
+    """Return the regional prices of a topology's instance and volume types, and a note for each missing price."""
+    machines = [machine for machine in topology.machines if get_billing_category(machine, topology) == "aws"]
     items = {
-        (get_price_region(m, topology), item)
-        for m in machines
-        for item in (m.instance_type, *(disk.medium for disk in m.disks if disk.medium in EBS_TYPES))
+        (get_price_region(machine, topology), item)
+        for machine in machines
+        for item in (
+            machine.instance_type,
+            *(disk.medium for disk in machine.disks if disk.medium in EBS_TYPES),
+        )
     }
     prices = {}
     notes = []
     for region, item in sorted(pair for pair in items if all(pair)):
-        kinds, volumes = ([], [item]) if item in EBS_TYPES else ([item], [])
+        instance_types, volume_types = ([], [item]) if item in EBS_TYPES else ([item], [])
         try:
-            prices[make_price_key(item, region)] = live_prices(session, region, kinds, volumes)[item]
+            prices[make_price_key(item, region)] = live_prices(session, region, instance_types, volume_types)[
+                item
+            ]
         except NoPrice:
             notes.append(f"the AWS Pricing API has no single price for {item} in {region}")
     return prices, tuple(notes)
@@ -71,32 +76,32 @@ def live_prices(
     """
     today = datetime.now(UTC).date().isoformat()
     prices: dict[str, RangeRow] = {}
-    for kind in sorted(set(instance_types)):
+    for type_name in sorted(set(instance_types)):
         filters = {
-            "instanceType": kind,
+            "instanceType": type_name,
             "regionCode": region,
             "operatingSystem": "Linux",
             "tenancy": "Shared",
             "preInstalledSw": "NA",
             "capacitystatus": "Used",
         }
-        prices[kind] = _fetch_price(
+        prices[type_name] = _fetch_price(
             session, "AmazonEC2", filters, "USD/h", f"AWS Pricing API, {region}, {today} [S]"
         )
-    for kind in sorted(set(volumes)):
-        storage = {"regionCode": region, "productFamily": "Storage", "volumeApiName": kind}
+    for type_name in sorted(set(volumes)):
+        storage_filters = {"regionCode": region, "productFamily": "Storage", "volumeApiName": type_name}
         source = f"AWS Pricing API, {region}, {today} [S]"
-        prices[kind] = _fetch_price(session, "AmazonEC2", storage, "USD/GB-month", source)
+        prices[type_name] = _fetch_price(session, "AmazonEC2", storage_filters, "USD/GB-month", source)
     return prices
 
 
 def _fetch_price(
     session: AwsSession, service: str, filters: dict[str, str], unit: str, source: str
 ) -> RangeRow:
-    rows = [{"Type": "TERM_MATCH", "Field": name, "Value": value} for name, value in filters.items()]
-    listed = session.rows("pricing", "get_products", "PriceList", ServiceCode=service, Filters=rows)
+    api_filters = [{"Type": "TERM_MATCH", "Field": name, "Value": value} for name, value in filters.items()]
+    products = session.rows("pricing", "get_products", "PriceList", ServiceCode=service, Filters=api_filters)
     prices = {
-        price for text in listed for price in _parse_on_demand_prices(json.loads(str(text))) if price > 0
+        price for text in products for price in _parse_on_demand_prices(json.loads(str(text))) if price > 0
     }
     if len(prices) != 1:
         query = ", ".join(f"{name} {value}" for name, value in filters.items())

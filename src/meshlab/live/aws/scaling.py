@@ -20,13 +20,13 @@ SUSPENDED = (
     "ScheduledActions",
     "Terminate",
 )
-"""Every scaling process except AddToLoadBalancer."""
+"""The scaling processes that meshlab keeps suspended: all except AddToLoadBalancer."""
 GROUP_TAG = "aws:autoscaling:groupName"
 
 
 @dataclass(frozen=True)
 class ScalingGroup:
-    """A group. `id` is its name, and `members` maps instance ids to lifecycle states."""
+    """An Auto Scaling group. `id` is its name, and `members` maps instance IDs to lifecycle states."""
 
     id: str
     minimum: int
@@ -43,7 +43,7 @@ class ScalingGroup:
 
     @property
     def active(self) -> list[str]:
-        """The processes of `SUSPENDED` that are running."""
+        """The scaling processes that should be suspended but are not."""
         return [process for process in SUSPENDED if process not in self.suspended]
 
     @property
@@ -77,7 +77,7 @@ def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
 
 
 def create(aws: AwsSession, name: str, template: str, subnet: str, tags: Mapping[str, str]) -> None:
-    """Create an empty group. The name is a natural key (EXISTS)."""
+    """Create an empty group. Fails with EXISTS if the name is taken."""
     group_tags = [{**tag, "PropagateAtLaunch": False} for tag in tag_list(tags)]
     aws.call(
         "autoscaling", "create_auto_scaling_group", Tags=group_tags, **_settings(name, template, subnet, 0)

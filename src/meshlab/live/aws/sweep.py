@@ -21,6 +21,8 @@ from meshlab.live.aws.session import AwsSession
 
 @dataclass(frozen=True)
 class _DescribeCall:
+    """How to list one kind of EC2 resource: the operation, the keys in its response, and the item parser."""
+
     operation: str
     key: str
     id_key: str
@@ -64,8 +66,8 @@ def find_by_tag(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> list[Any
 
 def find_by(aws: AwsSession, kind: str, **filters: str) -> list[Any]:
     """Return the resources that match EC2 filters, sorted by ID. `vpc_id` stands for the filter ``vpc-id``."""
-    chosen = [{"Name": k.replace("_", "-"), "Values": [v]} for k, v in sorted(filters.items())]
-    return _describe(aws, kind, chosen)
+    api_filters = [{"Name": k.replace("_", "-"), "Values": [v]} for k, v in sorted(filters.items())]
+    return _describe(aws, kind, api_filters)
 
 
 def read(aws: AwsSession, kind: str, object_id: str) -> Any:
@@ -170,7 +172,7 @@ def find_leftovers(
     kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_DESCRIBE_CALLS)
     existing_ids = {kind: _ids(aws, kind, {name: value}) for kind in sorted(kinds)}
     resources = []
-    pending = []
+    pending_keys = []
     for arn in arns:
         kind, _, object_id = arn.split(":", 5)[5].partition("/")
         if ":ec2:" in arn and object_id not in existing_ids.get(kind, {object_id}):
@@ -180,7 +182,7 @@ def find_leftovers(
             if kms_key is None:
                 continue
             if kms_key.state == "PendingDeletion":
-                pending.append(arn)
+                pending_keys.append(arn)
                 continue
         resources.append(arn)
     interfaces = [
@@ -190,5 +192,5 @@ def find_leftovers(
         r for r in roles if keys.role_exists(aws, r) or keys.roles_in_profile(aws, r) is not None
     ]
     return Leftovers(
-        tuple(resources), tuple(sorted(interfaces)), tuple(sorted(remaining_roles)), tuple(pending)
+        tuple(resources), tuple(sorted(interfaces)), tuple(sorted(remaining_roles)), tuple(pending_keys)
     )

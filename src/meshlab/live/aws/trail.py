@@ -28,11 +28,11 @@ def find_reservations(
         return aws.rows("ec2", "describe_instances", "Reservations", Filters=list(filters))
 
     rows = describe(*({"Name": f"tag:{name}", "Values": [value]} for name, value in sorted(tags.items())))
-    networks = {instance["VpcId"] for row in rows for instance in row["Instances"] if instance.get("VpcId")}
-    vpc_filters = [{"Name": "vpc-id", "Values": sorted(networks)}] if networks else []
-    wanted = sorted(addresses)
-    for first in range(0, len(wanted), MAX_FILTER_VALUES):
-        batch = wanted[first : first + MAX_FILTER_VALUES]
+    vpc_ids = {instance["VpcId"] for row in rows for instance in row["Instances"] if instance.get("VpcId")}
+    vpc_filters = [{"Name": "vpc-id", "Values": sorted(vpc_ids)}] if vpc_ids else []
+    sorted_addresses = sorted(addresses)
+    for start in range(0, len(sorted_addresses), MAX_FILTER_VALUES):
+        batch = sorted_addresses[start : start + MAX_FILTER_VALUES]
         rows += describe({"Name": "private-ip-address", "Values": batch}, *vpc_filters)
     rows_by_id = {row["ReservationId"]: row for row in rows}
     return [rows_by_id[name] for name in sorted(rows_by_id)]
@@ -50,11 +50,14 @@ def list_instance_statuses(aws: AwsSession, ids: Iterable[str]) -> list[dict[str
 
 
 def changes(aws: AwsSession, since: datetime, until: datetime) -> Iterator[dict[str, Any]]:
-    """Yield the region's write events, then those of IAM and Route 53; each newest first, about 15 minutes late."""
+    """Yield the region's CloudTrail write events, then those of IAM and Route 53.
+
+    Each group is ordered newest first. Events appear about 15 minutes late.
+    """
     yield from _events(aws, "ReadOnly", "false", StartTime=since, EndTime=until)
     if aws.region != aws.global_region:
-        with closing(aws.in_region(aws.global_region)) as home:
-            events = _events(home, "ReadOnly", "false", StartTime=since, EndTime=until)
+        with closing(aws.in_region(aws.global_region)) as global_session:
+            events = _events(global_session, "ReadOnly", "false", StartTime=since, EndTime=until)
             yield from (event for event in events if event.get("EventSource") in _GLOBAL_SOURCES)
 
 
@@ -68,8 +71,8 @@ def iter_resource_changes(
 
 
 def _events(aws: AwsSession, key: str, value: str, **window: datetime) -> Iterator[dict[str, Any]]:
-    selected = [{"AttributeKey": key, "AttributeValue": value}]
-    return aws.iter_rows("cloudtrail", "lookup_events", "Events", LookupAttributes=selected, **window)
+    attributes = [{"AttributeKey": key, "AttributeValue": value}]
+    return aws.iter_rows("cloudtrail", "lookup_events", "Events", LookupAttributes=attributes, **window)
 
 
 def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
@@ -77,10 +80,10 @@ def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
 
     AWS lists unfinished activities first, however old, and then the others, newest first.
     """
-    listed = aws.iter_rows(
+    rows = aws.iter_rows(
         "autoscaling", "describe_scaling_activities", "Activities", IncludeDeletedGroups=True
     )
-    for activity in listed:
+    for activity in rows:
         if activity["StartTime"] < since and activity["StatusCode"] in _FINISHED:
             return
         yield activity

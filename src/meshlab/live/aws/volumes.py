@@ -43,8 +43,8 @@ class Volume:
     @classmethod
     def with_defaults(cls, gib: int, kind: str, iops: int, throughput: int) -> Volume:
         """Create a volume, replacing an `iops` or `throughput` of 0 with the type's baseline."""
-        included = GP3_BASELINE if kind == "gp3" else dict.fromkeys(GP3_BASELINE, 0)
-        return cls(gib, kind, iops or included["iops"], throughput or included["throughput"])
+        baseline = GP3_BASELINE if kind == "gp3" else dict.fromkeys(GP3_BASELINE, 0)
+        return cls(gib, kind, iops or baseline["iops"], throughput or baseline["throughput"])
 
 
 def root_volume(aws: AwsSession, instance_id: str) -> tuple[str, Volume] | None:
@@ -55,12 +55,12 @@ def root_volume(aws: AwsSession, instance_id: str) -> tuple[str, Volume] | None:
 
 def select_root_volume(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str, Volume] | None:
     """Like `root_volume`, but select from existing DescribeVolumes results."""
-    attached = [
+    attached_volumes = [
         row for row in rows if any(a.get("InstanceId") == instance_id for a in row.get("Attachments", []))
     ]
-    if not attached:
+    if not attached_volumes:
         return None
-    row = min(attached, key=lambda volume: str(volume["Attachments"][0]["Device"]))
+    row = min(attached_volumes, key=lambda volume: str(volume["Attachments"][0]["Device"]))
     iops = int(row.get("Iops") or 0)
     throughput = int(row.get("Throughput") or 0)
     return str(row["VolumeId"]), Volume.with_defaults(

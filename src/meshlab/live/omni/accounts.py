@@ -22,9 +22,13 @@ KEY_ENV_VAR = "OMNI_SERVICE_ACCOUNT_KEY"
 
 def find_account(target: Target) -> ServiceAccount | None:
     """Return the service account from the bound client, the emulator or the environment, if any."""
-    if target.clients is not None:  # never the environment's, even if Omni is not bound
-        bound = target.clients.omni
-        return bound if bound is None or isinstance(bound, ServiceAccount) else bound.account
+    if target.clients is not None:  # with bound clients, never use the environment's key
+        bound_client = target.clients.omni
+        return (
+            bound_client
+            if bound_client is None or isinstance(bound_client, ServiceAccount)
+            else bound_client.account
+        )
     path = target.directory / KEY_FILE
     if not target.real and path.exists():
         return ServiceAccount.from_environment_value(Secret(read_text(path), name=KEY_ENV_VAR))

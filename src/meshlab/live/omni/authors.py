@@ -28,7 +28,10 @@ class Author:
 
 
 def read_authors(client: OmniClient) -> dict[tuple[str, str], Author]:
-    """Return who last changed each resource in 30 days, by type and id; empty if the log cannot be read in full."""
+    """Return who last changed each resource within `LOOKBACK`, keyed by type and ID.
+
+    The result is empty if the log cannot be read in full.
+    """
     last_authors: dict[tuple[str, str], Author] = {}
     try:
         for line in client.audit_log((datetime.now(UTC) - LOOKBACK).date()):

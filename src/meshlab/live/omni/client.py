@@ -96,10 +96,10 @@ class OmniClient:
 
         permission.check_allowed()
         stub = self._state if service == "cosi.resource.State" else self._manager
-        signed = [*metadata, *self._account.sign(f"/{service}/{method}", metadata)]
+        signed_metadata = [*metadata, *self._account.sign(f"/{service}/{method}", metadata)]
         try:
             reply = getattr(stub, method)(
-                request, timeout=self._timeout_s, metadata=signed, compression=grpc.Compression.Gzip
+                request, timeout=self._timeout_s, metadata=signed_metadata, compression=grpc.Compression.Gzip
             )
             return list(reply) if method == "List" else reply
         except grpc.RpcError as error:
@@ -113,8 +113,8 @@ class OmniClient:
         """Yield the responses of a streaming ManagementService call."""
         import grpc
 
-        signed = self._account.sign(f"/management.ManagementService/{method}", ())
-        call = getattr(self._manager, method)(request, timeout=self._timeout_s, metadata=signed)
+        signed_metadata = self._account.sign(f"/management.ManagementService/{method}", ())
+        call = getattr(self._manager, method)(request, timeout=self._timeout_s, metadata=signed_metadata)
         try:
             yield from call
         except grpc.RpcError as error:
@@ -125,7 +125,7 @@ class OmniClient:
     # --- logs
 
     def audit_log(self, first: date) -> Iterator[bytes]:
-        """Stream the audit log as JSON lines, starting on the date `first` by Omni's clock."""
+        """Stream the audit log as JSON lines, starting on `start_date` by Omni's clock."""
         request = self._management.ReadAuditLogRequest(start_time=str(first))
         return (item.audit_log for item in self._stream("ReadAuditLog", request))
 

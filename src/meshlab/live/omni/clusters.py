@@ -61,34 +61,37 @@ def diff_template(
     meshlab.live.omni.template.TemplateError
         The template is not valid.
     """
-    wanted = [*template.read(text), *extra_resources]
+    desired_resources = [*template.read(text), *extra_resources]
     if install_disks.uses_resources(client):
-        wanted = list(install_disks.as_resources(wanted))
-    name = wanted[0].id
-    existing = {
+        desired_resources = list(install_disks.as_resources(desired_resources))
+    cluster_name = desired_resources[0].id
+    existing_resources = {
         (item.type, item.id): item
-        for item in (*list_cluster_resources(client, name), *machine_labels.list_managed(client, name))
+        for item in (
+            *list_cluster_resources(client, cluster_name),
+            *machine_labels.list_managed(client, cluster_name),
+        )
     }
     differences = []
-    for item in wanted:
-        present = existing.pop((item.kind.name, item.id), None)
+    for item in desired_resources:
+        current = existing_resources.pop((item.kind.name, item.id), None)
         # Keep extensions that the template omits: removing them would make Omni reinstall every machine.
-        if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS, types.INSTALL_DISK):
-            present = client.find(item.kind, item.id)
+        if current is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS, types.INSTALL_DISK):
+            current = client.find(item.kind, item.id)
         desired = (
-            machine_labels.merge_labels(item, present)
-            if present and item.kind is types.MACHINE_LABELS
+            machine_labels.merge_labels(item, current)
+            if current and item.kind is types.MACHINE_LABELS
             else item
         )
-        if present is None or not matches(desired, present):
-            differences.append(TemplateChange(item.kind, item.id, desired, present))
-    differences += [_plan_removal(item) for item in existing.values()]
+        if current is None or not matches(desired, current):
+            differences.append(TemplateChange(item.kind, item.id, desired, current))
+    differences += [_plan_removal(item) for item in existing_resources.values()]
     if extra_resources:  # Omni does not release a machine that has lost its class label
         class_members = {item.id for item in extra_resources if machine_labels.CLASS in item.labels}
-        allocated = client.resources(
-            types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name, types.LABEL_BY_CLASS: ""}
+        allocated_nodes = client.resources(
+            types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster_name, types.LABEL_BY_CLASS: ""}
         )
-        differences += [_plan_removal(node) for node in allocated if node.id not in class_members]
+        differences += [_plan_removal(node) for node in allocated_nodes if node.id not in class_members]
     return sorted(differences, key=_change_sort_key)
 
 
@@ -110,9 +113,9 @@ def _change_sort_key(change: TemplateChange) -> tuple[bool, int]:
 def list_cluster_resources(client: OmniClient, name: str) -> list[Resource]:
     """Return a cluster and its user-created resources, in deletion order."""
     selector = {types.LABEL_CLUSTER: name}
-    parts = [item for kind in CHILD_TYPES for item in client.resources(kind, selector)]
+    children = [item for kind in CHILD_TYPES for item in client.resources(kind, selector)]
     cluster = client.find(types.CLUSTER, name)
-    user_created = [item for item in parts if not item.owner and types.LABEL_BY_CLASS not in item.labels]
+    user_created = [item for item in children if not item.owner and types.LABEL_BY_CLASS not in item.labels]
     return [*user_created, *([cluster] if cluster else [])]
 
 
@@ -182,8 +185,8 @@ def release(
     if labels is not None and labels.labels.get(machine_labels.CLUSTER) == cluster:
         _put(client, machine_labels.strip_managed_labels(labels), labels)  # or its class would take it again
     node = client.find(types.MACHINE_SET_NODE, machine)
-    member = node is not None and node.labels.get(types.LABEL_CLUSTER) == cluster
-    if member and not client.remove(types.MACHINE_SET_NODE, machine):
+    is_member = node is not None and node.labels.get(types.LABEL_CLUSTER) == cluster
+    if is_member and not client.remove(types.MACHINE_SET_NODE, machine):
         return [f"{types.MACHINE_SET_NODE.plural} {machine}"]
     patches = client.resources(
         types.CONFIG_PATCH, {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: machine}
@@ -200,16 +203,18 @@ def release(
 def _remove(client: OmniClient, items: Iterable[Resource], wait: Wait) -> None:
     """Remove machine sets and nodes first, then the other resources. Removing a set also removes its nodes."""
     to_remove = [(types.OMNI_TYPES[item.type], item) for item in items]
-    sets = {item.id for kind, item in to_remove if kind is types.MACHINE_SET}
-    standalone = [
+    machine_set_ids = {item.id for kind, item in to_remove if kind is types.MACHINE_SET}
+    explicit_removals = [
         (kind, item)
         for kind, item in to_remove
-        if item.labels.get(types.LABEL_MACHINE_SET) not in sets or kind is types.MACHINE_SET
+        if item.labels.get(types.LABEL_MACHINE_SET) not in machine_set_ids or kind is types.MACHINE_SET
     ]
-    machines = [
-        (kind, item) for kind, item in standalone if kind in (types.MACHINE_SET, types.MACHINE_SET_NODE)
+    sets_and_nodes = [
+        (kind, item)
+        for kind, item in explicit_removals
+        if kind in (types.MACHINE_SET, types.MACHINE_SET_NODE)
     ]
-    for phase in (machines, [entry for entry in standalone if entry not in machines]):
+    for phase in (sets_and_nodes, [entry for entry in explicit_removals if entry not in sets_and_nodes]):
         remaining = [(kind, item.id) for kind, item in phase]
 
         def retry_removal(remaining: list[tuple[ResourceType, str]] = remaining) -> list[str]:

@@ -29,14 +29,14 @@ def open_channel(endpoint: str, *, dedicated: bool = False) -> Any:
     """
     import grpc
 
-    parts = urlsplit(endpoint)
-    if parts.scheme not in ("https", "http", "grpc") or not parts.hostname:
+    url = urlsplit(endpoint)
+    if url.scheme not in ("https", "http", "grpc") or not url.hostname:
         raise ValueError(f"Omni endpoint {endpoint!r} is not a https://, http:// or grpc:// URL")
-    target = f"{parts.hostname}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
+    target = f"{url.hostname}:{url.port or (443 if url.scheme == 'https' else 80)}"
     options = [("grpc.max_receive_message_length", rpc.MAX_MESSAGE_BYTES), ("grpc.enable_retries", 0)]
     if dedicated:
         options.append(("grpc.use_local_subchannel_pool", 1))
-    if parts.scheme != "https":
+    if url.scheme != "https":
         return grpc.insecure_channel(target, options=options)
     ca_file = os.environ.get("SSL_CERT_FILE")
     roots = Path(ca_file).read_bytes() if ca_file else None

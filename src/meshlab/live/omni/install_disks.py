@@ -54,11 +54,11 @@ def as_resources(wanted: Iterable[DesiredResource]) -> Iterator[DesiredResource]
         if not (disk and get_patch_machine(item)):
             yield item
             continue
-        generated = types.LABEL_SYSTEM_PATCH in item.labels
-        annotations = {types.BY_TEMPLATE: ""} if generated else {}
+        is_system_patch = types.LABEL_SYSTEM_PATCH in item.labels
+        annotations = {types.BY_TEMPLATE: ""} if is_system_patch else {}
         spec = types.INSTALL_DISK.spec_class(disk=disk)
         yield DesiredResource(types.INSTALL_DISK, get_patch_machine(item), spec, annotations=annotations)
-        if not generated:
+        if not is_system_patch:
             if not _get_install_section(documents):
                 del _get_machine_section(documents)["install"]
             yield replace(item, spec=types.CONFIG_PATCH.spec_class(data=yaml_text.dump_all(documents)))

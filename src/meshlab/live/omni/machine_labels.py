@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.resources import Resource
 
 CLUSTER, NAME, CLASS = "meshlab/cluster", "meshlab/machine", "meshlab/class"
-"""meshlab's label keys. `CLUSTER` is set on every resource built here."""
+"""meshlab's label keys. `CLUSTER_LABEL` is set on every resource built here."""
 
 
 def _specs() -> Any:
@@ -36,7 +36,7 @@ def build_labels(cluster: str, machine: str, name: str, class_name: str = "") ->
 
 
 def machine_class(cluster: str, name: str) -> DesiredResource:
-    """Build a machine class that matches the `CLASS` label."""
+    """Build a machine class that selects machines by `CLASS_LABEL`."""
     spec = _specs().MachineClassSpec(match_labels=[f"{CLASS} = {name}"])
     return DesiredResource(types.MACHINE_CLASS, name, spec, {CLUSTER: cluster})
 

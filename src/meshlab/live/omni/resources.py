@@ -20,7 +20,6 @@ LABEL_BY_CLASS = f"{PREFIX}managed-by-machine-set-node-controller"
 BY_TEMPLATE = f"{PREFIX}managed-by-cluster-templates"
 CLUSTER_LOCKED = f"{PREFIX}cluster-locked"
 LOCKED = f"{PREFIX}locked"
-"""`BY_TEMPLATE`, `CLUSTER_LOCKED` and `LOCKED` are annotation keys."""
 
 
 def _define_type(

@@ -24,12 +24,12 @@ def check_role(client: OmniClient, needed: Literal["Operator", "Admin"]) -> Chec
     if role in types.ROLES[types.ROLES.index(needed) :]:
         return CheckResult("omni.role", "pass", detail)
     # Below Operator, this permission means that an access policy exists, which may grant more for one cluster.
-    undecided = role not in types.ROLES or (
+    is_inconclusive = role not in types.ROLES or (
         needed == "Operator" and client.get(types.PERMISSIONS, "permissions").spec.can_create_clusters
     )
     return CheckResult(
         "omni.role",
-        "unknown" if undecided else "fail",
+        "unknown" if is_inconclusive else "fail",
         f"{detail}, but needs {needed} to {_PURPOSES[needed]}",
         "set OMNI_SERVICE_ACCOUNT_KEY to the key from `omnictl serviceaccount create NAME --use-user-role=false"
         f" --role {needed}`",

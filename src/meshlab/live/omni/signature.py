@@ -150,23 +150,23 @@ def verify(
     Raises
     ------
     InvalidSignature
-        It is missing, old, of another call, changed, or of an unknown key.
+        The signature is missing, expired or altered, covers another call, or was made with an unknown key.
     """
     import pysequoia
 
     sidero_headers = {key: value for key, value in metadata if key.startswith("x-sidero-")}
     try:
-        scheme, _, fingerprint, encoded = sidero_headers["x-sidero-signature"].split(" ")
+        scheme, _, fingerprint, encoded_signature = sidero_headers["x-sidero-signature"].split(" ")
         payload = sidero_headers["x-sidero-payload"]
-        age = (time.time() if now is None else now) - int(sidero_headers["x-sidero-timestamp"])
-        signed = json.loads(payload)
+        age_s = (time.time() if now is None else now) - int(sidero_headers["x-sidero-timestamp"])
+        signed_payload = json.loads(payload)
     except (KeyError, ValueError):
         raise InvalidSignature("invalid signature") from None
-    if scheme != "siderov1" or abs(age) > CLOCK_SKEW_S or signed.get("method") != method:
+    if scheme != "siderov1" or abs(age_s) > CLOCK_SKEW_S or signed_payload.get("method") != method:
         raise InvalidSignature("invalid signature")
-    headers = signed.get("headers") or {}
-    actual = _collect_signed_headers(metadata)
-    if any(headers.get(name) != actual[name] for name in SIGNED_HEADERS):
+    signed_headers = signed_payload.get("headers") or {}
+    actual_headers = _collect_signed_headers(metadata)
+    if any(signed_headers.get(name) != actual_headers[name] for name in SIGNED_HEADERS):
         raise InvalidSignature("invalid signature")
     # Match by fingerprint only, as Omni does: omnictl sends the account's short name.
     certificates = {name: _certificate(key) for name, key in keys.items()}
@@ -177,7 +177,7 @@ def verify(
         raise InvalidSignature("invalid signature")
     identity, certificate = matches[0]
     try:
-        signature = pysequoia.Sig.from_bytes(base64.b64decode(encoded, validate=True))
+        signature = pysequoia.Sig.from_bytes(base64.b64decode(encoded_signature, validate=True))
         pysequoia.verify(payload.encode(), store=lambda _: [certificate], signature=signature)
     except Exception:  # untrusted input can raise any error in the library
         raise InvalidSignature("invalid signature") from None

@@ -64,11 +64,13 @@ class OmniProxyChannel(Channel):
         """Convert a gRPC error, returning `NoRouteError` if Omni itself is unreachable."""
         code = error.code().name
         message = error.details() or code.replace("_", " ").lower()
-        silent = code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
-        if silent and not self._is_omni_reachable():
+        unresponsive = code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
+        if unresponsive and not self._is_omni_reachable():
             return NoRouteError(f"Omni does not answer, so the state of {node or self.host} is unknown")
-        distrust = code == "UNAUTHENTICATED"
-        return TalosError(code, message, node or self.host, method, silent=silent, distrust=distrust)
+        auth_rejected = code == "UNAUTHENTICATED"
+        return TalosError(
+            code, message, node or self.host, method, silent=unresponsive, distrust=auth_rejected
+        )
 
     def reconnect_if_stalled(self, sent_at: float) -> None:
         """Do nothing, because Omni manages the connection to the machine."""

@@ -22,6 +22,7 @@ SUPPORTED_KEYS = {
     "Machine": "kind name locked install patches",
 }
 """Keys by document kind. Other keys are rejected, even if omnictl supports them."""
+# A weight is the numeric prefix of a config patch's ID. Omni applies patches in the order of their IDs.
 INSTALL_WEIGHT = 0
 CLUSTER_WEIGHT = 200
 SET_WEIGHT = 400
@@ -118,17 +119,19 @@ def _validate_machines(documents: list[Any]) -> Iterator[str]:
 def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
     from meshlab.live._generated import omni_specs_pb2
 
-    pb: Any = omni_specs_pb2
+    specs_pb: Any = omni_specs_pb2
     cluster = next(document for document in documents if document["kind"] == "Cluster")
     name = str(cluster["name"])
     yield DesiredResource(
-        types.CLUSTER, name, _build_cluster_spec(pb, cluster), annotations={types.BY_TEMPLATE: ""}
+        types.CLUSTER, name, _build_cluster_spec(specs_pb, cluster), annotations={types.BY_TEMPLATE: ""}
     )
-    yield from _build_patches(pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name})
+    yield from _build_patches(
+        specs_pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name}
+    )
     if "systemExtensions" in cluster:
-        extensions = pb.ExtensionsConfigurationSpec(extensions=cluster["systemExtensions"] or [])
+        extensions = specs_pb.ExtensionsConfigurationSpec(extensions=cluster["systemExtensions"] or [])
         yield DesiredResource(types.EXTENSIONS, f"schematic-{name}", extensions, {types.LABEL_CLUSTER: name})
-    locked = {str(d["name"]) for d in documents if d["kind"] == "Machine" and d.get("locked")}
+    locked_machines = {str(d["name"]) for d in documents if d["kind"] == "Machine" and d.get("locked")}
     for document in documents:
         if document["kind"] not in ("ControlPlane", "Workers"):
             continue
@@ -136,18 +139,18 @@ def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
         set_id = f"{name}-{'control-planes' if is_control_plane else document.get('name') or 'workers'}"
         role = types.LABEL_CONTROL_PLANE if is_control_plane else types.LABEL_WORKER
         labels = {types.LABEL_CLUSTER: name, role: ""}
-        yield DesiredResource(types.MACHINE_SET, set_id, _build_machine_set_spec(pb, document), labels)
+        yield DesiredResource(types.MACHINE_SET, set_id, _build_machine_set_spec(specs_pb, document), labels)
         set_labels = {types.LABEL_CLUSTER: name, types.LABEL_MACHINE_SET: set_id}
-        yield from _build_patches(pb, document, SET_WEIGHT, set_id, set_labels)
+        yield from _build_patches(specs_pb, document, SET_WEIGHT, set_id, set_labels)
         for machine in map(str, document.get("machines") or []):
-            node_annotations = {types.LOCKED: ""} if machine in locked else {}
+            node_annotations = {types.LOCKED: ""} if machine in locked_machines else {}
             node_labels = labels | {types.LABEL_MACHINE_SET: set_id}
             yield DesiredResource(
-                types.MACHINE_SET_NODE, machine, pb.MachineSetNodeSpec(), node_labels, node_annotations
+                types.MACHINE_SET_NODE, machine, specs_pb.MachineSetNodeSpec(), node_labels, node_annotations
             )
     for document in documents:
         if document["kind"] == "Machine":
-            yield from _build_machine_patches(pb, document, name)
+            yield from _build_machine_patches(specs_pb, document, name)
 
 
 def _build_cluster_spec(pb: Any, document: Mapping[str, Any]) -> Any:
@@ -205,8 +208,8 @@ def _build_machine_patches(pb: Any, document: Mapping[str, Any], cluster: str) -
     disk = (document.get("install") or {}).get("disk")
     if disk:
         patch = {"name": "install-disk", "inline": {"machine": {"install": {"disk": disk}}}}
-        system = labels | {types.LABEL_SYSTEM_PATCH: ""}
-        yield from _build_patches(pb, {"patches": [patch]}, INSTALL_WEIGHT, f"cm-{name}", system)
+        system_labels = labels | {types.LABEL_SYSTEM_PATCH: ""}
+        yield from _build_patches(pb, {"patches": [patch]}, INSTALL_WEIGHT, f"cm-{name}", system_labels)
     yield from _build_patches(pb, document, MACHINE_WEIGHT, f"cm-{name}", labels)
 
 

@@ -22,11 +22,11 @@ Metadata = Sequence[tuple[str, str]]
 def split_endpoint(endpoint: str) -> tuple[str, int]:
     """Parse ``host``, ``host:port`` or a URL into host and port. A URL's default port is 443."""
     if "://" in endpoint:
-        parts = urlsplit(endpoint)
-        return parts.hostname or "", parts.port or 443
+        url = urlsplit(endpoint)
+        return url.hostname or "", url.port or 443
     if endpoint.startswith("[") or endpoint.count(":") == 1:
-        parts = urlsplit(f"//{endpoint}")
-        return parts.hostname or "", parts.port or TALOS_PORT
+        url = urlsplit(f"//{endpoint}")
+        return url.hostname or "", url.port or TALOS_PORT
     return endpoint, TALOS_PORT
 
 
@@ -202,6 +202,8 @@ class TalosChannel(Channel):
         timed_out = code == "DEADLINE_EXCEEDED"
         if timed_out or (code == "UNAVAILABLE" and self._tunnel.problem):
             message = self._tunnel.problem or "no answer in time"
-        silent = self._tunnel.silent or (timed_out and not self._tunnel.problem)
-        distrust = not silent and self._tunnel.refused
-        return TalosError(code, message, node or self.host, method, silent=silent, distrust=distrust)
+        unresponsive = self._tunnel.silent or (timed_out and not self._tunnel.problem)
+        certificate_rejected = not unresponsive and self._tunnel.refused
+        return TalosError(
+            code, message, node or self.host, method, silent=unresponsive, distrust=certificate_rejected
+        )

@@ -294,8 +294,8 @@ class TalosClient:
         graceful
             Drain, and leave etcd first.
         wipe
-            Partitions to wipe (``STATE``, ``EPHEMERAL``), none means the whole disk; a cloud machine does not
-            boot again after that.
+            The partitions to wipe (``STATE``, ``EPHEMERAL``). If empty, the whole disk is wiped, after which a
+            cloud machine cannot boot.
         """
         labels = [self._pb.ResetPartitionSpec(label=label, wipe=True) for label in wipe]
         request = self._pb.ResetRequest(graceful=graceful, reboot=reboot, system_partitions_to_wipe=labels)
@@ -344,10 +344,10 @@ class TalosClient:
         """Return an admin kubeconfig for the cluster."""
         from google.protobuf.empty_pb2 import Empty
 
-        packed = self._read_bytes("Kubeconfig", Empty())
-        with tarfile.open(fileobj=io.BytesIO(packed), mode="r:gz") as archive:
-            first = archive.next()  # Talos omits the end-of-archive marker, so reading further fails
-            file = archive.extractfile(first) if first is not None else None
+        archive_bytes = self._read_bytes("Kubeconfig", Empty())
+        with tarfile.open(fileobj=io.BytesIO(archive_bytes), mode="r:gz") as archive:
+            first_member = archive.next()  # Talos omits the end-of-archive marker, so reading further fails
+            file = archive.extractfile(first_member) if first_member is not None else None
             if file is None:
                 raise TalosError("INTERNAL", "the response contains no kubeconfig", self.name, "Kubeconfig")
             return Secret(file.read().decode(), name="kubeconfig")
@@ -400,8 +400,8 @@ class TalosClient:
         """Upload a snapshot to bootstrap from, see :meth:`bootstrap`."""
         from meshlab.live._generated import common_pb2
 
-        data: Any = common_pb2
-        chunks = (data.Data(bytes=chunk) for chunk in snapshot)
+        common_pb: Any = common_pb2
+        chunks = (common_pb.Data(bytes=chunk) for chunk in snapshot)
         self._unwrap_reply(
             "EtcdRecover",
             self._channel.send_stream(self._machine, "EtcdRecover", chunks, timeout_s=timeout_s),
@@ -491,9 +491,9 @@ def _type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tupl
     resource_type = find_type(kind) if isinstance(kind, str) else kind
     if resource_type is None and namespace is None:
         raise ValueError(f"unknown resource type {kind!r}; specify its namespace")
-    return (resource_type.name if resource_type else str(kind)), namespace or (
-        resource_type.namespace if resource_type else ""
-    )
+    if resource_type is None:
+        return str(kind), namespace or ""
+    return resource_type.name, namespace or resource_type.namespace
 
 
 def _extract_proxy_error(item: Any, node: str, method: str) -> TalosError | None:

@@ -24,30 +24,32 @@ class CannotEdit(LiveError):
 
 
 def with_scalar(config: Secret[str], path: str, value: str) -> Secret[str]:
-    """Replace the text of the scalar at a dotted path. `value` must need no quoting, as an image reference."""
+    """Replace the text of the scalar at a dotted path. `value` must be valid YAML without quotes."""
     text = config.reveal().removeprefix("\ufeff")  # libyaml does not count a byte order mark
     documents = _compose(text)
     node = _find(documents, path)
     if not isinstance(node, yaml.ScalarNode):
         raise CannotEdit(f"{path} in the machine config is not a string")
-    old = node.value.strip()
-    start = text.rfind(old, node.start_mark.index, node.end_mark.index)
-    if start < 0 or not old:
+    old_value = node.value.strip()
+    start = text.rfind(old_value, node.start_mark.index, node.end_mark.index)
+    if start < 0 or not old_value:
         raise CannotEdit(f"{path} in the machine config is empty, escaped or folded: write it on one line")
     if _is_aliased(text, node):
         raise CannotEdit(
             f"{path} in the machine config is shared through a YAML alias: write it out in each place"
         )
-    return Secret(text[:start] + value + text[start + len(old) :], name="machine configuration")
+    return Secret(text[:start] + value + text[start + len(old_value) :], name="machine configuration")
 
 
 def with_entries(config: Secret[str], path: str, entries: Mapping[str, Any]) -> Secret[str]:
     """Set entries of the mapping at a dotted path; None removes one. Scalars keep their text, but comments are lost."""
     documents = _compose(config.reveal())
     mapping = _find(documents, path)
-    present = {key: value for key, value in entries.items() if value is not None}
-    (added,) = _compose(yaml_text.dump(present))
-    mapping.value = [(key, value) for key, value in mapping.value if key.value not in entries] + added.value
+    entries_to_set = {key: value for key, value in entries.items() if value is not None}
+    (new_mapping,) = _compose(yaml_text.dump(entries_to_set))
+    mapping.value = [
+        (key, value) for key, value in mapping.value if key.value not in entries
+    ] + new_mapping.value
     return Secret(yaml.serialize_all(documents, allow_unicode=True), name="machine configuration")
 
 

@@ -87,7 +87,7 @@ class ConfigView:
 
     @property
     def cert_sans(self) -> list[str]:
-        """More names and addresses for the certificate of the Talos API."""
+        """Additional names and addresses for the certificate of the Talos API."""
         return [str(name) for name in self.at("machine.certSANs") or []]
 
     @property

@@ -84,11 +84,11 @@ def read_disks(client: TalosClient) -> tuple[BlockDevice, ...]:
     TalosError
         The machine does not respond or refuses the request.
     """
-    system = {resource.spec.dev_path for resource in client.list(resources.SYSTEM_DISK)}
+    system_disk_paths = {resource.spec.dev_path for resource in client.list(resources.SYSTEM_DISK)}
     volumes = [resource.spec for resource in client.list(resources.DISCOVERED_VOLUME)]
     # Talos has no MBR prober, so such partitions appear only among the kernel's block devices.
-    probed = {volume.dev_path for volume in volumes}
-    parents = {
+    probed_paths = {volume.dev_path for volume in volumes}
+    parent_by_path = {
         f"/dev/{device.id}": f"/dev/{device.spec.parent}" for device in client.list(resources.BLOCK_DEVICE)
     }
     return tuple(
@@ -100,12 +100,12 @@ def read_disks(client: TalosClient) -> tuple[BlockDevice, ...]:
             transport=disk.transport,
             rotational=disk.rotational,
             readonly=disk.readonly,
-            system=disk.dev_path in system,
+            system=disk.dev_path in system_disk_paths,
             signature=next((volume.name for volume in volumes if volume.dev_path == disk.dev_path), None),
             partitions=tuple(
                 Partition(path, MIB, 0)
-                for path, parent in parents.items()
-                if parent == disk.dev_path and path not in probed
+                for path, parent in parent_by_path.items()
+                if parent == disk.dev_path and path not in probed_paths
             )
             + tuple(
                 Partition(

@@ -18,7 +18,7 @@ class TalosError(LiveError):
         The target machine, as passed by the caller.
     silent
         Whether the call timed out, as with a powered-off machine. False for a refused connection.
-    distrust
+    certificate_rejected
         Whether either side rejected the other's certificate.
     """
 

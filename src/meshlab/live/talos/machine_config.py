@@ -40,7 +40,7 @@ def generate_machine_config(
 
 def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> list[Document]:
     """Return a machine's config documents as plain data, with unmasked secrets."""
-    main: Document = {
+    v1alpha1_document: Document = {
         "version": "v1alpha1",
         "debug": False,
         "persist": True,
@@ -48,8 +48,8 @@ def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeS
         "cluster": _build_cluster_section(bundle, cluster, node),
     }
     if cluster.kubespan is not None and not get_minor(cluster.talos_version).mesh_document:
-        main["machine"]["network"]["kubespan"] = build_kubespan_config(cluster.kubespan)
-    return [main, *build_shared_documents(cluster), *build_node_documents(node)]
+        v1alpha1_document["machine"]["network"]["kubespan"] = build_kubespan_config(cluster.kubespan)
+    return [v1alpha1_document, *build_shared_documents(cluster), *build_node_documents(node)]
 
 
 def build_shared_documents(cluster: ClusterSettings) -> list[Document]:
@@ -62,12 +62,12 @@ def build_shared_documents(cluster: ClusterSettings) -> list[Document]:
 def build_node_documents(node: NodeSettings) -> list[Document]:
     """Return a node's extra documents, such as its hostname, volumes and endpoints."""
     hostname = {"auto": "stable"} if node.hostname is None else {"auto": "off", "hostname": node.hostname}
-    result = [_document("HostnameConfig", **hostname)]
+    documents = [_document("HostnameConfig", **hostname)]
     if node.extra_announced_endpoints:
-        announced = list(node.extra_announced_endpoints)
-        result.append(_document("KubeSpanEndpointsConfig", extraAnnouncedEndpoints=announced))
-    result += [_build_user_volume(volume) for volume in node.user_volumes]
-    return [*result, *(dict(document) for document in node.extra_documents)]
+        endpoints = list(node.extra_announced_endpoints)
+        documents.append(_document("KubeSpanEndpointsConfig", extraAnnouncedEndpoints=endpoints))
+    documents += [_build_user_volume(volume) for volume in node.user_volumes]
+    return [*documents, *(dict(document) for document in node.extra_documents)]
 
 
 def _document(kind: str, **content: Any) -> Document:
@@ -116,7 +116,10 @@ def _build_machine_section(bundle: SecretsBundle, cluster: ClusterSettings, node
 
 
 def taint_settings(node: NodeSettings) -> Document:
-    """Return the ``machine`` keys that set a node's taints. NodeRestriction lets a worker only register with them."""
+    """Return the ``machine`` keys that set a node's taints.
+
+    A worker can set its taints only when it registers, because of the NodeRestriction admission plugin.
+    """
     taints = []
     for taint in node.taints:
         name, _, effect = taint.rpartition(":")
@@ -132,7 +135,7 @@ def taint_settings(node: NodeSettings) -> Document:
 def _build_cluster_section(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:
     is_control_plane = node.role == "controlplane"
     service: Document = {"endpoint": cluster.discovery_endpoint} if cluster.discovery_endpoint else {}
-    common: Document = {
+    common_settings: Document = {
         "id": bundle.cluster_id,
         "secret": bundle.cluster_secret.reveal(),
         "controlPlane": {"endpoint": cluster.endpoint},
@@ -154,10 +157,10 @@ def _build_cluster_section(bundle: SecretsBundle, cluster: ClusterSettings, node
         **build_accepted_cas(bundle, "kubernetes"),
     }
     if not is_control_plane:
-        return common
+        return common_settings
     host = urlsplit(cluster.endpoint).hostname
     version = cluster.kubernetes_version
-    return common | {
+    return common_settings | {
         "secretboxEncryptionSecret": bundle.secretbox_secret.reveal(),
         "aggregatorCA": encode_pair(bundle.aggregator),
         "serviceAccount": {"key": encode(bundle.service_account_key)},

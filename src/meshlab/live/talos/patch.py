@@ -27,9 +27,9 @@ def _identity(document: Mapping[str, Any]) -> tuple[str, str, str]:
 
 
 def _apply_patch_document(documents: list[Any], patch: Mapping[str, Any]) -> list[Any]:
-    wanted = _identity(patch)
+    patch_identity = _identity(patch)
     for index, document in enumerate(documents):
-        if _identity(document) == wanted:
+        if _identity(document) == patch_identity:
             if patch.get("$patch") == "delete":
                 return documents[:index] + documents[index + 1 :]
             return [*documents[:index], merge_values(document, patch), *documents[index + 1 :]]

@@ -166,10 +166,10 @@ def _subject(organizations: Sequence[str], common_name: str) -> x509.Name:
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
-    parts = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name) for name in organizations]
+    attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name) for name in organizations]
     if common_name:
-        parts.append(x509.NameAttribute(NameOID.COMMON_NAME, common_name))
-    return x509.Name(parts)
+        attributes.append(x509.NameAttribute(NameOID.COMMON_NAME, common_name))
+    return x509.Name(attributes)
 
 
 def _key_usage(*, sign_certificates: bool, encipher: bool = False) -> x509.KeyUsage:

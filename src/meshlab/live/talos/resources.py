@@ -1,4 +1,8 @@
-"""The Talos COSI resource types that meshlab reads (siderolabs/talos v1.13.9, ``pkg/machinery/resources``)."""
+"""The Talos resource types that meshlab reads (siderolabs/talos v1.13.9, ``pkg/machinery/resources``).
+
+Talos and Omni expose their state as COSI (Common Operating System Interface) resources, which are the objects
+that ``talosctl get`` prints.
+"""
 
 from __future__ import annotations
 
@@ -367,9 +371,9 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
 
 def find_type(name: str) -> ResourceType | None:
     """Find a type by its full name, plural or alias, ignoring case."""
-    wanted = name.lower()
+    lowercase_name = name.lower()
     for kind in TALOS_TYPES.values():
-        if wanted in (kind.name.lower(), kind.plural.lower(), *kind.aliases):
+        if lowercase_name in (kind.name.lower(), kind.plural.lower(), *kind.aliases):
             return kind
     return None
 

@@ -127,8 +127,8 @@ class SecretsBundle:
         }
         if self.secondary_cas:  # talosctl ignores unknown keys
             document["beside"] = {
-                which: encode_pair(entry.authority) | {"former": entry.former}
-                for which, entry in self.secondary_cas.items()
+                ca_name: encode_pair(entry.authority) | {"former": entry.former}
+                for ca_name, entry in self.secondary_cas.items()
             }
         return Secret(yaml_text.dump(document), name="Talos secrets bundle")
 
@@ -143,14 +143,16 @@ class SecretsBundle:
         """
         documents = yaml_text.load_all(text.reveal())
         kinds = {str(entry.get("kind")) for entry in documents if isinstance(entry, Mapping)}
-        if newer := sorted(kinds & _DOCUMENTS_SINCE_1_14):
+        if unsupported_kinds := sorted(kinds & _DOCUMENTS_SINCE_1_14):
             raise UnsupportedConfiguration(
-                f"this cluster keeps its keys in documents of Talos 1.14 or later ({', '.join(newer)}),"
+                f"this cluster keeps its keys in documents of Talos 1.14 or later ({', '.join(unsupported_kinds)}),"
                 " which meshlab cannot import yet"
             )
-        main = next((entry for entry in documents if isinstance(entry, Mapping) and "machine" in entry), {})
-        machine = main.get("machine") or {}
-        cluster = main.get("cluster") or {}
+        v1alpha1_document = next(
+            (entry for entry in documents if isinstance(entry, Mapping) and "machine" in entry), {}
+        )
+        machine = v1alpha1_document.get("machine") or {}
+        cluster = v1alpha1_document.get("cluster") or {}
         if cluster.get("aescbcEncryptionSecret"):
             raise UnsupportedConfiguration(
                 "the API server of this cluster encrypts Secrets with aescbc; meshlab supports only secretbox"
@@ -208,8 +210,8 @@ class SecretsBundle:
             os=_read_pair(document, "certs.os"),
             service_account_key=_read_key(document, "certs.k8sserviceaccount.key"),
             secondary_cas={
-                which: SecondaryCA(_read_pair(document, f"beside.{which}"), bool(entry.get("former")))
-                for which, entry in (document.get("beside") or {}).items()
+                ca_name: SecondaryCA(_read_pair(document, f"beside.{ca_name}"), bool(entry.get("former")))
+                for ca_name, entry in (document.get("beside") or {}).items()
             },
         )
 
@@ -288,20 +290,20 @@ def get_rotation_stage(bundle: SecretsBundle, which: RotatableCA) -> RotationSta
 
 def advance_rotation(bundle: SecretsBundle, which: RotatableCA, stage: RotationStage) -> SecretsBundle:
     """Return the bundle at the next rotation stage. Raise `ValueError` if `stage` is out of order."""
-    if ROTATION_STAGES.index(stage) != (ROTATION_STAGES.index(get_rotation_stage(bundle, which)) + 1) % len(
-        ROTATION_STAGES
-    ):
-        raise ValueError(f"CA rotation cannot move from stage {get_rotation_stage(bundle, which)} to {stage}")
-    secondary = dict(bundle.secondary_cas)
-    present = secondary.pop(which, None)
+    current_stage = get_rotation_stage(bundle, which)
+    next_index = (ROTATION_STAGES.index(current_stage) + 1) % len(ROTATION_STAGES)
+    if ROTATION_STAGES.index(stage) != next_index:
+        raise ValueError(f"CA rotation cannot move from stage {current_stage} to {stage}")
+    secondary_cas = dict(bundle.secondary_cas)
+    current_secondary = secondary_cas.pop(which, None)
     if stage == "accepted":
-        secondary[which] = SecondaryCA(_new_authority(which), former=False)
+        secondary_cas[which] = SecondaryCA(_new_authority(which), former=False)
     elif stage == "issuing":
-        assert present is not None
-        secondary[which] = SecondaryCA(bundle.get_issuing_ca(which), former=True)
-        issuing = present.authority
-        bundle = replace(bundle, os=issuing) if which == "os" else replace(bundle, kubernetes=issuing)
-    return replace(bundle, secondary_cas=secondary)
+        assert current_secondary is not None
+        secondary_cas[which] = SecondaryCA(bundle.get_issuing_ca(which), former=True)
+        issuing_ca = current_secondary.authority
+        bundle = replace(bundle, os=issuing_ca) if which == "os" else replace(bundle, kubernetes=issuing_ca)
+    return replace(bundle, secondary_cas=secondary_cas)
 
 
 def get_newest_ca(bundle: SecretsBundle, which: RotatableCA) -> CertificateAndKey:

@@ -106,7 +106,7 @@ class NodeSettings:
     cert_sans
         More names and addresses for the certificate of the Talos API.
     labels, annotations
-        Of the Kubernetes node; ``topology.kubernetes.io/zone`` and ``/region`` belong here.
+        Metadata of the Kubernetes Node, including the ``topology.kubernetes.io/zone`` and ``/region`` labels.
     extra_announced_endpoints
         ``ip:port`` at which peers outside can reach this machine's mesh port.
     taints

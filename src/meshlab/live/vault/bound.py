@@ -49,20 +49,22 @@ class _ForwardingSession(requests.Session):
         self._adapter = adapter
 
     def request(self, method: str, url: str, **options: Any) -> requests.Response:  # type: ignore[override]
-        passed = {k: v for k, v in options.items() if k in ("json", "data", "params", "stream", "timeout")}
+        forwarded_options = {
+            k: v for k, v in options.items() if k in ("json", "data", "params", "stream", "timeout")
+        }
         try:
-            answer = self._adapter.request(
-                method, url.removeprefix(_PLACEHOLDER), raise_exception=False, **passed
+            result = self._adapter.request(
+                method, url.removeprefix(_PLACEHOLDER), raise_exception=False, **forwarded_options
             )
         except (requests.ConnectionError, requests.Timeout):
             raise
         except Exception as error:
-            reading = method.lower() in ("get", "list")
+            is_read = method.lower() in ("get", "list")
             raise VaultError(
-                "failed" if reading else "unknown-outcome", describe_client_error("vault", error)
+                "failed" if is_read else "unknown-outcome", describe_client_error("vault", error)
             ) from None
-        if isinstance(answer, requests.Response):
-            return answer
+        if isinstance(result, requests.Response):
+            return result
         response = requests.Response()  # hvac's default adapter has already decoded a 200 response
-        response.status_code, response._content = 200, json.dumps(answer).encode()
+        response.status_code, response._content = 200, json.dumps(result).encode()
         return response

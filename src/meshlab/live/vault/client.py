@@ -98,7 +98,10 @@ class Autopilot:
 
 @dataclass(frozen=True)
 class InitKeys:
-    """The keys and root token that Vault returns only once. `migrations` counts seal migrations when stored."""
+    """The keys and root token that Vault returns only once, at initialisation.
+
+    `migrations` is the number of seal migrations recorded with the stored keys.
+    """
 
     unseal_keys: tuple[Secret[str], ...]
     recovery_keys: tuple[Secret[str], ...]
@@ -313,7 +316,10 @@ class VaultClient:
         """Return the members of the Raft cluster."""
         with self._translate_errors(mutating=False):
             data = self._client.sys.read_raft_config()["data"]["config"]["servers"]
-        peers = (RaftPeer(s["node_id"], s["address"], bool(s["leader"]), bool(s["voter"])) for s in data)
+        peers = (
+            RaftPeer(server["node_id"], server["address"], bool(server["leader"]), bool(server["voter"]))
+            for server in data
+        )
         return tuple(sorted(peers, key=lambda peer: peer.node))
 
     def autopilot(self) -> Autopilot:
@@ -327,13 +333,13 @@ class VaultClient:
             tuple(sorted(data.get("voters") or ())),
             tuple(
                 AutopilotServer(
-                    str(s.get("id", name)),
-                    str(s.get("status", "")),
-                    bool(s.get("healthy")),
-                    int(s.get("last_index", 0)),
-                    str(s.get("address", "")),
+                    str(server.get("id", name)),
+                    str(server.get("status", "")),
+                    bool(server.get("healthy")),
+                    int(server.get("last_index", 0)),
+                    str(server.get("address", "")),
                 )
-                for name, s in sorted(servers.items())
+                for name, server in sorted(servers.items())
             ),
         )
 
@@ -434,8 +440,10 @@ class VaultClient:
         from hvac.adapters import RawAdapter
 
         with self._translate_errors(mutating=method != "GET"):
-            raw = RawAdapter.from_adapter(self._client.adapter)
-            response = raw.request(method, f"/v1/{path}", json=dict(body) if body is not None else None)
+            raw_adapter = RawAdapter.from_adapter(self._client.adapter)
+            response = raw_adapter.request(
+                method, f"/v1/{path}", json=dict(body) if body is not None else None
+            )
             return Secret(bytes(response.content), name=f"answer of {path}")
 
     # -- snapshots of the raft group
@@ -445,8 +453,8 @@ class VaultClient:
         from hvac.adapters import RawAdapter
 
         with self._translate_errors(mutating=False):
-            raw = RawAdapter.from_adapter(self._client.adapter)
-            response = raw.get("/v1/sys/storage/raft/snapshot", stream=True, timeout=timeout_s)
+            raw_adapter = RawAdapter.from_adapter(self._client.adapter)
+            response = raw_adapter.get("/v1/sys/storage/raft/snapshot", stream=True, timeout=timeout_s)
             yield from response.iter_content(CHUNK_BYTES)
 
     def restore(self, pieces: Iterable[bytes], *, other_keys: bool = False, timeout_s: float = 600.0) -> None:
@@ -466,8 +474,8 @@ class VaultClient:
 
         path = "snapshot-force" if other_keys else "snapshot"
         with self._translate_errors(mutating=True):
-            raw = RawAdapter.from_adapter(self._client.adapter)
-            raw.post(f"/v1/sys/storage/raft/{path}", data=iter(pieces), timeout=timeout_s)
+            raw_adapter = RawAdapter.from_adapter(self._client.adapter)
+            raw_adapter.post(f"/v1/sys/storage/raft/{path}", data=iter(pieces), timeout=timeout_s)
 
     def _list_keys(self, call: Callable[[], Any]) -> tuple[str, ...]:
         with self._translate_errors(mutating=False):

@@ -123,14 +123,14 @@ class RekeyClient:
 
     def _detect_path(self) -> str:
         """Return the rekey path that this server supports."""
-        newer, older = self._paths
+        current_path, legacy_path = self._paths
         try:
-            self._client.request_secret("GET", f"{newer}/init")
+            self._client.request_secret("GET", f"{current_path}/init")
         except VaultError as error:
             if error.kind != "not-found":
                 raise
-            return older
-        return newer
+            return legacy_path
+        return current_path
 
 
 def _parse_response(response: Secret[bytes]) -> dict[str, Any]:

@@ -27,7 +27,7 @@ class TalosMinor:
 
     Attributes
     ----------
-    mesh_document
+    has_kubespan_document
         KubeSpan is configured in a `KubeSpanConfig` document instead of `machine.network.kubespan`
         (v1.13.9 pkg/machinery/config/contract.go, KubeSpanMultidocConfig).
     separate_maintenance_api

@@ -1,4 +1,4 @@
-"""Type-check a Talos disk selector, which is a boolean CEL expression.
+"""Type-check a Talos disk selector, which is a boolean expression in the Common Expression Language (CEL).
 
 The supported subset follows v1.13.9 pkg/machinery/cel/celenv/celenv.go (DiskLocator): disk fields,
 `system_disk`, sizes such as `100u * GB`, comparisons, `in`, `glob` and string methods. Anything else is
@@ -54,10 +54,10 @@ def check_selector(expression: str) -> str:
     'is a uint, not true or false'
     """
     try:
-        kind = _SelectorParser(_tokenize(expression)).parse()
+        cel_type = _SelectorParser(_tokenize(expression)).parse()
     except (_SelectorError, RecursionError) as error:
         return str(error) or "is too deep"
-    return "" if kind == "bool" else f"is a {kind}, not true or false"
+    return "" if cel_type == "bool" else f"is a {cel_type}, not true or false"
 
 
 def _tokenize(text: str) -> list[tuple[str, str]]:
@@ -81,10 +81,10 @@ class _SelectorParser:
         self._position = 0
 
     def parse(self) -> str:
-        kind = self._parse_logical("||")
+        cel_type = self._parse_logical("||")
         if self._next[0] != "end":
             raise _SelectorError(f"has {self._next[1]!r} where an operator should be")
-        return kind
+        return cel_type
 
     @property
     def _next(self) -> tuple[str, str]:
@@ -105,32 +105,36 @@ class _SelectorParser:
         def parse_operand() -> str:
             return self._parse_logical("&&") if operator == "||" else self._parse_comparison()
 
-        kind = parse_operand()
+        cel_type = parse_operand()
         while self._accept(operator):
-            if (kind, parse_operand()) != ("bool", "bool"):
+            if (cel_type, parse_operand()) != ("bool", "bool"):
                 raise _SelectorError(f"applies {operator} to a non-boolean")
-        return kind
+        return cel_type
 
     def _parse_comparison(self) -> str:
-        left = self._parse_arithmetic()
+        left_type = self._parse_arithmetic()
         if operator := self._accept(*COMPARISONS):
-            right = self._parse_arithmetic()
-            if left != right:
-                raise _SelectorError(f"compares a {left} with a {right} ({operator})")
+            right_type = self._parse_arithmetic()
+            if left_type != right_type:
+                raise _SelectorError(f"compares a {left_type} with a {right_type} ({operator})")
             return "bool"
         if self._accept("in"):
             if self._parse_arithmetic() != "list":
                 raise _SelectorError("applies `in` to a non-list")
             return "bool"
-        return left
+        return left_type
 
     def _parse_arithmetic(self) -> str:
-        kind = self._parse_primary()
+        cel_type = self._parse_primary()
         while operator := self._accept("*", "+", "-", "/", "%"):
-            other = self._parse_primary()
-            if kind != other or kind == "bool" or (kind in ("string", "list") and operator != "+"):
-                raise _SelectorError(f"has a {kind} {operator} a {other}")
-        return kind
+            right_type = self._parse_primary()
+            if (
+                cel_type != right_type
+                or cel_type == "bool"
+                or (cel_type in ("string", "list") and operator != "+")
+            ):
+                raise _SelectorError(f"has a {cel_type} {operator} a {right_type}")
+        return cel_type
 
     def _parse_primary(self) -> str:
         if self._accept("!"):
@@ -138,9 +142,9 @@ class _SelectorParser:
                 raise _SelectorError("negates a non-boolean")
             return "bool"
         if self._accept("("):
-            kind = self._parse_logical("||")
+            cel_type = self._parse_logical("||")
             self._expect(")")
-            return self._parse_method_calls(kind)
+            return self._parse_method_calls(cel_type)
         if self._accept("["):
             while not self._accept("]"):
                 self._parse_logical("||")

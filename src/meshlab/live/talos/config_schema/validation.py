@@ -106,9 +106,9 @@ def _check_structure(documents: list[Any], unsupported: Set[str]) -> Iterator[st
 def _check_document(
     document: Mapping[str, Any], version: str, kind: str, unsupported: Set[str]
 ) -> Iterator[str]:
-    known = (keys.KINDS.keys() | keys.OTHER_KINDS) - unsupported
-    if version != "v1alpha1" or kind not in known:
-        yield f"{kind!r} {version!r}: not registered{_suggestion(kind, sorted(known))}"
+    known_kinds = (keys.KINDS.keys() | keys.OTHER_KINDS) - unsupported
+    if version != "v1alpha1" or kind not in known_kinds:
+        yield f"{kind!r} {version!r}: not registered{_suggestion(kind, sorted(known_kinds))}"
         return
     table = keys.KINDS.get(kind)
     if table is not None:
@@ -160,8 +160,8 @@ def _check_images(view: ConfigView, talos: str) -> Iterator[str]:
 
 
 def _suggestion(word: str, known: Iterable[str]) -> str:
-    close = difflib.get_close_matches(word, list(known), n=1)
-    return f" (did you mean {close[0]}?)" if close else ""
+    close_matches = difflib.get_close_matches(word, list(known), n=1)
+    return f" (did you mean {close_matches[0]}?)" if close_matches else ""
 
 
 def _check_semantics(view: ConfigView, mode: Mode) -> Iterator[str]:
