@@ -18,14 +18,14 @@ import typer
 from meshlab import __version__
 from meshlab.commands import ctrl_c, design, getting_started, init, snapshot
 from meshlab.commands import emulate as emulation
-from meshlab.commands.bringup import credentials as secrets
+from meshlab.commands.bringup import credentials as credential_commands
 from meshlab.commands.bringup import doctor, drift, export, journals, media, pause
-from meshlab.commands.bringup import plans as bringup
+from meshlab.commands.bringup import plans as plan_commands
 from meshlab.commands.bringup import status as cluster_status
 from meshlab.commands.capacity import availability, cost, explore, forecast, latency, report, site
 from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, injecting, watching
-from meshlab.commands.incidents import evidence as saved_logs
+from meshlab.commands.incidents import evidence as evidence_commands
 from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import print_error, print_notice
 from meshlab.commands.system_errors import to_user_error
@@ -62,20 +62,20 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
     },
     "Bring-up": {
         "doctor": doctor.doctor,
-        "plan": bringup.plan,
-        "apply": bringup.apply,
-        "destroy": bringup.destroy,
+        "plan": plan_commands.plan,
+        "apply": plan_commands.apply,
+        "destroy": plan_commands.destroy,
         "status": cluster_status.status,
         "pause": pause.pause,
         "drift": drift.drift,
         "media": media.media,
         "export": export.export,
-        "credentials": secrets.credentials,
-        "backup": secrets.backup,
-        "restore": secrets.restore,
+        "credentials": credential_commands.credentials,
+        "backup": credential_commands.backup,
+        "restore": credential_commands.restore,
         "journal": journals.journal,
     },
-    "Incident": {"triage": saved_logs.triage, "observe": watching.observe, "advise": advising.advise},
+    "Incident": {"triage": evidence_commands.triage, "observe": watching.observe, "advise": advising.advise},
     "Emulate": {"demo": getting_started.demo, "lab": getting_started.lab},
     "Accuracy": {"validate": validation.validate, "calibrate": calibration.calibrate},
 }

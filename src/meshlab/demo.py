@@ -85,7 +85,7 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
     lifecycle.down(state_dir)
     with timer.time_phase("model", "Reviewing the reference cluster's design"):
         topology = load(spec)
-        findings = _review(topology, output)
+        finding_counts = _review(topology, output)
     try:
         with timer.time_phase("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
             target = lifecycle.up(spec, state=state_dir, progress=log_detail)
@@ -100,13 +100,13 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
         ):
             incident, killed_at = _record_power_loss(topology, target, state_dir, output, log)
         with timer.time_phase("predict", "Simulating the same fault for comparison"):
-            predicted = _predict(topology, incident, killed_at)
+            prediction = _predict(topology, incident, killed_at)
         with timer.time_phase("explain", "Diagnosing the cause from the recording alone"):
             result = post_mortem(incident, seed=0)
     finally:
         with timer.time_phase("down", "Removing the emulated cluster"):
             lifecycle.down(state_dir)
-    return _write_results(output, timer, findings, verification, predicted, result)
+    return _write_results(output, timer, finding_counts, verification, prediction, result)
 
 
 def _review(topology: Topology, output: Path) -> dict[str, int]:
@@ -128,15 +128,15 @@ def _record_power_loss(
     from meshlab.incident.watch import watch
     from meshlab.live.omni.accounts import create_omni_probe
 
-    killed: list[float] = []
-    waited: list[float] = []
+    fault_times: list[float] = []
+    warning_times: list[float] = []
 
     def progress(now: float, end: float, unresponsive: str) -> None:
-        if unresponsive and now < BASELINE_S and not waited:
-            waited.append(now)
+        if unresponsive and now < BASELINE_S and not warning_times:
+            warning_times.append(now)
             log("  waiting to inject the fault: some probes get no response; this host may be too busy")
-        if now >= BASELINE_S and not killed:
-            killed.append(now)
+        if now >= BASELINE_S and not fault_times:
+            fault_times.append(now)
             response = SupervisorClient.load(state_dir).call(
                 "/fault", {"fault": "fail", "component": FAILED_MACHINE}
             )
@@ -153,7 +153,7 @@ def _record_power_loss(
         baseline_s=BASELINE_S,
         progress=progress,
     )
-    return incident, killed[0]
+    return incident, fault_times[0]
 
 
 def _predict(topology: Topology, incident: Incident, killed_at: float) -> Replay:
@@ -186,10 +186,12 @@ def _write_results(
     from meshlab.views.plots.report_figures import write_report
 
     verified = bool(verification.get("holds"))
-    not_run = [check["claim"] for check in verification.get("skipped", ())]
-    caveat = f" ({len(not_run)} checks not run)" if not_run else ""
-    best = result.explanation.best
-    identified = result.explanation.known and best.fault is not None and FAILED_MACHINE in best.components
+    skipped_checks = [check["claim"] for check in verification.get("skipped", ())]
+    caveat = f" ({len(skipped_checks)} checks not run)" if skipped_checks else ""
+    top_cause = result.explanation.best
+    cause_identified = (
+        result.explanation.known and top_cause.fault is not None and FAILED_MACHINE in top_cause.components
+    )
     write_report(result.report, output)
     incident = result.incident
     panel = IncidentPanel(incident.topology, result.report.observed, result.replay.predicted)
@@ -198,11 +200,11 @@ def _write_results(
     names = ("report.html", "incident.html", "topology.png", "timeline.png", "summary.json")
     files = [output / name for name in names]
     summary = {
-        "holds": verified and identified,
+        "holds": verified and cause_identified,
         "verified": verified,
-        "not_run": not_run,
+        "not_run": skipped_checks,
         "killed": FAILED_MACHINE,
-        "most_likely_cause": best.to_dict(),
+        "most_likely_cause": top_cause.to_dict(),
         "findings": findings,
         "services": {outage.service: outage.to_dict() for outage in predicted.outages},
         "seconds": {**timer.seconds, "total": timer.total_s},
@@ -211,7 +213,7 @@ def _write_results(
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
         f"bring-up verified: {_format_yes_no(verified)}{caveat};"
-        f" {FAILED_MACHINE} identified as the cause: {_format_yes_no(identified)};"
+        f" {FAILED_MACHINE} identified as the cause: {_format_yes_no(cause_identified)};"
         f" {timer.total_s:.0f} s in total",
         answer_line(result.explanation),
         "",
@@ -219,7 +221,7 @@ def _write_results(
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         f"wrote {', '.join(map(str, files))}",
     ]
-    return DemoResult(verified and identified, "\n".join(lines), summary)
+    return DemoResult(verified and cause_identified, "\n".join(lines), summary)
 
 
 def _format_outages(predicted: Replay) -> str:

@@ -40,10 +40,14 @@ class Accuracy(Table):
             (title, len(results), sum(met for *_, met in results), format_target_row(title, results)[3])
             for title, results in evaluate_targets(self.experiments)
         ]
-        faults = sum(d["real"]["n"] for d in self.experiments.values() if d["setting"]["measure"] != "commit")
+        fault_count = sum(
+            experiment["real"]["n"]
+            for experiment in self.experiments.values()
+            if experiment["setting"]["measure"] != "commit"
+        )
         super().__init__(
             f"{sum(0 < count == met for _, count, met, _ in rows)} of {len(rows)} targets are met in every "
-            f"experiment ({len(self.experiments)} experiments, {faults:,} injected faults)",
+            f"experiment ({len(self.experiments)} experiments, {fault_count:,} injected faults)",
             build_frame(rows, {"target": str, "experiments": int, "met": int, "worst": str}),
         )
 
@@ -51,10 +55,10 @@ class Accuracy(Table):
         """Return a panel that shows measured against simulated times for any of the `experiments`."""
         from meshlab.views.panels.validation import ValidationPanel
 
-        timed = ValidationPanel(self.experiments).documents
-        if experiment not in timed:
-            raise UnknownComponent(experiment, timed, "timed experiment")
-        return ValidationPanel(timed, experiment)
+        timed_experiments = ValidationPanel(self.experiments).documents
+        if experiment not in timed_experiments:
+            raise UnknownComponent(experiment, timed_experiments, "timed experiment")
+        return ValidationPanel(timed_experiments, experiment)
 
     def plot(
         self, ax: Axes | None = None, *, experiment: str = _LEADER_KILL, quantity: str = ""

@@ -1,4 +1,8 @@
-"""The part of `Cluster` that answers questions about the design. The work is in `api.analysis`."""
+"""The analysis methods of `Cluster`: failures, availability, latency, capacity and cost.
+
+Each method checks its arguments and returns a result class from `api.analysis`. A "bound" cluster is one that
+`Cluster.bind` has connected to live systems.
+"""
 
 from __future__ import annotations
 
@@ -142,9 +146,9 @@ class Analyses(Design):
         from meshlab.api.analysis.failures import Simulation, build_scenario
 
         design = self._prepare_design()
-        resolved = build_scenario(design, scenario, fail, duration, at, horizon, leaders)
+        resolved_scenario = build_scenario(design, scenario, fail, duration, at, horizon, leaders)
         return Simulation(
-            design, resolved, self._observe_state(design), replicates, seed, parameters, workers
+            design, resolved_scenario, self._observe_state(design), replicates, seed, parameters, workers
         )
 
     def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
@@ -370,13 +374,13 @@ class Analyses(Design):
 
         horizon_s = arguments.parse_duration("horizon", horizon)
         day = arguments.parse_date(on)
-        table: Any = None if isinstance(growth, Real) else growth
-        factor = arguments.check_number("growth", growth) if table is None else 1.0
-        design = with_inputs(self._prepare_design(), growth=table, requirements=requirements)
+        growth_table: Any = None if isinstance(growth, Real) else growth
+        growth_factor = arguments.check_number("growth", growth) if growth_table is None else 1.0
+        design = with_inputs(self._prepare_design(), growth=growth_table, requirements=requirements)
         design = with_inputs(
             design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
         )
-        return Capacity(design, horizon_s, factor, day, samples=samples, seed=seed)
+        return Capacity(design, horizon_s, growth_factor, day, samples=samples, seed=seed)
 
     def cost(
         self,
@@ -545,7 +549,9 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.designs import Sweep
 
-        return Sweep(arguments.get_name(component), lambda new: self.update(component, **new), measure, field)
+        return Sweep(
+            arguments.get_name(component), lambda changes: self.update(component, **changes), measure, field
+        )
 
     def report(
         self,

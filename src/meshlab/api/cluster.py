@@ -1,4 +1,8 @@
-"""`Cluster`: one object for modelling, simulating and provisioning. Its methods only delegate."""
+"""`Cluster`, the main class of the Python API, for modelling, simulating and provisioning a cluster.
+
+This module adds the methods that use live systems, such as AWS, Talos and Kubernetes. A cluster is "bound" once
+it has clients for them. The "embedded" cluster is a local emulation of those systems.
+"""
 
 from __future__ import annotations
 

@@ -82,8 +82,8 @@ class Design(Topology):
         >>> bigger.machine("worker-4").address
         '10.40.0.14'
         """
-        model = self.topology.machine(arguments.get_name(like)) if like else None
-        return self._with_topology(edits.add_machine(self.topology, name, model, fields))
+        template = self.topology.machine(arguments.get_name(like)) if like else None
+        return self._with_topology(edits.add_machine(self.topology, name, template, fields))
 
     def add_site(self, name: str, **fields: Any) -> Self:
         """Return the cluster with one more site. Link it to the other sites before adding machines to it.
@@ -179,14 +179,16 @@ class Design(Topology):
         """
         hosts = arguments.resolve_names(self, machines)
         call = f"add_workload({name!r})"
-        model = self[arguments.get_name(like)] if like else None
-        if model and model.kind not in ("workload", "application"):
-            raise InputError.single(call, f"like={model.name!r} is a {model.kind}, not a workload")
-        section = "workloads" if "role" in fields or (model and model.kind == "workload") else "applications"
+        template = self[arguments.get_name(like)] if like else None
+        if template and template.kind not in ("workload", "application"):
+            raise InputError.single(call, f"like={template.name!r} is a {template.kind}, not a workload")
+        section = (
+            "workloads" if "role" in fields or (template and template.kind == "workload") else "applications"
+        )
         placement = {"machines": hosts, "replicas": len(hosts)} if hosts else {"machines": None}
         entry = {"name": name, **placement, "unscheduled": None, "group": None, **fields}
         return self._with_topology(
-            edits.add(self.topology, section, entry, model.name if model else None, call)
+            edits.add(self.topology, section, entry, template.name if template else None, call)
         )
 
     def update(self, component: str | Component, /, **fields: Any) -> Self:
@@ -267,16 +269,16 @@ class Design(Topology):
         path = arguments.check_path("file", file)
         spec = edits.relocate_table_paths(self.to_dict(), self.origin, path.parent)
         text = dump(edits.validate_spec(spec, self.name, str(path)), compact=True)
-        real = path.resolve()
-        if real.exists() and not real.is_file():
+        resolved_path = path.resolve()
+        if resolved_path.exists() and not resolved_path.is_file():
             raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")
         try:
-            with tempfile.TemporaryDirectory(dir=real.parent, prefix=".meshlab-") as folder:
-                scratch = Path(folder, real.name)
-                scratch.write_text(text, encoding="utf-8")
-                if real.exists():
-                    shutil.copymode(real, scratch)
-                scratch.replace(real)
+            with tempfile.TemporaryDirectory(dir=resolved_path.parent, prefix=".meshlab-") as folder:
+                temporary_file = Path(folder, resolved_path.name)
+                temporary_file.write_text(text, encoding="utf-8")
+                if resolved_path.exists():
+                    shutil.copymode(resolved_path, temporary_file)
+                temporary_file.replace(resolved_path)
         except OSError as error:
             raise InputError.single(path, f"cannot be written: {error.strerror}") from None
         return path
@@ -301,15 +303,20 @@ class Design(Topology):
         >>> float(meshlab.reference().to_frame()["memory_gib"].sum())
         752.0
         """
-        rows = (
-            (
-                *(m.name, m.role, m.site, m.zone, m.address, m.instance_type),
-                *(n or None for n in (m.cores, m.memory / 2**30, sum(d.size for d in m.disks) / 2**30)),
+        rows = []
+        for machine in self._validated_topology.machines:
+            labels = (
+                machine.name,
+                machine.role,
+                machine.site,
+                machine.zone,
+                machine.address,
+                machine.instance_type,
             )
-            for m in self._validated_topology.machines
-        )
-        text = dict.fromkeys(("machine", "role", "site", "zone", "address", "instance_type"), str)
-        return build_frame(rows, {**text, "cores": float, "memory_gib": float, "disk_gib": float})
+            sizes = (machine.cores, machine.memory / 2**30, sum(disk.size for disk in machine.disks) / 2**30)
+            rows.append((*labels, *(size or None for size in sizes)))
+        text_columns = dict.fromkeys(("machine", "role", "site", "zone", "address", "instance_type"), str)
+        return build_frame(rows, {**text_columns, "cores": float, "memory_gib": float, "disk_gib": float})
 
     def to_networkx(self, view: str = "network") -> nx.Graph[str]:
         """Return the cluster as a new networkx graph.
@@ -369,8 +376,8 @@ class Design(Topology):
             f"Talos {self.versions.talos}, Kubernetes {self.versions.kubernetes}",
             f"Services: {format_name_list(self.service_names, 10) or 'none'}",
         ]
-        if assumed := sum(len(component.gaps) for component in self):
-            lines.append(f"Assumed values: {assumed} (see .gaps)")
+        if assumed_count := sum(len(component.gaps) for component in self):
+            lines.append(f"Assumed values: {assumed_count} (see .gaps)")
         return lines
 
     def __repr__(self) -> str:

@@ -1,4 +1,9 @@
-"""Edits of a topology, made on its spec document so that they pass the same checks as a YAML file."""
+"""Add, update and remove the components of a topology, for the edit methods of `Cluster`.
+
+Edits are made on the spec document, so that they pass the same checks as a YAML file. An "entry" is the dict of
+one component in that document. Its "gaps" list the values that were assumed rather than specified. `context` is
+the call that error messages cite.
+"""
 
 from __future__ import annotations
 
@@ -67,12 +72,12 @@ def to_spec(topology: Topology) -> Entry:
         if workload.get("role"):
             workload["replicas"] = min(workload.get("replicas", 1), len(workload.get("machines", ())))
     for firewall in spec.get("firewalls", ()):
-        for rules, peers in (("rules", "sources"), ("egress", "destinations")):
-            for rule in firewall.get(rules, ()):
-                rule[peers] = [peer for peer in rule[peers] if "/" in peer or peer in topology]
+        for rules_key, peers_key in (("rules", "sources"), ("egress", "destinations")):
+            for rule in firewall.get(rules_key, ()):
+                rule[peers_key] = [peer for peer in rule[peers_key] if "/" in peer or peer in topology]
             # An empty egress list allows everything, so an emptied egress rule stays and fails validation.
-            if rules == "rules" and rules in firewall:
-                firewall[rules] = [rule for rule in firewall[rules] if rule[peers]]
+            if rules_key == "rules" and rules_key in firewall:
+                firewall[rules_key] = [rule for rule in firewall[rules_key] if rule[peers_key]]
     return spec
 
 
@@ -159,8 +164,8 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
     component = topology[name]
     entry = _find_entry(spec, name)
     set_fields(entry, changes)
-    moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
-    if moved and "address" not in changes:
+    has_moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
+    if has_moved and "address" not in changes:
         entry.pop("address", None)
         _assign_address(topology, entry, context)
     if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in changes:
@@ -168,12 +173,14 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         if str(entry.get("group")) in topology:
             _find_entry(spec, entry["group"])["voters"] = list(entry["machines"])
     if isinstance(component, Machine) and entry.get("role") != component.role:
-        former = {machine.name for machine in topology.machines if machine.role == component.role}
-        former_in_site = former & {machine.name for machine in topology.machines_in(component.site)}
+        former_peers = {machine.name for machine in topology.machines if machine.role == component.role}
+        former_peers_in_site = former_peers & {
+            machine.name for machine in topology.machines_in(component.site)
+        }
         sections = ("raft-groups", "services", "load-balancers", "groups", "firewalls")
         for members in _find_member_lists(spec, *sections):
             # Leave the lists that are defined by the former role.
-            if former_in_site <= set(members) <= former:
+            if former_peers_in_site <= set(members) <= former_peers:
                 members.remove(name)
         spec["groups"] = [group for group in spec.get("groups", ()) if group.get("machines")]
         _join_peers(topology, spec, entry | {"name": name}, None)
@@ -186,22 +193,22 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
     """Remove components and their contents; a workload is never dropped without being named."""
     context = f"remove({', '.join(map(repr, names))})"
     # A workload and its Raft group are removed together.
-    paired = []
+    paired_names = []
     for workload in topology.workloads:
         if workload.group and (workload.name in names or workload.group in names):
-            paired += [workload.name, workload.group]
-    rest = topology.without(*names, *paired)
-    lost = [
+            paired_names += [workload.name, workload.group]
+    remaining_topology = topology.without(*names, *paired_names)
+    orphaned_names = [
         component.name
         for component in topology
         if component.kind in ("workload", "application", "raft-group")
-        and component.name not in rest
-        and component.name not in (*names, *paired)
+        and component.name not in remaining_topology
+        and component.name not in (*names, *paired_names)
     ]
-    if lost:
+    if orphaned_names:
         hint = "move the component to another machine with update(), or name it in remove() too"
-        raise InputError.single(context, f"no machine would be left for {', '.join(lost)}", hint)
-    return validate_spec(to_spec(rest), context, topology.origin)
+        raise InputError.single(context, f"no machine would be left for {', '.join(orphaned_names)}", hint)
+    return validate_spec(to_spec(remaining_topology), context, topology.origin)
 
 
 def _iter_entries(spec: Entry) -> Iterator[Entry]:
@@ -216,23 +223,25 @@ def _iter_entries(spec: Entry) -> Iterator[Entry]:
 
 def _find_entry(spec: Entry, name: str) -> Entry:
     return next(
-        e for e in _iter_entries(spec) if (e.get("name") or build.default_link_name(*e["between"])) == name
+        entry
+        for entry in _iter_entries(spec)
+        if (entry.get("name") or build.default_link_name(*entry["between"])) == name
     )
 
 
 def set_fields(entry: Entry, changes: Entry) -> None:
     """Apply fields, and drop the old values and recorded assumptions that they make wrong."""
-    implied: Entry = {}
+    implied_changes: Entry = {}
     if "fails" in changes:
-        implied |= dict.fromkeys(
+        implied_changes |= dict.fromkeys(
             ("fails-between", "source", *(["repair"] if changes["fails"] is None else []))
         )
     if {"site", "zone"} & changes.keys():
-        implied |= {"site": None, "zone": None}
+        implied_changes |= {"site": None, "zone": None}
     if changes.get("instance-type") not in (None, entry.get("instance-type")):
         size = get_instance_size(str(changes["instance-type"]))
-        implied |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
-    changes = implied | changes
+        implied_changes |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
+    changes = implied_changes | changes
     if "observed" in entry:
         entry["observed"] = [
             marker for marker in entry["observed"] if _is_still_observed(marker, entry, changes)
@@ -249,7 +258,10 @@ def set_fields(entry: Entry, changes: Entry) -> None:
 
 
 def _is_still_observed(marker: str, entry: Entry, changes: Entry) -> bool:
-    """A value that the user sets becomes part of the design. Labels and taints that are only carried over do not."""
+    """Return whether a value that was read from a live cluster still counts as observed after the changes.
+
+    A value that the user sets becomes part of the design. Labels and taints that are only carried over do not.
+    """
     field, _, key = marker.partition(".")
     if field not in changes:
         return True
@@ -259,40 +271,63 @@ def _is_still_observed(marker: str, entry: Entry, changes: Entry) -> bool:
 
 
 def _find_remaining_gaps(gap: str, entry: Entry, changes: Entry) -> list[str]:
-    """One gap can cover several fields ("cores: the design gives no cores or memory")."""
+    """Return the assumptions of a gap that the changes leave unresolved.
+
+    One gap can cover several fields ("cores: the design gives no cores or memory").
+    """
     words = re.findall(r"[\w-]+", gap.partition("gives no ")[2].partition(";")[0])
-    covered = dict.fromkeys([gap.partition(":")[0], *(w for w in words if w in entry and w != "name")])
-    if not covered.keys() & changes.keys():
+    covered_fields = dict.fromkeys(
+        [gap.partition(":")[0], *(word for word in words if word in entry and word != "name")]
+    )
+    if not covered_fields.keys() & changes.keys():
         return [gap]
-    return [f"{field}: assumed by the import" for field in covered if field not in changes]
+    return [f"{field}: assumed by the import" for field in covered_fields if field not in changes]
 
 
 def _find_member_lists(spec: Entry, *sections: str) -> list[list[str]]:
     """Return the machine lists of these sections, except Vault's voters, which follow its workload."""
-    entries = (e for section in sections for e in spec.get(section, ()) if e.get("engine", "etcd") == "etcd")
-    return [e[key] for e in entries for key in ("voters", "members", "machines", "targets") if key in e]
+    entries = (
+        entry
+        for section in sections
+        for entry in spec.get(section, ())
+        if entry.get("engine", "etcd") == "etcd"
+    )
+    return [
+        entry[key]
+        for entry in entries
+        for key in ("voters", "members", "machines", "targets")
+        if key in entry
+    ]
 
 
 def _join_peers(topology: Topology, spec: Entry, entry: Entry, like: Machine | None) -> None:
-    """Add a machine to each member list that has `like`, or all machines of its role."""
+    """Add a machine to each member list that contains `template`, or all machines of its role."""
     place = str(entry.get("zone") or entry.get("site"))
     site = getattr(topology[place], "site", place) if place in topology else ""
     peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
-    models = [like] if like and like in peers else peers
-    for sections, required in (
+    templates = [like] if like and like in peers else peers
+    for sections, required_members in (
         (("raft-groups", "services"), peers if entry.get("role") == "control-plane" else []),
-        (("load-balancers",), models),
-        (("groups", "firewalls"), [machine for machine in models if machine.site == site]),
+        (("load-balancers",), templates),
+        (("groups", "firewalls"), [machine for machine in templates if machine.site == site]),
     ):
         for members in _find_member_lists(spec, *sections):
-            if required and all(m.name in members for m in required) and entry["name"] not in members:
+            if (
+                required_members
+                and all(m.name in members for m in required_members)
+                and entry["name"] not in members
+            ):
                 members.append(entry["name"])
 
 
 def _rename(spec: Entry, old: str, new: str) -> None:
     edges = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
-    parts = (part for e in _iter_entries(spec) for part in (e, *e.get("rules", ()), *e.get("egress", ())))
-    for entry, keys in chain(edges, ((part, _REFERENCE_KEYS) for part in parts)):
+    entries_and_rules = (
+        item
+        for component in _iter_entries(spec)
+        for item in (component, *component.get("rules", ()), *component.get("egress", ()))
+    )
+    for entry, keys in chain(edges, ((item, _REFERENCE_KEYS) for item in entries_and_rules)):
         for key in entry.keys() & set(keys):
             if isinstance(entry[key], list):
                 entry[key] = [new if name == old else name for name in entry[key]]
@@ -305,19 +340,23 @@ def _assign_address(topology: Topology, entry: Entry, context: str) -> None:
     place = str(entry.get("zone") or entry.get("site"))
     if place not in topology:
         return
-    used = [ipaddress.ip_address(m.address) for m in topology.machines_in(place) if m.address]
+    local_addresses = [ipaddress.ip_address(m.address) for m in topology.machines_in(place) if m.address]
     cidr = getattr(topology[place], "subnet", "") or getattr(topology[place], "network", "")
-    if not cidr and not (used and used[0].is_private):
+    if not cidr and not (local_addresses and local_addresses[0].is_private):
         return
-    subnet = ipaddress.ip_network(cidr or f"{used[0]}/{used[0].max_prefixlen - 8}", strict=False)
-    taken = {getattr(component, "address", "") for component in topology}
-    taken |= {address for machine in topology.machines for address in machine.other_addresses}
-    taken.add(urlsplit(topology.networks.endpoint).hostname or "")
-    offsets = (int(address) - int(subnet.network_address) + 1 for address in used if address in subnet)
+    subnet = ipaddress.ip_network(
+        cidr or f"{local_addresses[0]}/{local_addresses[0].max_prefixlen - 8}", strict=False
+    )
+    taken_addresses = {getattr(component, "address", "") for component in topology}
+    taken_addresses |= {address for machine in topology.machines for address in machine.other_addresses}
+    taken_addresses.add(urlsplit(topology.networks.endpoint).hostname or "")
+    offsets = (
+        int(address) - int(subnet.network_address) + 1 for address in local_addresses if address in subnet
+    )
     start = max(offsets, default=_AWS_RESERVED)
     end = subnet.num_addresses - 1
     for offset in chain(range(start, end), range(_AWS_RESERVED, min(start, end))):
-        if str(subnet[offset]) not in taken:
+        if str(subnet[offset]) not in taken_addresses:
             entry["address"] = str(subnet[offset])
             if getattr(topology[getattr(topology[place], "site", place)], "place", "") != "aws-region":
                 # Nothing gives a physical machine this address: a real bring-up must not contact it unconfirmed.

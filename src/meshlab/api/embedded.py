@@ -1,4 +1,7 @@
-"""Start and stop the emulator of a cluster on this host."""
+"""Start and stop an embedded cluster: a local emulator of a cluster's machines and cloud services.
+
+These functions implement `Cluster.emulate` and `Cluster.stop_emulator`.
+"""
 
 from __future__ import annotations
 
@@ -62,10 +65,10 @@ def start(
     require_modules("moto", "aiohttp")
     from meshlab.emulate import lifecycle
 
-    state = None if state_dir is None else Path(state_dir).expanduser()
-    return lifecycle.attach(topology, state=state, mode=mode) or lifecycle.up(
+    state_path = None if state_dir is None else Path(state_dir).expanduser()
+    return lifecycle.attach(topology, state=state_path, mode=mode) or lifecycle.up(
         topology,
-        state=state,
+        state=state_path,
         progress=progress,
         mode=mode or ("omni" if topology.orchestrator else "direct"),
         install_cni=True,

@@ -36,18 +36,20 @@ def build_network_graph(topology: Topology) -> nx.Graph[str]:
             **sizes,
         )
     tunnel_delay_s = WIREGUARD_DELAY.quantile(0.5) if topology.overlay else 0.0
-    for a, b in combinations(topology.machines, 2):
-        link = topology.link_between(a.name, b.name)
-        if can_never_connect(topology, a, b) or (link is None and a.site != b.site):
+    for source, destination in combinations(topology.machines, 2):
+        link = topology.link_between(source.name, destination.name)
+        if can_never_connect(topology, source, destination) or (
+            link is None and source.site != destination.site
+        ):
             continue
         latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel_delay_s)
-        rates = (a.network_rate, b.network_rate, link.bandwidth if link else 0.0)
+        bandwidths = (source.network_rate, destination.network_rate, link.bandwidth if link else 0.0)
         graph.add_edge(
-            a.name,
-            b.name,
+            source.name,
+            destination.name,
             weight=latency_ms,
             latency_ms=latency_ms,
-            bandwidth=min(filter(None, rates), default=math.nan),
+            bandwidth=min(filter(None, bandwidths), default=math.nan),
             loss=link.loss if link else 0.0,
             link=link.name if link else "",
             tunnel=topology.overlay is not None,

@@ -1,4 +1,4 @@
-"""The functions that return a `Cluster`."""
+"""Create a `Cluster` from a spec, a running cluster, existing design files, or from scratch."""
 
 from __future__ import annotations
 
@@ -108,10 +108,12 @@ def connect(
     with arguments.explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
         from meshlab.api.live.discovery import bind_running, discover
 
-        empty, binding = bind_running(kubeconfig, context, talos=talos, omni=omni, aws=aws, vault=vault)
+        empty_topology, binding = bind_running(
+            kubeconfig, context, talos=talos, omni=omni, aws=aws, vault=vault
+        )
         if context is None and isinstance(kubeconfig, str | Path | None):
             print(f"Using {binding.description}", file=sys.stderr)
-        discovered = discover(empty, binding, prometheus, timeout, bar.update)
+        discovered = discover(empty_topology, binding, prometheus, timeout, bar.update)
     return Cluster(**get_topology_fields(discovered.topology), binding=binding).with_inputs(
         usage=discovered.usage
     )
@@ -205,12 +207,12 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
         "control-plane": arguments.check_integer("control_plane", control_plane, 1, 9),
         "worker": arguments.check_integer("workers", workers, 0, 200),
     }
-    parts = tuple(
-        PartialComponent(Machine, f"{role}-{n}", said={"role": role})
+    machines = tuple(
+        PartialComponent(Machine, f"{role}-{number}", said={"role": role})
         for role in counts
-        for n in range(1, counts[role] + 1)
+        for number in range(1, counts[role] + 1)
     )
-    document = edits.to_spec(complete(PartialSpec(parts=parts), name, ""))
+    document = edits.to_spec(complete(PartialSpec(parts=machines), name, ""))
     for machine in document["machines"]:
         edits.set_fields(machine, edits.to_yaml_value(fields))
     return load(edits.validate_spec(document, f"new_cluster({name!r})"))

@@ -42,15 +42,17 @@ class Result(ABC):
 
     def __repr__(self) -> str:
         frame = self._display_frame()
-        head = shorten(self.title, 300)
+        title = shorten(self.title, 300)
         notes = [f"Note: {shorten(note, 220)}" for note in self.notes[:3]]
         if len(self.notes) > len(notes):
             notes.append(f"({len(self.notes) - len(notes)} more in .notes)")
         cells = _format_frame(frame.head(20))
-        for rows in range(len(cells), -1, -1):
-            table = [cells.head(rows).to_string(max_colwidth=48)] if rows else []
-            more = [f"({len(frame) - rows} more rows in .to_frame())"] if rows < len(frame) else []
-            text = "\n".join([head, *table, *more, *notes])
+        for row_count in range(len(cells), -1, -1):
+            table = [cells.head(row_count).to_string(max_colwidth=48)] if row_count else []
+            omitted_rows_note = (
+                [f"({len(frame) - row_count} more rows in .to_frame())"] if row_count < len(frame) else []
+            )
+            text = "\n".join([title, *table, *omitted_rows_note, *notes])
             if len(text) <= MAX_REPR_LENGTH:
                 break
         return text
@@ -124,10 +126,12 @@ def raise_missing_attribute(owner: object, name: str) -> Any:
     if hasattr(type(owner), name):
         # A property raised AttributeError itself; raise that error rather than hide it.
         return object.__getattribute__(owner, name)
-    near = (
-        [] if name.startswith("_") else suggest_names(name, (n for n in dir(owner) if not n.startswith("_")))
+    suggestions = (
+        []
+        if name.startswith("_")
+        else suggest_names(name, (attribute for attribute in dir(owner) if not attribute.startswith("_")))
     )
-    hint = f"; did you mean {near[0]!r}?" if near else ""
+    hint = f"; did you mean {suggestions[0]!r}?" if suggestions else ""
     raise AttributeError(f"{type(owner).__name__} has no attribute {name!r}{hint}")
 
 

@@ -74,8 +74,10 @@ def init_project(directory: str | Path, *sources: str | Path) -> Project:
     """
     folder = Path(directory).expanduser()
     text, topology = _choose_spec(folder / SPEC_FILE, sources)
-    captures = [os.path.relpath(source, folder) for source in sources if is_snapshot_source(source)]
-    return _create_project(folder, topology, {SPEC_FILE: text}, {"LOGS": captures[0]} if captures else {})
+    snapshot_paths = [os.path.relpath(source, folder) for source in sources if is_snapshot_source(source)]
+    return _create_project(
+        folder, topology, {SPEC_FILE: text}, {"LOGS": snapshot_paths[0]} if snapshot_paths else {}
+    )
 
 
 def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCluster]) -> Project:
@@ -97,11 +99,11 @@ def init_from_cluster(directory: str | Path, discover: Callable[[], DiscoveredCl
     text = dump_condensed_spec(discovered.topology, f"the running cluster {discovered.topology.name}")
     files: dict[str, str | bytes] = {SPEC_FILE: text}
     inputs = {"LOGS": SNAPSHOT_FILE}
-    with TemporaryDirectory() as scratch:
-        save_snapshot(discovered.snapshot, Path(scratch, SNAPSHOT_FILE))
-        if save_usage(discovered.usage, scratch):
+    with TemporaryDirectory() as temporary_dir:
+        save_snapshot(discovered.snapshot, Path(temporary_dir, SNAPSHOT_FILE))
+        if save_usage(discovered.usage, temporary_dir):
             inputs["USAGE"] = USAGE_FILE
-        files |= {name: Path(scratch, name).read_bytes() for name in inputs.values()}
+        files |= {name: Path(temporary_dir, name).read_bytes() for name in inputs.values()}
     return _create_project(folder, parse(text, SPEC_FILE), files, inputs)
 
 
@@ -114,30 +116,30 @@ def _create_project(
     folder: Path, topology: Topology, project_files: Mapping[str, str | bytes], inputs: Mapping[str, str]
 ) -> Project:
     """Write the project. `inputs` maps notebook parameters to paths relative to the folder."""
-    skipped = inapplicable_scenarios(topology)
+    skipped_scenarios = inapplicable_scenarios(topology)
     files = dict(project_files)
     for name, file in bundled_files().items():
-        if name not in skipped:
+        if name not in skipped_scenarios:
             files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
     for file in _list_bundled_notebooks():
         files[f"notebooks/{file.name}"] = _adapt_notebook(file, {"SPEC": SPEC_FILE, **inputs})
     existing_files = tuple(name for name in files if os.path.lexists(folder / name))
-    created = tuple(name for name in files if name not in existing_files)
-    _write_all({folder / name: files[name] for name in created})
-    return Project(folder, topology, created, existing_files, skipped, assumed_fields(topology))
+    new_files = tuple(name for name in files if name not in existing_files)
+    _write_all({folder / name: files[name] for name in new_files})
+    return Project(folder, topology, new_files, existing_files, skipped_scenarios, assumed_fields(topology))
 
 
 def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:
-    existing = read_text(destination) if os.path.lexists(destination) else None
+    existing_text = read_text(destination) if os.path.lexists(destination) else None
     if sources:
         text, topology = _read_sources(sources)
-        if existing not in (None, text):
+        if existing_text not in (None, text):
             raise _file_exists_error(destination)
         return text, topology
-    if existing is not None and (notation := notation_of(destination)):
+    if existing_text is not None and (notation := notation_of(destination)):
         hint = f"import it into a new folder: meshlab init DIR --from {destination}"
         raise InputError.single(destination, f"is {notation}, not a meshlab spec", hint)
-    text = read_text(data_file("starter.yaml")) if existing is None else existing
+    text = read_text(data_file("starter.yaml")) if existing_text is None else existing_text
     return text, parse(text, str(destination))
 
 
@@ -177,11 +179,11 @@ def _adapt_notebook(file: Path, inputs: Mapping[str, str]) -> str:
 
 def _substitute_input(line: str, inputs: Mapping[str, str]) -> str:
     """Replace the default in a line such as ``SPEC = None  # comment``."""
-    default = re.match(r"(\w+) = None\b", line)
-    if default is None or default[1] not in inputs:
+    assignment = re.match(r"(\w+) = None\b", line)
+    if assignment is None or assignment[1] not in inputs:
         return line
-    path = json.dumps(f"../{inputs[default[1]]}", ensure_ascii=False)
-    return f"{default[1]} = {path}{line[default.end() :]}"
+    path = json.dumps(f"../{inputs[assignment[1]]}", ensure_ascii=False)
+    return f"{assignment[1]} = {path}{line[assignment.end() :]}"
 
 
 def _write_all(files: Mapping[Path, str | bytes]) -> None:

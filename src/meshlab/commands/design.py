@@ -68,9 +68,9 @@ def review(
 
     result = Review(load_topology(spec), to)
     findings = result.findings
-    if rehearsal := result.upgrade_path:
-        lines = [f"{i}. {step}" for i, step in enumerate(rehearsal.steps, 1)]
-        for finding in rehearsal.findings:
+    if upgrade_path := result.upgrade_path:
+        lines = [f"{number}. {step}" for number, step in enumerate(upgrade_path.steps, 1)]
+        for finding in upgrade_path.findings:
             text = _format_finding(finding, f" (step {finding.step})", finding.source)
             lines.append("\n" + text.rstrip("\n"))
         empty_message = "the spec already has these versions"
@@ -78,7 +78,10 @@ def review(
         lines = [_format_finding(finding) for finding in findings]
         empty_message = "no findings"
     if counts := Counter(finding.severity for finding in findings):
-        totals = (f"{n} {severity}{'s' * (n > 1 and severity != 'info')}" for severity, n in counts.items())
+        totals = (
+            f"{count} {severity}{'s' * (count > 1 and severity != 'info')}"
+            for severity, count in counts.items()
+        )
         lines.insert(0, ", ".join(totals) + "\n")
     print_result(result.to_dict(), as_json, "\n".join([*(lines or [empty_message]), *result.coverage.notes]))
     failing_severities = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[
@@ -227,10 +230,10 @@ def import_(
         write_output(output, text)
         print_notice(f"wrote {output}")
     gaps = [{"component": gap.component, "field": gap.field, "message": gap.text} for gap in imported.gaps]
-    left_out = imported.topology.left_out
+    omitted_items = imported.topology.left_out
     if as_json:
         path = str(output) if output else None
-        print_result({"spec": text, "gaps": gaps, "left-out": left_out, "output": path}, True, "")
+        print_result({"spec": text, "gaps": gaps, "left-out": omitted_items, "output": path}, True, "")
         return
     if not output:
         print_unwrapped(text)
@@ -317,13 +320,15 @@ def simulate(
     from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
 
     topology = load_topology(spec)
-    faults = build_scenario(topology, scenario)
+    experiment = build_scenario(topology, scenario)
     if horizon is not None:
-        faults = replace(faults, horizon=parse_duration_option("--horizon", horizon, "for example 30m, 4h"))
+        experiment = replace(
+            experiment, horizon=parse_duration_option("--horizon", horizon, "for example 30m, 4h")
+        )
     with errors_as_options(), progress_bar("replicates") as progress:
         result = Simulation(
             topology,
-            faults,
+            experiment,
             observed=None,
             replicates=replicates,
             seed=seed,
@@ -333,22 +338,27 @@ def simulate(
             progress=lambda done, _: progress(done, replicates, ""),
         )
     prediction = result.prediction
-    shown = most_affected(topology, get_simulated_impact(prediction))
-    rows = [[name, *_format_downtime_cells(prediction.services[name])] for name in shown]
-    title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"
+    displayed_services = most_affected(topology, get_simulated_impact(prediction))
+    rows = [[name, *_format_downtime_cells(prediction.services[name])] for name in displayed_services]
+    title = (
+        f"{experiment.name}: seconds down in {experiment.horizon:g} s, {replicates} replicates, seed {seed}"
+    )
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
     if result.coverage.missing:
         lines.insert(0, PARTIAL_RESULT)
-    lines += describe_omitted(len(prediction.services) - len(shown), "--json")
+    lines += describe_omitted(len(prediction.services) - len(displayed_services), "--json")
     print_result(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
 
 
 def _format_downtime_cells(outlook: ServiceOutlook) -> list[str]:
-    """Format one service's figures, as bounds where the horizon cut them off."""
-    at_least = "≥" if outlook.truncated else ""
+    """Format one service's downtime. Values are marked as lower bounds if the simulation ended before recovery."""
+    bound_prefix = "≥" if outlook.truncated else ""
     return [
-        *(f"{at_least}{seconds:.1f}" for seconds in (outlook.mean, outlook.p05, outlook.p50, outlook.p95)),
+        *(
+            f"{bound_prefix}{seconds:.1f}"
+            for seconds in (outlook.mean, outlook.p05, outlook.p50, outlook.p95)
+        ),
         f"{outlook.availability:.6f}",
         f"{'≥' if outlook.still_degraded else ''}{outlook.degraded_p50:.1f}",
     ]

@@ -104,11 +104,11 @@ def status(as_json: Json = False, which: EmulatorName = None) -> None:
     from meshlab.emulate.lifecycle import status as read_status
     from meshlab.emulate.running import list_emulators
 
-    running = (
+    running_directories = (
         [] if which or _selected_emulator.get() else [emulator.directory for emulator in list_emulators()]
     )
     reports = []
-    for directory in running or [_find_state_directory(which)]:
+    for directory in running_directories or [_find_state_directory(which)]:
         with suppress(EmulatorNotRunningError):
             reports.append({**read_status(directory), "directory": str(directory)})
     if not reports:
@@ -120,17 +120,22 @@ def status(as_json: Json = False, which: EmulatorName = None) -> None:
 
 
 def _format_status(report: dict[str, Any]) -> str:
-    rows = [[m["name"], m["address"], m["stage"], ", ".join(m["running"])] for m in report["machines"]]
+    rows = [
+        [machine["name"], machine["address"], machine["stage"], ", ".join(machine["running"])]
+        for machine in report["machines"]
+    ]
     faults = [fault["text"] for fault in report["faults"]]
     text = table("machines", ["machine", "address", "stage", "running"], rows)
-    servers = (
+    api_server_line = (
         f"API servers: {report['api_server']}, on {', '.join(report['api_servers']) or 'no machine yet'}"
     )
-    managers = f"controller managers: {report['controller_manager']}; schedulers: {report['scheduler']}"
+    components_line = (
+        f"controller managers: {report['controller_manager']}; schedulers: {report['scheduler']}"
+    )
     if vault := report.get("components", {}).get("Vault"):
-        managers += f"; Vault: {vault}"
+        components_line += f"; Vault: {vault}"
     programs = [_format_program(program) for program in report["programs"]]
-    lines = [text, servers, managers, *programs, "faults: " + ("; ".join(faults) or "none")]
+    lines = [text, api_server_line, components_line, *programs, "faults: " + ("; ".join(faults) or "none")]
     return "\n".join([f"cluster {report['spec']}, state directory {report['directory']}", *lines])
 
 
@@ -264,7 +269,7 @@ def fill_disk(machine: ControlPlaneNode, as_json: Json = False) -> None:
 
 
 class EtcdMemberFault(StrEnum):
-    """The faults that `emulate member` can inject."""
+    """The faults that `emulate member` can inject. The values are command-line arguments; `member` explains each."""
 
     REMOVE = "remove"
     LEARNER = "learner"
@@ -455,9 +460,9 @@ def kubeconfig(
     servers = {m["name"]: m["address"] for m in report["machines"] if m["name"] in report["api_servers"]}
     name = machine or next(iter(servers), "")
     if name not in servers:
-        running = ", ".join(servers) or "none"
+        server_names = ", ".join(servers) or "none"
         raise InputError.single(
-            "emulate kubeconfig", f"no API server runs on {name or 'any machine'}", f"running: {running}"
+            "emulate kubeconfig", f"no API server runs on {name or 'any machine'}", f"running: {server_names}"
         )
     write_kubeconfig(Target.embedded(directory), report["spec"], output, servers[name])
     print_result(

@@ -103,9 +103,9 @@ def _missing_notebooks_error(notebooks: Path) -> MeshlabError:
 
 def build_lab_environment(config: Path) -> dict[str, str]:
     """Write `PAGE_CONFIG` under `config`, and return an environment that adds it to the user's Jupyter settings."""
-    page = config / "labconfig" / "page_config.json"
-    page.parent.mkdir()
-    page.write_text(json.dumps(PAGE_CONFIG), encoding="utf-8")
+    page_config_file = config / "labconfig" / "page_config.json"
+    page_config_file.parent.mkdir()
+    page_config_file.write_text(json.dumps(PAGE_CONFIG), encoding="utf-8")
     existing_path = os.environ.get("JUPYTER_CONFIG_PATH")
     return {**os.environ, "JUPYTER_CONFIG_PATH": os.pathsep.join(filter(None, [str(config), existing_path]))}
 

@@ -1,4 +1,4 @@
-"""Command classes that keep Python types out of the help and accept former option names."""
+"""Typer command classes for the CLI. They hide Python types in ``--help`` and accept former option names."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ class Command(TyperCommand):
         self.help = (self.help or "").replace(". Example: ", ".\n\nExample: ")
         _hide_types(self.params)
         for option in tuple(self.params):
-            if former := FORMER_OPTIONS.get(option.opts[0]):
+            if former_name := FORMER_OPTIONS.get(option.opts[0]):
                 alias: Any = copy(option)  # parses into the same destination
-                alias.opts = [former]
+                alias.opts = [former_name]
                 alias.hidden = True
                 alias.expose_value = False
                 self.params.append(alias)
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        completed = []
-        for argument, following in pairwise([*args, "-"]):
-            completed.append(argument)
-            if argument in OPTIONAL_VALUES and following.startswith("-"):
-                completed.append("")
-        return super().parse_args(ctx, completed)
+        expanded_args = []
+        for argument, next_argument in pairwise([*args, "-"]):
+            expanded_args.append(argument)
+            if argument in OPTIONAL_VALUES and next_argument.startswith("-"):
+                expanded_args.append("")
+        return super().parse_args(ctx, expanded_args)
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         _hide_types(self.get_params(ctx))

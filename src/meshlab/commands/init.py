@@ -67,24 +67,24 @@ def init(
     from meshlab.api.scaffold import init_from_cluster, init_project
 
     # An option takes one value, so the further files of `--from A B` arrive as arguments.
-    extra = list(paths or ())
-    directory = extra.pop(0) if extra and not (sources and extra[0].is_file()) else Path()
-    if extra and not sources:
-        raise InputError.single(extra[0], "unexpected argument", "usage: meshlab init DIR --from FILE…")
+    extra_paths = list(paths or ())
+    directory = extra_paths.pop(0) if extra_paths and not (sources and extra_paths[0].is_file()) else Path()
+    if extra_paths and not sources:
+        raise InputError.single(extra_paths[0], "unexpected argument", "usage: meshlab init DIR --from FILE…")
     if from_cluster is None:
         if kubeconfig or prometheus or selector or headers:
             raise InputError.single("init", "the kubeconfig and Prometheus options need --from-cluster")
-        project = init_project(directory, *sources or (), *extra)
+        project = init_project(directory, *sources or (), *extra_paths)
     elif sources:
         hint = "save the cluster with `meshlab snapshot -o FILE`, and add that file to --from"
         raise InputError.single("--from-cluster", "cannot be combined with --from", hint)
     else:
-        history = (
+        history_source = (
             False
             if prometheus == "none"
             else build_prometheus_client(prometheus, headers, selector, discover=True)
         )
-        discover = partial(_discover, kubeconfig, from_cluster, history, parse_timeout(timeout))
+        discover = partial(_discover, kubeconfig, from_cluster, history_source, parse_timeout(timeout))
         project = init_from_cluster(directory, discover)
     commands = _suggest_next_commands(project)
     document = {
@@ -108,9 +108,9 @@ def _discover(
     """Read the cluster, and report failed reads on stderr."""
     from meshlab.api.live.discovery import discover
 
-    empty, binding = bind_context(kubeconfig, context)
+    empty_topology, binding = bind_context(kubeconfig, context)
     with progress_bar("reading the cluster") as progress:
-        discovered = discover(empty, binding, prometheus, timeout_s, progress)
+        discovered = discover(empty_topology, binding, prometheus, timeout_s, progress)
     for note in (*describe_failed_reads(discovered.snapshot, binding), *discovered.usage.notes):
         print_notice(f"Note: {note}")
     return discovered
@@ -128,9 +128,11 @@ def format_summary(project: Project) -> str:
     ]
     if project.kept:
         lines.append(f"Already there, left unchanged: {_summarize_files(project.kept)}")
-    skipped = project.skipped_scenarios
-    for reason in dict.fromkeys(skipped.values()):
-        lines.append(f"Skipped {', '.join(name for name in skipped if skipped[name] == reason)}: {reason}")
+    skip_reasons = project.skipped_scenarios
+    for reason in dict.fromkeys(skip_reasons.values()):
+        lines.append(
+            f"Skipped {', '.join(name for name in skip_reasons if skip_reasons[name] == reason)}: {reason}"
+        )
     if project.assumed:
         lines.append(f"Assumed, please check (`gaps` in cluster.yaml): {', '.join(project.assumed)}")
     if cluster.left_out:
@@ -154,7 +156,8 @@ def _suggest_next_commands(project: Project) -> list[str]:
 def _summarize_files(names: Sequence[str]) -> str:
     counts = Counter(name.partition("/")[0] for name in names)
     return ", ".join(
-        top if top in names else _format_count(n, top.removesuffix("s")) for top, n in counts.items()
+        top_level_name if top_level_name in names else _format_count(count, top_level_name.removesuffix("s"))
+        for top_level_name, count in counts.items()
     )
 
 

@@ -49,8 +49,14 @@ def print_error(error: MeshlabError) -> None:
     document: dict[str, Any] = {"error": str(error), "exit_code": error.exit_code, **error.details}
     if isinstance(error, InputError):
         document["problems"] = [
-            {"file": p.file, "line": p.line, "column": p.column, "message": p.message, "hint": p.hint}
-            for p in error.problems
+            {
+                "file": problem.file,
+                "line": problem.line,
+                "column": problem.column,
+                "message": problem.message,
+                "hint": problem.hint,
+            }
+            for problem in error.problems
         ]
     print(json.dumps(document, indent=2))
 

@@ -72,16 +72,18 @@ def snapshot(
     check_destination(output)
     ensure_writable(output)
     timeout_s = parse_timeout(timeout)
-    empty, binding = bind_context(kubeconfig, context, talos=talosconfig)
+    empty_topology, binding = bind_context(kubeconfig, context, talos=talosconfig)
     with progress_bar("reading the cluster") as progress:
-        captured = Snapshot._from_state(snapshot_running(empty, binding, timeout_s, progress))
-    captured.save(output)
-    lines = [captured.title, *describe_failed_reads(captured, binding)]
+        cluster_snapshot = Snapshot._from_state(
+            snapshot_running(empty_topology, binding, timeout_s, progress)
+        )
+    cluster_snapshot.save(output)
+    lines = [cluster_snapshot.title, *describe_failed_reads(cluster_snapshot, binding)]
     document = {
         "file": str(output),
-        "cluster": captured.name,
-        "objects": len(list(captured)),
-        "coverage": [asdict(read) for read in captured.reads],
+        "cluster": cluster_snapshot.name,
+        "objects": len(list(cluster_snapshot)),
+        "coverage": [asdict(read) for read in cluster_snapshot.reads],
     }
     return print_result(document, as_json, "\n".join([*lines, f"Wrote {output}"]))
 
@@ -90,9 +92,9 @@ def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -
     """Bind a kubeconfig context, and print its name on stderr."""
     from meshlab.api.live.discovery import bind_running
 
-    empty, binding = bind_running(kubeconfig, context or None, **clients)
+    empty_topology, binding = bind_running(kubeconfig, context or None, **clients)
     print_notice(f"Using {binding.description}")
-    return empty, binding
+    return empty_topology, binding
 
 
 def describe_failed_reads(state: ClusterState, binding: Binding) -> list[str]:

@@ -1,4 +1,8 @@
-"""The definition of a validation experiment: system, link delays, timers, fault and repetitions."""
+"""Define a validation experiment, which injects the same fault into real processes and into the simulator.
+
+The system under test is etcd, Vault, the Kubernetes API (``api``) or a pair of WireGuard peers (``mesh``). A
+"closed-loop" client sends its next request only after the previous one has finished.
+"""
 
 from __future__ import annotations
 
@@ -99,9 +103,11 @@ class Experiment:
                 f"--election {self.election:g} s is less than 5 heartbeats of {self.heartbeat:g} s, the minimum that "
                 "etcd accepts"
             )
-        known = KNOWN_FAULTS[self.system]
-        if self.fault not in known:
-            problems.append(f"--fault {self.fault}: for {self.system} choose one of {', '.join(known)}")
+        supported_faults = KNOWN_FAULTS[self.system]
+        if self.fault not in supported_faults:
+            problems.append(
+                f"--fault {self.fault}: for {self.system} choose one of {', '.join(supported_faults)}"
+            )
         measures = KNOWN_MEASURES.get(self.system, MEASURES[:3])
         if self.measure not in measures:
             problems.append(
@@ -152,7 +158,7 @@ class Experiment:
 
     @property
     def needs_relays(self) -> bool:
-        """Whether the members' traffic must cross the link relays: a delay is set, or a link will be cut."""
+        """Whether traffic between members must pass through the local proxies that add delay or block a link."""
         return self.link_delay > 0 or self.fault.startswith("partition")
 
     @property

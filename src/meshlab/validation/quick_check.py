@@ -1,4 +1,7 @@
-"""A short validation run, with checks that should pass on any host."""
+"""A short validation run that kills a real etcd leader and checks the elections against Raft's time bounds.
+
+The checks should pass on any host. `Accuracy.measure` runs them.
+"""
 
 from __future__ import annotations
 
@@ -26,22 +29,28 @@ def evaluate_checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
     already counted. Load on the host can only delay it.
     """
     experiment = document["setting"]
-    real = document["real"]
-    times = real["leader_after_ms"]
-    simulated = simulate_samples(document, REPLICATES)["leader_after_ms"]
-    election = 1000 * experiment["election"]
-    heartbeat = 1000 * experiment["heartbeat"]
-    earliest = election - 2 * heartbeat
+    real_samples = document["real"]
+    real_times_ms = real_samples["leader_after_ms"]
+    simulated_times_ms = simulate_samples(document, REPLICATES)["leader_after_ms"]
+    election_timeout_ms = 1000 * experiment["election"]
+    heartbeat_ms = 1000 * experiment["heartbeat"]
+    earliest_ms = election_timeout_ms - 2 * heartbeat_ms
     return [
-        ("every kill was followed by a new leader", len(times) == real["n"]),
-        ("no election was faster than Raft's timers allow", all(t > earliest for t in times)),
+        ("every kill was followed by a new leader", len(real_times_ms) == real_samples["n"]),
+        (
+            "no election was faster than Raft's timers allow",
+            all(time_ms > earliest_ms for time_ms in real_times_ms),
+        ),
         (
             "every election finished within the time limit",
-            all(t < MAX_ELECTION_TIMEOUTS * election for t in times),
+            all(time_ms < MAX_ELECTION_TIMEOUTS * election_timeout_ms for time_ms in real_times_ms),
         ),
-        ("the Raft term increased with each election", all(terms >= 1 for terms in real["terms"])),
+        ("the Raft term increased with each election", all(terms >= 1 for terms in real_samples["terms"])),
         (
             "simulated elections are within the same time bounds as real ones",
-            all(earliest < t < MAX_ELECTION_TIMEOUTS * election for t in simulated),
+            all(
+                earliest_ms < time_ms < MAX_ELECTION_TIMEOUTS * election_timeout_ms
+                for time_ms in simulated_times_ms
+            ),
         ),
     ]

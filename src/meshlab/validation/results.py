@@ -1,6 +1,7 @@
-"""Load the stored validation results and check them against the accuracy targets.
+"""Load the stored comparisons of the simulator with real processes, and check them against accuracy targets.
 
-A result file comes from ``meshlab validate ... --output data/validation``.
+Each result file comes from ``meshlab validate ... --output data/validation``. The KS (Kolmogorov-Smirnov)
+distance is the largest gap between the real and the simulated cumulative distributions.
 """
 
 from __future__ import annotations
@@ -44,12 +45,12 @@ def describe_experiment(s: Document) -> str:
     )
     if s["system"] == "mesh":
         label = "down for" if s["fault"] == "restart" else "for"
-        return (
-            f"{s['fault']} {label} {s['cut']:g} to {s['cut'] + 10:g} s{delay if s['link_delay'] else ''}{run}"
-        )
+        duration = f"{s['cut']:g} to {s['cut'] + 10:g} s"
+        return f"{s['fault']} {label} {duration}{delay if s['link_delay'] else ''}{run}"
     timers = f", {s['heartbeat'] * 1000:g}/{s['election'] * 1000:g}" if s["system"] != "vault" else ""
     if s["measure"] == "commit":
-        return f"{s['members']} members{timers}{delay}, {s['clients']} client{'s' * (s['clients'] > 1)}"
+        clients = s["clients"]
+        return f"{s['members']} members{timers}{delay}, {clients} client{'s' * (clients > 1)}"
     timeout = f", timeout {s['client_timeout']:g} s" if s["measure"] == "outage" else ""
     server = f", {s['server']}" if s.get("server") else ""
     delay = delay if s["link_delay"] else ""
@@ -62,84 +63,91 @@ def _format_ms(seconds: float) -> str:
 
 def evaluate_targets(results: dict[str, Document]) -> Iterable[tuple[str, list[TargetResult]]]:
     """Yield each accuracy target with the results of the experiments that it applies to."""
-    kills = [
-        d
-        for d in results.values()
-        if _matches(d, system="etcd", measure="leadership", fault="kill", link_delay=0.0)
+    kill_runs = [
+        document
+        for document in results.values()
+        if _matches(document, system="etcd", measure="leadership", fault="kill", link_delay=0.0)
     ]
-    large = [d for d in kills if d["real"]["n"] >= 200]
+    large_kill_runs = [document for document in kill_runs if document["real"]["n"] >= 200]
     yield (
         "etcd leader kill, 3 and 5 voters, both timer settings, at least 200 real kills: KS distance at most 0.12",
-        _check_ks_distance(large, 0.12),
+        _check_ks_distance(large_kill_runs, 0.12),
     )
     yield (
         "etcd leader kill: split-vote rate inside the measured 95 % interval",
         [
             (
-                describe_experiment(d["setting"]),
-                d["comparison"]["split_vote"]["simulated"],
-                _is_within_interval(d, "split_vote"),
+                describe_experiment(document["setting"]),
+                document["comparison"]["split_vote"]["simulated"],
+                _is_within_interval(document, "split_vote"),
             )
-            for d in large
+            for document in large_kill_runs
         ],
     )
-    delayed = [
-        d
-        for d in results.values()
-        if _matches(d, system="etcd", measure="leadership", fault="kill") and d not in kills
+    delayed_kill_runs = [
+        document
+        for document in results.values()
+        if _matches(document, system="etcd", measure="leadership", fault="kill") and document not in kill_runs
     ]
     yield (
         "etcd leader kill over delayed links: KS distance at most 0.12 (extra check)",
-        _check_ks_distance(delayed, 0.12),
+        _check_ks_distance(delayed_kill_runs, 0.12),
     )
-    others = [
-        d
-        for d in results.values()
-        if _matches(d, system="etcd", measure="leadership") and d["setting"]["fault"] != "kill"
+    other_fault_runs = [
+        document
+        for document in results.values()
+        if _matches(document, system="etcd", measure="leadership") and document["setting"]["fault"] != "kill"
     ]
     yield (
         "other etcd faults: time to a new leader, p50 within 10 % (extra check)",
-        _check_percentile_error(others, "leader_after_ms", "p50", 10),
+        _check_percentile_error(other_fault_runs, "leader_after_ms", "p50", 10),
     )
-    vault = [d for d in results.values() if _matches(d, system="vault", fault="kill")]
+    vault_runs = [
+        document for document in results.values() if _matches(document, system="vault", fault="kill")
+    ]
     yield (
         "Vault, at least 40 kills, time to a new leader: KS distance at most 0.25",
-        _check_ks_distance(vault, 0.25),
+        _check_ks_distance(vault_runs, 0.25),
     )
     yield (
         "Vault, time to an active pod: KS distance at most 0.25",
-        _check_ks_distance(vault, 0.25, "serving_after_ms"),
+        _check_ks_distance(vault_runs, 0.25, "serving_after_ms"),
     )
-    commits = [d for d in results.values() if _matches(d, measure="commit")]
+    commit_runs = [document for document in results.values() if _matches(document, measure="commit")]
     for clients, label in ((1, "1 client"), (16, "16 clients"), (64, "64 clients")):
-        matching = [d for d in commits if d["setting"]["clients"] == clients]
+        matching_runs = [document for document in commit_runs if document["setting"]["clients"] == clients]
         yield (
             f"commit latency p50 within 10 %, {label}",
-            _check_percentile_error(matching, "latency_ms", "p50", 10),
+            _check_percentile_error(matching_runs, "latency_ms", "p50", 10),
         )
         yield (
             f"commit latency p99 within 25 %, {label}",
-            _check_percentile_error(matching, "latency_ms", "p99", 25),
+            _check_percentile_error(matching_runs, "latency_ms", "p99", 25),
         )
-    outages = [d for d in results.values() if _matches(d, system="etcd", measure="outage")]
-    yield "client-visible outage p50 within 15 %", _check_percentile_error(outages, "outage_ms", "p50", 15)
-    api = [d for d in results.values() if _matches(d, system="api")]
+    outage_runs = [
+        document for document in results.values() if _matches(document, system="etcd", measure="outage")
+    ]
+    yield (
+        "client-visible outage p50 within 15 %",
+        _check_percentile_error(outage_runs, "outage_ms", "p50", 15),
+    )
+    api_runs = [document for document in results.values() if _matches(document, system="api")]
     yield (
         "Kubernetes API, writes: outage p50 within 15 %",
-        _check_percentile_error(api, "outage_ms", "p50", 15),
+        _check_percentile_error(api_runs, "outage_ms", "p50", 15),
     )
     yield (
         "Kubernetes API, reads: outage p50 within 15 %",
-        _check_percentile_error(api, "read_outage_ms", "p50", 15),
+        _check_percentile_error(api_runs, "read_outage_ms", "p50", 15),
     )
-    mesh = [d for d in results.values() if _matches(d, system="mesh")]
+    mesh_runs = [document for document in results.values() if _matches(document, system="mesh")]
     yield (
         "WireGuard outage duration: KS distance at most 0.25",
-        _check_ks_distance(mesh, 0.25, "black_hole_ms"),
+        _check_ks_distance(mesh_runs, 0.25, "black_hole_ms"),
     )
     yield (
         "WireGuard recovery after link repair: KS distance at most 0.25",
-        _check_ks_distance(mesh, 0.25, "back_ms"),
+        _check_ks_distance(mesh_runs, 0.25, "back_ms"),
     )
 
 
@@ -150,19 +158,23 @@ def _matches(document: Document, **fields: Any) -> bool:
 def _check_ks_distance(
     selected: list[Document], limit: float, key: str = "leader_after_ms"
 ) -> list[TargetResult]:
-    distances = [(d, d["comparison"][key]["ks"]) for d in selected if key in d["comparison"]]
-    return [(describe_experiment(d["setting"]), ks, ks <= limit) for d, ks in distances]
+    distances = [
+        (document, document["comparison"][key]["ks"])
+        for document in selected
+        if key in document["comparison"]
+    ]
+    return [(describe_experiment(document["setting"]), ks, ks <= limit) for document, ks in distances]
 
 
 def _check_percentile_error(
     selected: list[Document], key: str, percentile: str, limit: float
 ) -> list[TargetResult]:
     errors = [
-        (d, abs(d["comparison"][key]["error_percent"][percentile]))
-        for d in selected
-        if key in d["comparison"]
+        (document, abs(document["comparison"][key]["error_percent"][percentile]))
+        for document in selected
+        if key in document["comparison"]
     ]
-    return [(describe_experiment(d["setting"]), error, error <= limit) for d, error in errors]
+    return [(describe_experiment(document["setting"]), error, error <= limit) for document, error in errors]
 
 
 def _is_within_interval(document: Document, key: str) -> bool:
@@ -174,10 +186,10 @@ def format_target_row(title: str, results: list[TargetResult]) -> tuple[str, str
     """Return a target's title, number of experiments, number that meet it, and worst result."""
     if not results:
         return title, "0", "not measured", ""
-    missed = [r for r in results if not r[2]]
-    worst = max(missed or results, key=lambda r: r[1])
-    reached = f"{len(results) - len(missed)} of {len(results)}"
-    return title, str(len(results)), reached, f"{_format_target_value(title, worst[1])} ({worst[0]})"
+    failures = [(name, value, is_met) for name, value, is_met in results if not is_met]
+    worst_name, worst_value, _ = max(failures or results, key=lambda result: result[1])
+    met_count = f"{len(results) - len(failures)} of {len(results)}"
+    return title, str(len(results)), met_count, f"{_format_target_value(title, worst_value)} ({worst_name})"
 
 
 def _format_target_value(title: str, value: float) -> str:

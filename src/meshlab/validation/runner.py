@@ -1,7 +1,8 @@
-"""Run one experiment on real processes and in the simulator, and record the comparison as a JSON document.
+"""Run one validation experiment on real processes and in the simulator, and compare them in a JSON document.
 
-The document stores the real samples and the host measurements. After a model change, :func:`with_simulation`
-recomputes the simulated side without running the processes again.
+A "trial" is one injected fault. The real and the simulated samples are the document's two "sides". It also
+stores the host's measured latencies, so that :func:`with_simulation` can recompute the simulated side after a
+model change without running the processes again.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ async def measure_real_system(experiment: Experiment, *, progress: bool = True) 
         "when": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"),
         "versions": collect_versions(experiment),
         "machine": describe_host() | {"load": [round(load_before, 1), round(os.getloadavg()[0], 1)]},
-        "inputs": {k: [round(v * 1000, 3) for v in vs] for k, vs in host.samples().items()},
+        "inputs": {name: [round(v * 1000, 3) for v in values] for name, values in host.samples().items()},
         "use": asdict(host.use) if host.use is not None else {},
         "real": _collect_samples(trials),
     }
@@ -166,10 +167,12 @@ def _to_milliseconds(value: Any, digits: int | None) -> list[float]:
 def _collect_samples(results: Iterable[Any]) -> Document:
     """Gather the samples of real or simulated trials, in milliseconds."""
     trials = list(results)
-    side: Document = {"n": len(trials), "terms": [t.terms for t in trials if hasattr(t, "terms")]}
+    side: Document = {"n": len(trials), "terms": [trial.terms for trial in trials if hasattr(trial, "terms")]}
     for name, attribute in SAMPLE_FIELDS.items():
         digits = 2 if name == "latency_ms" else None
-        samples = [v for t in trials for v in _to_milliseconds(getattr(t, attribute, None), digits)]
+        samples = [
+            value for trial in trials for value in _to_milliseconds(getattr(trial, attribute, None), digits)
+        ]
         if samples or name in REQUIRED_SAMPLES:
             side[name] = samples
     return side
@@ -178,18 +181,20 @@ def _collect_samples(results: Iterable[Any]) -> Document:
 def simulate_samples(document: Document, simulate: int = DEFAULT_REPLICATES) -> Document:
     """Simulate a document's experiment with its stored host measurements."""
     experiment = Experiment(**document["setting"])
-    use = EtcdCpuUsage(**document["use"]) if document.get("use") else None
-    host = HostMeasurements(**{k: [v / 1000 for v in vs] for k, vs in document["inputs"].items()}, use=use)
+    cpu_usage = EtcdCpuUsage(**document["use"]) if document.get("use") else None
+    host = HostMeasurements(
+        **{name: [v / 1000 for v in values] for name, values in document["inputs"].items()}, use=cpu_usage
+    )
     return _collect_samples(_simulate_trials(experiment, host, simulate, document["versions"]))
 
 
 def with_simulation(document: Document, simulate: int = DEFAULT_REPLICATES) -> Document:
     """Return the document with the simulated side and the comparison recomputed."""
     experiment = Experiment(**document["setting"])
-    side = simulate_samples(document, simulate)
+    simulated_samples = simulate_samples(document, simulate)
     return document | {
-        "simulated": _summarize_simulation(side),
-        "comparison": _compare_sides(experiment, document["real"], side),
+        "simulated": _summarize_simulation(simulated_samples),
+        "comparison": _compare_sides(experiment, document["real"], simulated_samples),
     }
 
 
@@ -226,8 +231,10 @@ def _compare_mesh_outcomes(experiment: Experiment, real: Document, simulated: Do
     unrecovered = [side["n"] - len(side.get("back_ms", [])) for side in sides]
     comparison = {"not_back": _compare_proportion(unrecovered[0], real["n"], unrecovered[1] / simulated["n"])}
     if experiment.fault != "restart":
-        down = [len(side.get("marked_down_ms", [])) for side in sides]
-        comparison["marked_down"] = _compare_proportion(down[0], real["n"], down[1] / simulated["n"])
+        marked_down_counts = [len(side.get("marked_down_ms", [])) for side in sides]
+        comparison["marked_down"] = _compare_proportion(
+            marked_down_counts[0], real["n"], marked_down_counts[1] / simulated["n"]
+        )
     return comparison
 
 

@@ -18,7 +18,7 @@ _RESAMPLE_BATCH_SIZE = 100
 
 @dataclass(frozen=True)
 class Quantile:
-    """A quantile of a sample and its 95 % percentile-bootstrap interval, in the unit of the sample."""
+    """The quantile at probability `p`, with its 95 % percentile-bootstrap interval, in the unit of the sample."""
 
     p: float
     value: float
@@ -43,7 +43,11 @@ class Proportion:
 
 @dataclass(frozen=True)
 class SampleComparison:
-    """A real and a simulated sample; errors are (simulated - real) / real, in percent, by quantile."""
+    """A comparison of a real and a simulated sample.
+
+    `real_n` and `simulated_n` are the sample sizes. `ks` is the Kolmogorov-Smirnov distance, and `p_value` is
+    from the same test. `error_percent` holds (simulated - real) / real for each quantile.
+    """
 
     real_n: int
     simulated_n: int
@@ -74,8 +78,8 @@ def estimate_quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quant
     estimates = np.quantile(values, QUANTILES)
     low, high = np.quantile(_bootstrap_quantiles(values, rng), (0.025, 0.975), axis=0)
     return tuple(
-        Quantile(p, float(v), float(a), float(b))
-        for p, v, a, b in zip(QUANTILES, estimates, low, high, strict=True)
+        Quantile(probability, float(value), float(lower), float(upper))
+        for probability, value, lower, upper in zip(QUANTILES, estimates, low, high, strict=True)
     )
 
 
@@ -104,8 +108,10 @@ def compare(real: Sequence[float], simulated: Sequence[float], *, seed: int = 0)
     real_quantiles = estimate_quantiles(real, seed=seed)
     test = ks_2samp(real, simulated, method="auto")
     errors = {
-        format_percentile(a.p): round(100.0 * (b.value - a.value) / a.value, 2) if a.value else float("nan")
-        for a, b in zip(real_quantiles, simulated_quantiles, strict=True)
+        format_percentile(measured.p): round(100.0 * (predicted.value - measured.value) / measured.value, 2)
+        if measured.value
+        else float("nan")
+        for measured, predicted in zip(real_quantiles, simulated_quantiles, strict=True)
     }
     return SampleComparison(
         len(real),

@@ -37,7 +37,10 @@ def format_rows(document: dict[str, Any]) -> list[list[str]]:
         if comparison is None:
             continue
         for side in ("real", "simulated"):
-            cells = [f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison[side]]
+            cells = [
+                f"{quantile['value']:.4g} [{quantile['low']:.4g}, {quantile['high']:.4g}]"
+                for quantile in comparison[side]
+            ]
             table.append([title, side, str(comparison[f"{side}_n"]), *cells])
         errors = [f"{comparison['error_percent'][format_percentile(p)]:+.1f} %" for p in (0.5, 0.9, 0.99)]
         table.append(["", f"error; KS {comparison['ks']:.3f}, p {comparison['p_value']:.2g}", "", *errors])

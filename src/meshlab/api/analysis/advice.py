@@ -1,4 +1,4 @@
-"""Recovery advice as a result."""
+"""The result of `Cluster.advise`: how to recover Raft groups (etcd, Vault) and workloads from a failure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Long-run availability as a result."""
+"""The result of `Cluster.availability`: each service's long-run downtime, from failure and repair rates."""
 
 from __future__ import annotations
 
@@ -50,14 +50,12 @@ class Availability(Result):
 
     @property
     def title(self) -> str:
-        known = [result for result in self.services.values() if not result.unknown]
-        if not known:
+        known_results = [result for result in self.services.values() if not result.unknown]
+        if not known_results:
             return "Availability is unknown"
-        worst = max(known, key=lambda result: result.unavailability)
-        bound = "at least " if worst.unrated else ""
-        title = (
-            f"Most downtime: {worst.service}, {bound}{worst.downtime_minutes_per_year:,.1f} minutes per year"
-        )
+        worst = max(known_results, key=lambda result: result.unavailability)
+        qualifier = "at least " if worst.unrated else ""
+        title = f"Most downtime: {worst.service}, {qualifier}{worst.downtime_minutes_per_year:,.1f} minutes per year"
         return f"{PARTIAL_RESULT} {title}" if self.coverage.missing else title
 
     @property
@@ -77,15 +75,15 @@ class Availability(Result):
     @property
     def warnings(self) -> Sequence[str]:
         """The notes on machines that cannot reach the control plane."""
-        isolated = [
+        isolated_names = [
             machine.name
             for machine in self._topology.machines
             if cannot_join_cluster(self._topology, machine)
         ]
-        if not isolated:
+        if not isolated_names:
             return ()
         return (
-            f"{join_names(isolated)} cannot reach the control plane, so no pod runs there: see `meshlab review`",
+            f"{join_names(isolated_names)} cannot reach the control plane, so no pod runs there: see `meshlab review`",
         )
 
     @property
@@ -107,9 +105,10 @@ class Availability(Result):
             rows.append(
                 (name, *numbers, len(result.unrated), format_name_list(result.single_points_of_failure, 10))
             )
-        numeric = dict.fromkeys(_NUMERIC_COLUMNS, float)
+        numeric_columns = dict.fromkeys(_NUMERIC_COLUMNS, float)
         return build_frame(
-            rows, {"service": str, **numeric, "unrated_components": int, "single_points_of_failure": str}
+            rows,
+            {"service": str, **numeric_columns, "unrated_components": int, "single_points_of_failure": str},
         )
 
     def _display_frame(self) -> pd.DataFrame:
@@ -122,9 +121,9 @@ class Availability(Result):
     def cut_sets(self) -> pd.DataFrame:
         """Return the ten most likely minimal sets of failures that take each service down."""
         rows = (
-            (name, " + ".join(cut.events), len(cut.events), cut.probability * MINUTES_PER_YEAR)
+            (name, " + ".join(cut_set.events), len(cut_set.events), cut_set.probability * MINUTES_PER_YEAR)
             for name, result in self.services.items()
-            for cut in result.cut_sets
+            for cut_set in result.cut_sets
         )
         return build_frame(
             rows, {"service": str, "components": str, "size": int, "downtime_min_per_year": float}, 2
@@ -134,7 +133,7 @@ class Availability(Result):
         """Draw yearly downtime with its 90 % interval, on `ax` or on a new figure. Shows the 15 worst workloads."""
         from meshlab.views.plots.plan_figures import plot_availability
 
-        shown = {
+        plotted_services = {
             name: self.services[name] for name in most_affected(self._topology, self._get_unavailabilities())
         }
-        return finish_plot(plot_availability(shown, ax), ax)
+        return finish_plot(plot_availability(plotted_services, ax), ax)

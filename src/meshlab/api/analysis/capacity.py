@@ -1,4 +1,9 @@
-"""Resource forecasts and the monthly bill as results."""
+"""The results of `Cluster.capacity` (when resources run out) and `Cluster.cost` (the monthly bill).
+
+A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone. A "fit"
+compares what a machine needs of one resource with what it has. A "runout" gives the days until a growing
+resource is exhausted.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +47,7 @@ if TYPE_CHECKING:
 
 
 class Capacity(Result):
-    """Until when N+1 holds, whether workloads fit and when each resource runs out. Returned by `Cluster.capacity`."""
+    """A forecast of N+1 capacity and resource exhaustion. Returned by `Cluster.capacity`."""
 
     def __init__(
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
@@ -59,10 +64,10 @@ class Capacity(Result):
         self._usage = usage_rows(topology)
         runouts = [
             Runout(
-                scale_forecast(prospect, horizon=horizon, growth=growth),
-                *(scale_days_left(days, growth) for days in prospect.quantiles(0.1, 0.5, 0.9)),
+                scale_forecast(forecast, horizon=horizon, growth=growth),
+                *(scale_days_left(days, growth) for days in forecast.quantiles(0.1, 0.5, 0.9)),
             )
-            for prospect in iter_sampled_forecasts(topology, samples, seed, day)
+            for forecast in iter_sampled_forecasts(topology, samples, seed, day)
         ]
         self._resources = [runout.resource for runout in runouts]
         self._runouts = sorted(
@@ -94,9 +99,9 @@ class Capacity(Result):
         if self._fit_summary.short:
             return f"Does not fit: {self._fit_summary.short[0]}. {self.headroom.summary}"
         reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
-        fit = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
-        today = f"{self.headroom.summary}. {fit}"
-        first = next(
+        fit_text = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
+        summary = f"{self.headroom.summary}. {fit_text}"
+        first_runout = next(
             (
                 runout
                 for runout in self._runouts
@@ -104,10 +109,10 @@ class Capacity(Result):
             ),
             None,
         )
-        if first is None:
-            return today
-        subject = f"{first.resource.resource} of {first.resource.subject}"
-        return f"{today}. First to run out: {subject}, in {years(first.p50)}"
+        if first_runout is None:
+            return summary
+        subject = f"{first_runout.resource.resource} of {first_runout.resource.subject}"
+        return f"{summary}. First to run out: {subject}, in {years(first_runout.p50)}"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -122,11 +127,16 @@ class Capacity(Result):
         )
 
     def _collect_warnings(self) -> list[str]:
-        full = {g.name: g.database_size / (g.quota or ETCD_QUOTA_BYTES) for g in self._topology.raft_groups}
-        quotas = [
-            f"{name} is at {share:.0%} of its quota" for name, share in full.items() if share > NEARLY_FULL
+        quota_usage = {
+            group.name: group.database_size / (group.quota or ETCD_QUOTA_BYTES)
+            for group in self._topology.raft_groups
+        }
+        quota_warnings = [
+            f"{name} is at {share:.0%} of its quota"
+            for name, share in quota_usage.items()
+            if share > NEARLY_FULL
         ]
-        return [*quotas, *usage_warnings(self._usage)]
+        return [*quota_warnings, *usage_warnings(self._usage)]
 
     def _collect_notes(self) -> list[str]:
         notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
@@ -140,12 +150,16 @@ class Capacity(Result):
             notes.append(
                 f"no CPU or memory growth data, held constant: {format_name_list(self.headroom.without_growth)}"
             )
-        if scalable := [w.name for w in self._topology.applications if w.max_replicas > w.replicas]:
+        if autoscaled_names := [
+            workload.name
+            for workload in self._topology.applications
+            if workload.max_replicas > workload.replicas
+        ]:
             notes.append(
-                f"autoscaled, and counted at the current number of replicas: {format_name_list(scalable)}"
+                f"autoscaled, and counted at the current number of replicas: {format_name_list(autoscaled_names)}"
             )
-        if generic := [resource.subject for resource in self._resources if resource.generic]:
-            notes.append(f"the size of {format_name_list(generic)} is a generic estimate")
+        if estimated_names := [resource.subject for resource in self._resources if resource.generic]:
+            notes.append(f"the size of {format_name_list(estimated_names)} is a generic estimate")
         if not any(row.measurement.trend.fitted for row in self._usage):
             notes.append(
                 "growth comes from tables, not from measurements of this cluster; see the usage and prometheus options"
@@ -200,27 +214,42 @@ class Capacity(Result):
 
     def usage(self) -> pd.DataFrame:
         """Return the requests and the last week's measured peak (both per pod for a workload), in ``unit``."""
-        numeric = dict.fromkeys(("requested", "peak", "limit", "growth_per_day", "history_days"), float)
-        columns = {"component": str, "resource": str, "unit": str, **numeric, "pattern": str}
+        numeric_columns = dict.fromkeys(
+            ("requested", "peak", "limit", "growth_per_day", "history_days"), float
+        )
+        columns = {"component": str, "resource": str, "unit": str, **numeric_columns, "pattern": str}
         rows = (row.to_dict() for row in self._usage)
         return build_frame(([row[name] for name in columns] for row in rows), columns, 2)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per growing resource, soonest first. ``used`` and ``limit`` are in ``unit``."""
-        rows = (
-            (r.subject, r.resource, r.unit, r.used.mid, r.limit, *days, r.within_horizon, r.rests_on)
-            for r, *days in ((out.resource, out.p10, out.p50, out.p90) for out in self._runouts)
-        )
+        rows = []
+        for runout in self._runouts:
+            forecast = runout.resource
+            labels = (forecast.subject, forecast.resource, forecast.unit)
+            days_left = (runout.p10, runout.p50, runout.p90)
+            rows.append(
+                (
+                    *labels,
+                    forecast.used.mid,
+                    forecast.limit,
+                    *days_left,
+                    forecast.within_horizon,
+                    forecast.rests_on,
+                )
+            )
         numbers = ("used", "limit", "runs_out_p10_days", "runs_out_p50_days", "runs_out_p90_days")
-        numeric = dict.fromkeys((*numbers, "probability_within_horizon"), float)
+        numeric_columns = dict.fromkeys((*numbers, "probability_within_horizon"), float)
         return build_frame(
-            rows, {"component": str, "resource": str, "unit": str, **numeric, "growth_basis": str}, 2
+            rows, {"component": str, "resource": str, "unit": str, **numeric_columns, "growth_basis": str}, 2
         )
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
-        soon = frame[frame["runs_out_p10_days"] < MOST_YEARS * DAYS]
-        return soon[["runs_out_p10_days", "runs_out_p50_days", "probability_within_horizon", "growth_basis"]]
+        running_out = frame[frame["runs_out_p10_days"] < MOST_YEARS * DAYS]
+        return running_out[
+            ["runs_out_p10_days", "runs_out_p50_days", "probability_within_horizon", "growth_basis"]
+        ]
 
     def machines(self) -> pd.DataFrame:
         """Return today's need against each machine's resources. Memory and storage are in bytes."""
@@ -260,8 +289,8 @@ class Capacity(Result):
         if rows := [row for row in self._usage if component in (None, row.measurement.subject)]:
             return finish_plot(plot_usage(rows, self._horizon, self._growth, ax), ax)
         if component is not None:
-            known = dict.fromkeys(row.measurement.subject for row in self._usage)
-            raise UnknownComponent(str(component), known, "measured component")
+            measured_components = dict.fromkeys(row.measurement.subject for row in self._usage)
+            raise UnknownComponent(str(component), measured_components, "measured component")
         return finish_plot(plot_runouts(self._runouts, self._horizon, ax), ax)
 
     def widget(self, folder: str | Path = ".") -> WhatIfPanel:
@@ -302,9 +331,11 @@ class Cost(Result):
         required: bool = True,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
-        live, notes = _fetch_live_prices(topology, aws, required) if aws else ({}, ())
-        *self._items, self._total = monthly_cost(topology, samples=samples, seed=seed, live_prices=live)
-        self._notes = (*notes, *list_bill_notes(topology, live))
+        live_prices, notes = _fetch_live_prices(topology, aws, required) if aws else ({}, ())
+        *self._items, self._total = monthly_cost(
+            topology, samples=samples, seed=seed, live_prices=live_prices
+        )
+        self._notes = (*notes, *list_bill_notes(topology, live_prices))
         self._samples = samples
         self._seed = seed
 
@@ -331,8 +362,8 @@ class Cost(Result):
         if all(item.missing for item in self._items):
             return "The cost is unknown: nothing in the spec has a price"
         total = self._total.monthly
-        bound = "At least " if self._total.missing else ""
-        return f"{bound}{total.mid:,.0f} USD per month (90 % interval: {total.low:,.0f} to {total.high:,.0f})"
+        qualifier = "At least " if self._total.missing else ""
+        return f"{qualifier}{total.mid:,.0f} USD per month (90 % interval: {total.low:,.0f} to {total.high:,.0f})"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -351,8 +382,8 @@ class Cost(Result):
                     *(None if item.missing else p for p in prices),
                 )
             )
-        numeric = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
-        return build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric})
+        numeric_columns = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
+        return build_frame(rows, {"item": str, "quantity": float, "unit": str, **numeric_columns})
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()[["quantity", "unit", "usd_per_month"]]

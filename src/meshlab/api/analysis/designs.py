@@ -1,4 +1,8 @@
-"""Results that compare several designs: a search over dimensions, and a sweep of one field."""
+"""The results of `Cluster.explore`, `Cluster.size_workers` and `Cluster.sweep`, which compare cluster designs.
+
+A "dimension" is a design choice to vary, such as the number of workers. A cluster has "N+1" capacity while its
+workloads still fit after the loss of any one node, host or zone.
+"""
 
 from __future__ import annotations
 
@@ -47,8 +51,8 @@ def search_designs(
 ) -> Comparison:
     """Validate the arguments of a design search and run it.
 
-    `varied`, `min_availability` and `max_latency` hold ``NAME=VALUE`` strings. Each variant is evaluated with
-    `samples` samples, and the current design with `baseline_samples`.
+    `dimension_values`, `min_availability` and `max_latency` hold ``NAME=VALUE`` strings. Each variant is
+    evaluated with `samples` samples, and the current design with `baseline_samples`.
     """
     load = arguments.check_number("load", load)
     samples, seed = arguments.check_sampling(samples, seed)
@@ -82,12 +86,15 @@ def compare(
     options: Mapping[str, Any],
 ) -> Comparison:
     """Run the search that the arguments of `Cluster.explore` describe."""
-    varied = [f"{k.replace('_', '-')}={','.join(map(str, _as_list(v)))}" for k, v in dimensions.items()]
+    dimension_values = [
+        f"{dimension.replace('_', '-')}={','.join(map(str, _as_list(values)))}"
+        for dimension, values in dimensions.items()
+    ]
     try:
         with NotebookProgressBar("Comparing designs") as bar:
             return search_designs(
                 topology,
-                varied,
+                dimension_values,
                 horizon_s=arguments.parse_duration("horizon", horizon),
                 budget=budget,
                 min_availability=[f"{name}={share}" for name, share in min_availability.items()],
@@ -101,8 +108,10 @@ def compare(
     except InputError as error:
         # The engine reports against command-line options.
         raise InputError(
-            replace(p, file=f"explore({p.file.partition(' ')[2]})") if p.file.startswith("--") else p
-            for p in error.problems
+            replace(problem, file=f"explore({problem.file.partition(' ')[2]})")
+            if problem.file.startswith("--")
+            else problem
+            for problem in error.problems
         ) from None
 
 
@@ -165,9 +174,9 @@ class Comparison(Result):
                     ),
                 )
             )
-        numbers = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
-        numbers += [f"{kind.replace('-', '_')}_p99_ms" for kind in requests]
-        return build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numbers, float)})
+        numeric_columns = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
+        numeric_columns += [f"{kind.replace('-', '_')}_p99_ms" for kind in requests]
+        return build_frame(rows, {"design": str, "verdict": str, **dict.fromkeys(numeric_columns, float)})
 
     def _display_frame(self) -> pd.DataFrame:
         return (

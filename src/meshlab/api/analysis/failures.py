@@ -53,14 +53,14 @@ def resolve_failure_targets(topology: Topology, *components: Names) -> tuple[str
 
 
 def _find_stopped_members(topology: Topology, members: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
-    """Return, by service, the running machines that it has lost to a stopped or sealed process."""
-    lost: dict[str, list[str]] = {}
+    """Map each service to the running machines on which its process, or one it depends on, is stopped or sealed."""
+    machines_by_service: dict[str, list[str]] = {}
     for component, machine in members:
         owner = getattr(topology[component], "group", "") or component
         for name in (owner, *(service.name for service in topology.services if owner in service.needs)):
             if name in topology.service_names:
-                lost.setdefault(name, []).append(machine)
-    return lost
+                machines_by_service.setdefault(name, []).append(machine)
+    return machines_by_service
 
 
 class SteadyState(Result):
@@ -70,11 +70,15 @@ class SteadyState(Result):
     ----------
     states
         The `State` of each service.
-    down, stopped
-        The failed components, including observed ones; and by service, machines where it is stopped or sealed.
-    coverage, unknown
-        The part of the cluster that was imported, and the services whose state the rest could change. Their entries in
-        `states` hold only for the imported part.
+    down
+        The failed components, including those observed to be down in the live cluster.
+    stopped
+        For each service, the machines on which it is stopped or sealed.
+    coverage
+        The part of the cluster that was imported.
+    unknown
+        The services whose state could depend on a part that was not imported. Their entries in `states` hold only
+        for the imported part.
     """
 
     def __init__(
@@ -92,17 +96,17 @@ class SteadyState(Result):
 
     @property
     def title(self) -> str:
-        known = {name: state for name, state in self.states.items() if name not in self.unknown}
-        lost = [name for name, state in known.items() if not state.serving]
-        degraded = [name for name, state in known.items() if state is State.DEGRADED]
-        interrupted = [workload.name for workload in self._workloads if workload.interrupted]
-        outages = {"unavailable": lost, "down until pods are rescheduled": interrupted}
+        known_states = {name: state for name, state in self.states.items() if name not in self.unknown}
+        unavailable_names = [name for name, state in known_states.items() if not state.serving]
+        degraded_names = [name for name, state in known_states.items() if state is State.DEGRADED]
+        interrupted_names = [workload.name for workload in self._workloads if workload.interrupted]
+        outages = {"unavailable": unavailable_names, "down until pods are rescheduled": interrupted_names}
         outcome = "; ".join(f"{format_name_list(names)} {label}" for label, names in outages.items() if names)
         if self.coverage.missing:
             outcome = f"{outcome}; otherwise {_INCOMPLETE}" if outcome else _INCOMPLETE
         outcome = outcome or ("no outage" if self.states else "no services")
         return f"With {format_name_list(self.down) or 'nothing'} down: {outcome}" + (
-            f"; {format_name_list(degraded)} degraded" if degraded else ""
+            f"; {format_name_list(degraded_names)} degraded" if degraded_names else ""
         )
 
     @property
@@ -145,20 +149,24 @@ class SteadyState(Result):
     def _display_frame(self) -> pd.DataFrame:
         if not self._topology.applications:
             return self.to_frame()
-        pods = {workload.name: workload for workload in self._workloads}
-        impact = {name: pods[name].harm if name in pods else () for name in self.states}
+        workloads = {workload.name: workload for workload in self._workloads}
+        impact = {name: workloads[name].harm if name in workloads else () for name in self.states}
         names = most_affected(self._topology, impact, None)
-        return self.to_frame().loc[names].assign(pods=[str(pods.get(name, "")) for name in names])
+        return self.to_frame().loc[names].assign(pods=[str(workloads.get(name, "")) for name in names])
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``state``, ``serving`` and ``tolerates`` (further machine failures survived; 0 if down)."""
         from meshlab.availability import tolerance
 
-        spare = tolerance(self._topology, self.down)
-        spare |= {
-            name: tolerance(self._topology, (*self.down, *more))[name] for name, more in self.stopped.items()
+        tolerated_failures = tolerance(self._topology, self.down)
+        tolerated_failures |= {
+            name: tolerance(self._topology, (*self.down, *stopped_machines))[name]
+            for name, stopped_machines in self.stopped.items()
         }
-        rows = ((name, str(state), state.serving, spare[name] or 0) for name, state in self.states.items())
+        rows = (
+            (name, str(state), state.serving, tolerated_failures[name] or 0)
+            for name, state in self.states.items()
+        )
         frame = build_frame(rows, {"service": str, "state": str, "serving": bool, "tolerates": int})
         if self.unknown:
             frame = frame.astype({"serving": "boolean", "tolerates": "Int64"})
@@ -196,13 +204,13 @@ def build_scenario(
     if (scenario is None) == (not names):
         raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
     if scenario is None:
-        start = 60.0 if at is None else arguments.parse_duration("at", at, allow_zero=True)
+        start_s = 60.0 if at is None else arguments.parse_duration("at", at, allow_zero=True)
         duration_s = math.inf if duration is None else arguments.parse_duration("duration", duration)
-        end = start + (HOUR_S if duration is None else duration_s + max(4 * HOUR_S, duration_s))
+        end_s = start_s + (HOUR_S if duration is None else duration_s + max(4 * HOUR_S, duration_s))
         title = f"{format_name_list(names)} down" + (
             "" if duration is None else f" for {units.humanize_duration(duration_s)}"
         )
-        scenario = Scenario(title, end, tuple(Fault.fail(name, start, duration_s) for name in names))
+        scenario = Scenario(title, end_s, tuple(Fault.fail(name, start_s, duration_s) for name in names))
     elif duration is not None or at is not None:
         raise InputError.single(
             "simulate", "duration= and at= apply to fail= only", "a scenario sets its own fault times"
@@ -216,13 +224,13 @@ def build_scenario(
         )
     elif not isinstance(scenario, Scenario):
         scenario = load_scenario(os.path.expanduser(scenario), topology)  # noqa: PTH111 - keeps names as text
-    end = scenario.horizon if horizon is None else arguments.parse_duration("horizon", horizon)
+    end_s = scenario.horizon if horizon is None else arguments.parse_duration("horizon", horizon)
     requested_leaders = arguments.check_mapping("leaders", leaders, "{'etcd': machine}")
-    initial = {
+    initial_leaders = {
         **scenario.initial,
         **{group: arguments.get_name(leader) for group, leader in requested_leaders.items()},
     }
-    return replace(scenario, horizon=end, initial=initial)
+    return replace(scenario, horizon=end_s, initial=initial_leaders)
 
 
 class Simulation(Result):
@@ -278,20 +286,20 @@ class Simulation(Result):
     @property
     def title(self) -> str:
         services = self.prediction.services
-        down = [
-            f"{name} {'at least ' if outlook.truncated else ''}{units.humanize_duration(outlook.p95)}"
-            for name, outlook in sorted(services.items(), key=lambda item: -item[1].p95)
-            if outlook.p95
+        downtimes = [
+            f"{name} {'at least ' if forecast.truncated else ''}{units.humanize_duration(forecast.p95)}"
+            for name, forecast in sorted(services.items(), key=lambda item: -item[1].p95)
+            if forecast.p95
         ]
-        degraded = [name for name, outlook in services.items() if outlook.degraded_p50]
-        if down:
-            outcome = f"p95 downtime {format_name_list(down, 3)}"
+        degraded_names = [name for name, forecast in services.items() if forecast.degraded_p50]
+        if downtimes:
+            outcome = f"p95 downtime {format_name_list(downtimes, 3)}"
         else:
             outcome = "no downtime at p95" if services else "no services"
         if self.coverage.missing:
-            outcome = f"{outcome}; otherwise {_INCOMPLETE}" if down else _INCOMPLETE
+            outcome = f"{outcome}; otherwise {_INCOMPLETE}" if downtimes else _INCOMPLETE
         return f"{self.scenario.name}: {outcome}" + (
-            f"; degraded: {format_name_list(degraded)}" if degraded else ""
+            f"; degraded: {format_name_list(degraded_names)}" if degraded_names else ""
         )
 
     @property
@@ -309,17 +317,19 @@ class Simulation(Result):
         rows = (
             (
                 name,
-                outlook.p05,
-                outlook.p50,
-                outlook.p95,
-                outlook.mean,
-                outlook.degraded_p50,
-                not outlook.truncated,
+                forecast.p05,
+                forecast.p50,
+                forecast.p95,
+                forecast.mean,
+                forecast.degraded_p50,
+                not forecast.truncated,
             )
-            for name, outlook in self.prediction.services.items()
+            for name, forecast in self.prediction.services.items()
         )
-        times = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
-        return build_frame(rows, {"service": str, **times, "degraded_p50_s": float, "recovered": bool})
+        downtime_columns = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
+        return build_frame(
+            rows, {"service": str, **downtime_columns, "degraded_p50_s": float, "recovered": bool}
+        )
 
     def _display_frame(self) -> pd.DataFrame:
         names = most_affected(self._topology, get_simulated_impact(self.prediction), None)
@@ -340,9 +350,9 @@ class Simulation(Result):
         from meshlab.views.plots.timeline import plot_timeline
 
         title = f"{self.scenario.name}: a typical run"
-        typical = self.prediction.typical()
+        typical_run = self.prediction.typical()
         return finish_plot(
-            plot_timeline(typical, topology=self._topology, title=title, zoom=True, ax=ax), ax, self.title
+            plot_timeline(typical_run, topology=self._topology, title=title, zoom=True, ax=ax), ax, self.title
         )
 
     def widget(self, folder: str | Path | None = None) -> ScenarioPanel:

@@ -1,4 +1,4 @@
-"""Round-trip and request latency as a result."""
+"""The result of `Cluster.latency`: estimated round-trip time between machines, or latency of requests."""
 
 from __future__ import annotations
 
@@ -36,15 +36,17 @@ class Latencies(Result):
         seed: int,
         relayed: bool = False,
     ) -> None:
-        down = arguments.resolve_names(topology, fail)
+        failed_names = arguments.resolve_names(topology, fail)
         load = arguments.check_number("load", load)
         samples, seed = arguments.check_sampling(samples, seed)
         if endpoints and (len(endpoints) != 2 or request or load):
             raise InputError.single("latency", "pass either two machines, or request= and load=")
         if request is not None and str(request) not in REQUESTS:
             raise UnknownComponent(str(request), REQUESTS, "request")
-        if ignored := [name for name in down if topology[name].kind not in _REQUEST_PATH_KINDS]:
-            message = f"the latency model does not cover the failure of {format_name_list(ignored)}"
+        if unsupported_names := [
+            name for name in failed_names if topology[name].kind not in _REQUEST_PATH_KINDS
+        ]:
+            message = f"the latency model does not cover the failure of {format_name_list(unsupported_names)}"
             raise InputError.single(
                 "fail",
                 message,
@@ -52,31 +54,43 @@ class Latencies(Result):
             )
         self._topology = topology
         self.requests = (
-            (round_trip(topology, endpoints[0], endpoints[1], without=down, samples=samples, seed=seed),)
+            (
+                round_trip(
+                    topology, endpoints[0], endpoints[1], without=failed_names, samples=samples, seed=seed
+                ),
+            )
             if endpoints
             else request_latencies(
-                topology, request, load=load, without=down, relayed=relayed, samples=samples, seed=seed
+                topology,
+                request,
+                load=load,
+                without=failed_names,
+                relayed=relayed,
+                samples=samples,
+                seed=seed,
             )
         )
 
     @property
     def title(self) -> str:
-        if failing := [latency.request for latency in self.requests if latency.failing or latency.saturated]:
-            return f"Some or all requests fail: {format_name_list(failing)}"
+        if failing_requests := [
+            latency.request for latency in self.requests if latency.failing or latency.saturated
+        ]:
+            return f"Some or all requests fail: {format_name_list(failing_requests)}"
         if not self.requests:
             return "The spec has no service whose requests are modelled"
         slowest = max(self.requests, key=lambda latency: latency.p99.value)
-        lead = "Slowest: " if len(self.requests) > 1 else ""
-        return f"{lead}{slowest.request}, {units.humanize_duration(slowest.p99.value)} at p99"
+        prefix = "Slowest: " if len(self.requests) > 1 else ""
+        return f"{prefix}{slowest.request}, {units.humanize_duration(slowest.p99.value)} at p99"
 
     @property
     def notes(self) -> Sequence[str]:
-        saturated = (
+        saturation_notes = (
             f"{latency.request}: {latency.saturated} saturates at {latency.most:,.0f} requests per second."
             for latency in self.requests
             if latency.saturated
         )
-        return (*saturated, *describe_assumed_fields(self._topology, "Latency", "latency"))
+        return (*saturation_notes, *describe_assumed_fields(self._topology, "Latency", "latency"))
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``p50_ms``, ``p95_ms`` and ``p99_ms`` of the requests that succeed; infinite if none does."""
@@ -92,8 +106,8 @@ class Latencies(Result):
             )
             for latency in self.requests
         )
-        numeric = dict.fromkeys(("p50_ms", "p95_ms", "p99_ms", "failed_fraction", "max_per_s"), float)
-        return build_frame(rows, {"request": str, **numeric, "slowest_hop": str})
+        numeric_columns = dict.fromkeys(("p50_ms", "p95_ms", "p99_ms", "failed_fraction", "max_per_s"), float)
+        return build_frame(rows, {"request": str, **numeric_columns, "slowest_hop": str})
 
     def hops(self) -> pd.DataFrame:
         """Return the mean time of each hop of each request, in milliseconds."""

@@ -1,4 +1,4 @@
-"""The capacity plan as a result."""
+"""The result of `Cluster.report`: a capacity plan that combines the analyses, optionally written to files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class CapacityReport(Result):
     files, pages
         The paths of the pages that were written, and their contents.
     sizing
-        When N+1 capacity ends, and the changes that keep it.
+        When the workloads stop fitting after the loss of a node, host or zone, and the changes that prevent it.
     """
 
     def __init__(
@@ -93,8 +93,8 @@ class CapacityReport(Result):
     @property
     def notes(self) -> Sequence[str]:
         notes = [f"{line}." for line in self.sizing.lines] if self.sizing else []
-        if assumed := sum(len(component.gaps) for component in self._topology):
-            notes.append(f"Values assumed rather than specified: {assumed}. See cluster.gaps.")
+        if assumed_count := sum(len(component.gaps) for component in self._topology):
+            notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
         return tuple(notes)
 
     def to_frame(self) -> pd.DataFrame:

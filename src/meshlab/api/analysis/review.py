@@ -1,4 +1,4 @@
-"""Design review findings as a result."""
+"""The result of `Cluster.review`: known pitfalls found in a cluster design or in a planned upgrade."""
 
 from __future__ import annotations
 
@@ -63,8 +63,10 @@ class Review(Result):
             )
             for finding in self.findings
         )
-        text = dict.fromkeys(("rule", "severity", "message", "fix", "why", "evidence", "components"), str)
-        return build_frame(rows, {**text, "component_count": int})
+        text_columns = dict.fromkeys(
+            ("rule", "severity", "message", "fix", "why", "evidence", "components"), str
+        )
+        return build_frame(rows, {**text_columns, "component_count": int})
 
     def to_dict(self) -> dict[str, Any]:
         """Return the document of ``meshlab review --json``."""

@@ -83,7 +83,7 @@ def drill(
         message = f"must be shorter than duration ({duration_s:g} s), got {baseline_s:g} s"
         raise InputError.single("baseline", message)
     machine_name = _resolve_machine(topology, machine or "control-plane")
-    prepared = Drill(
+    panel = Drill(
         topology,
         target,
         Path(folder).expanduser().absolute(),
@@ -91,11 +91,11 @@ def drill(
         seconds=duration_s,
         calm=baseline_s,
     )
-    faults = {str(option.body["fault"]): option for option in reversed(prepared.blows)}
+    faults = {str(option.body["fault"]): option for option in reversed(panel.blows)}
     if fault not in faults:
         raise UnknownComponent(fault, sorted(faults), "fault")
-    prepared.fault = faults[fault]
-    return prepared
+    panel.fault = faults[fault]
+    return panel
 
 
 def _resolve_machine(topology: Topology, name_or_role: str) -> str:

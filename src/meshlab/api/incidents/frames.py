@@ -1,4 +1,9 @@
-"""Findings, causes, outages and parsing statistics as DataFrames."""
+"""Build the DataFrames that the methods of `Incident` return.
+
+Most functions read the `summary`, which is the JSON document of a log diagnosis. In it, a "finding" is one
+detected symptom or change, an "episode" is a period of related findings, and the "ranking" lists the candidate
+causes.
+"""
 
 from __future__ import annotations
 
@@ -107,15 +112,15 @@ def tabulate_changes(summary: Mapping[str, Any]) -> pd.DataFrame:
 
 def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the causes by probability, with one entry for an unknown cause and one for no fault."""
-    blank = {"components": (), "at": None, "for": (), "alike": ()}
-    others = [
-        {**blank, "name": "unknown cause", "kind": UNKNOWN, "probability": ranking["none_of_these"]},
-        {**blank, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
+    empty_fields = {"components": (), "at": None, "for": (), "alike": ()}
+    fallback_causes = [
+        {**empty_fields, "name": "unknown cause", "kind": UNKNOWN, "probability": ranking["none_of_these"]},
+        {**empty_fields, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
     ]
     if any(cause.get("confidence") for cause in ranking["causes"]):
         # Keep the ranks of the screen and the report.
-        return [*ranking["causes"], *others]
-    return sorted([*ranking["causes"], *others], key=lambda cause: -cause["probability"])
+        return [*ranking["causes"], *fallback_causes]
+    return sorted([*ranking["causes"], *fallback_causes], key=lambda cause: -cause["probability"])
 
 
 def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
@@ -177,9 +182,9 @@ def tabulate_recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
         )
         for outage in outages
     ]
-    measured = dict.fromkeys(("observed_s", "observed_min_s", "observed_max_s"), NUMBER)
+    observed_columns = dict.fromkeys(("observed_s", "observed_min_s", "observed_max_s"), NUMBER)
     frame = _build_frame(
-        rows, service=TEXT, **measured, ongoing="boolean", **_PREDICTED, as_predicted="boolean"
+        rows, service=TEXT, **observed_columns, ongoing="boolean", **_PREDICTED, as_predicted="boolean"
     )
     return frame.set_index("service")
 
@@ -205,8 +210,10 @@ def tabulate_logged_outages(
 
 def tabulate_counterfactuals(results: Iterable[Counterfactual]) -> pd.DataFrame:
     """Return the downtime that each change would have saved, the largest saving first."""
-    ordered = sorted(results, key=lambda result: -result.saved[1])
-    rows = [(result.change, result.service, result.was, result.would, *result.saved) for result in ordered]
+    sorted_results = sorted(results, key=lambda result: -result.saved[1])
+    rows = [
+        (result.change, result.service, result.was, result.would, *result.saved) for result in sorted_results
+    ]
     columns = dict.fromkeys(("without_s", "with_s", "saved_p05_s", "saved_p50_s", "saved_p95_s"), NUMBER)
     return _build_frame(rows, change=TEXT, service=TEXT, **columns).set_index(["change", "service"])
 
@@ -220,7 +227,7 @@ def tabulate_actions(steps: Iterable[Step]) -> pd.DataFrame:
 def _build_frame(rows: Sequence[Sequence[Any]], **dtypes: Any) -> pd.DataFrame:
     columns = enumerate(dtypes.items())
     return pd.DataFrame(
-        {name: pd.Series([row[n] for row in rows], dtype=dtype) for n, (name, dtype) in columns}
+        {name: pd.Series([row[position] for row in rows], dtype=dtype) for position, (name, dtype) in columns}
     )
 
 

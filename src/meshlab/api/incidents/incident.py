@@ -1,4 +1,8 @@
-"""Load logs or a recording, and query the incident in them."""
+"""`load_incident` and `Incident`: the Python API for diagnosing a cluster failure.
+
+The evidence is either saved logs or a "recording", which also has the results of health probes made during the
+failure. A "finding" is one detected symptom or change, and an "episode" is a period of related findings.
+"""
 
 from __future__ import annotations
 
@@ -140,21 +144,22 @@ def load_incident(
             # Findings cite a file and a line, so the snapshot is stored like any other evidence.
             folder = inputs.enter_context(TemporaryDirectory(prefix="meshlab-"))
             paths = [save_snapshot(source, Path(folder) / "snapshot.zip")]
-        scratch = Path(mkdtemp(prefix="meshlab-"))
-        cleanup.callback(shutil.rmtree, scratch, ignore_errors=True)
+        temporary_dir = Path(mkdtemp(prefix="meshlab-"))
+        cleanup.callback(shutil.rmtree, temporary_dir, ignore_errors=True)
         try:
-            stored, summary = open_incident(
+            stored_incident, summary = open_incident(
                 paths,
-                scratch if store is None else Path(store).expanduser().absolute(),
+                temporary_dir if store is None else Path(store).expanduser().absolute(),
                 reuse=store is None,
                 progress=lambda name: bar.update(0, 0, name),
                 **{name: value for name, value in options.items() if value is not None},
             )
         except InputError as error:
             raise InputError(
-                replace(p, file=_ARGUMENTS.get(p.file, p.file)) for p in error.problems
+                replace(problem, file=_ARGUMENTS.get(problem.file, problem.file))
+                for problem in error.problems
             ) from None
-        incident = Incident(stored, summary, scratch, seed)
+        incident = Incident(stored_incident, summary, temporary_dir, seed)
         weakref.finalize(incident, cleanup.pop_all().close)
     return incident
 
@@ -201,11 +206,14 @@ class Incident(Result):
             return str(self._summary["headline"])
         if self._ranking["quiet"]:
             return "No fault observed in the recording"
-        best = self.causes().iloc[0]
-        lead = {frames.UNKNOWN: "Cause not identified", frames.NO_FAULT: "Most likely nothing failed"}
-        conclusion = lead.get(best["kind"], f"Most likely cause: {best['cause']}")
-        tied = f"; tied with: {best['tied_with']}" if best["tied_with"] else ""
-        return f"{conclusion} ({percent(best['probability'])}){tied}"
+        top_cause = self.causes().iloc[0]
+        conclusion_by_kind = {
+            frames.UNKNOWN: "Cause not identified",
+            frames.NO_FAULT: "Most likely nothing failed",
+        }
+        conclusion = conclusion_by_kind.get(top_cause["kind"], f"Most likely cause: {top_cause['cause']}")
+        tie_note = f"; tied with: {top_cause['tied_with']}" if top_cause["tied_with"] else ""
+        return f"{conclusion} ({percent(top_cause['probability'])}){tie_note}"
 
     @property
     def notes(self) -> Sequence[str]:
@@ -253,16 +261,16 @@ class Incident(Result):
         'slow-disk'
         """
         self._require_logs()
-        count = len(self._summary["episodes"])
-        if episode is not None and (at is not None or not count):
+        episode_count = len(self._summary["episodes"])
+        if episode is not None and (at is not None or not episode_count):
             raise InputError.single(
-                "episode", "cannot be combined with at=" if count else "no episode was found"
+                "episode", "cannot be combined with at=" if episode_count else "no episode was found"
             )
-        index = None if episode is None else check_integer("episode", episode, 1, count) - 1
+        index = None if episode is None else check_integer("episode", episode, 1, episode_count) - 1
         summary = select(self._summary, index=index, at=None if at is None else parse_timestamp("at", at))
-        other = Incident(self._stored, summary, self._scratch, self._seed)
-        other._parent = self  # The temporary folder is deleted with the first incident.
-        return other
+        incident = Incident(self._stored, summary, self._scratch, self._seed)
+        incident._parent = self  # The temporary folder is deleted with the first incident.
+        return incident
 
     def anomalies(self) -> pd.DataFrame:
         """Return the message templates that are new, surging or specific to one node in the selected episode.
@@ -390,10 +398,10 @@ class Incident(Result):
                 frames.tabulate_recorded_outages(result.replay.outages),
                 notes,
             )
-        logged = impacts(episode_of(self._stored, self._summary))
+        logged_impacts = impacts(episode_of(self._stored, self._summary))
         resolved = selected(self._summary).get("resolved")
         note = "Logs give a lower bound on downtime. A missing service or value means unknown, not zero."
-        frame = frames.tabulate_logged_outages(logged, self._simulation.to_dict(), bool(resolved))
+        frame = frames.tabulate_logged_outages(logged_impacts, self._simulation.to_dict(), bool(resolved))
         return Table("Downtime shown by the logs", frame, [note, *self._simulation.notes])
 
     def counterfactuals(self) -> Table:
@@ -426,8 +434,10 @@ class Incident(Result):
                 for action in self._post_mortem.report.actions
             ]
         elif (steps := content.steps(self._ranking)) and self._ranking["causes"]:
-            best = self._ranking["causes"][0]
-            title = f"If this {'recurs' if best.get('resolved') else 'is confirmed'}: {best['name']}"
+            top_cause = self._ranking["causes"][0]
+            title = (
+                f"If this {'recurs' if top_cause.get('resolved') else 'is confirmed'}: {top_cause['name']}"
+            )
         return Table(title if steps else "No action to recommend", frames.tabulate_actions(steps))
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
@@ -444,11 +454,17 @@ class Incident(Result):
         if self.recorded:
             return finish_plot(self._build_replay_panel().lanes(ax), ax)
         findings = numbered(self._summary)
-        number = numbers(self._summary)
-        best = [number[index] for cause in self._ranking["causes"][:1] for index in cause.get("findings", ())]
+        finding_numbers = numbers(self._summary)
+        top_cause_findings = [
+            finding_numbers[index]
+            for cause in self._ranking["causes"][:1]
+            for index in cause.get("findings", ())
+        ]
         starts, ends = zip(get_requested_period(self._stored), period(self._summary, 300.0), strict=True)
-        within = max(starts), min(ends)
-        figure = plot_findings(findings, lines(self._folder), within=within, highlight=best, ax=ax)
+        time_range = max(starts), min(ends)
+        figure = plot_findings(
+            findings, lines(self._folder), within=time_range, highlight=top_cause_findings, ax=ax
+        )
         return finish_plot(figure, ax, f"Timeline of findings and log activity. {self.title}")
 
     def widget(self, view: Literal["logs", "episodes", "replay"] | None = None) -> Panel:
@@ -612,6 +628,10 @@ class Incident(Result):
             return causes.head(min(5, len(self._ranking["causes"])))[
                 ["cause", "role", "confidence", "evidence"]
             ]
-        shown = causes[causes["probability"] >= MIN_PROBABILITY].head(0 if self._ranking["quiet"] else 5)
-        first_lines = [evidence.split(", ")[0] for evidence in shown["evidence"]]
-        return shown[["cause"]].assign(probability=shown["probability"].map(percent), evidence=first_lines)
+        likely_causes = causes[causes["probability"] >= MIN_PROBABILITY].head(
+            0 if self._ranking["quiet"] else 5
+        )
+        first_lines = [evidence.split(", ")[0] for evidence in likely_causes["evidence"]]
+        return likely_causes[["cause"]].assign(
+            probability=likely_causes["probability"].map(percent), evidence=first_lines
+        )

@@ -25,8 +25,8 @@ def resolve_source_paths(
     source: PathArgument | Iterable[PathArgument], argument: str = "source"
 ) -> list[Path]:
     """Resolve paths, glob patterns and example names. Every one of them must exist."""
-    several = isinstance(source, Iterable) and not isinstance(source, str | bytes | io.IOBase)
-    items = list(cast("Iterable[object]", source)) if several else [source]
+    is_collection = isinstance(source, Iterable) and not isinstance(source, str | bytes | io.IOBase)
+    items = list(cast("Iterable[object]", source)) if is_collection else [source]
     if not items:
         raise InputError.single(argument, "the list of paths is empty", _HINT)
     return [path for item in items for path in _resolve(item, argument)]
@@ -47,8 +47,12 @@ def _resolve(item: object, argument: str) -> Iterator[Path]:
     elif matches := sorted(glob(text, recursive=True)):  # noqa: PTH207 - patterns may be absolute
         yield from map(Path, matches)
     else:
-        near = suggest_names(text, examples)
-        hint = f"did you mean the bundled example {near[0]!r}?" if near else suggest_path(Path(text))
+        suggestions = suggest_names(text, examples)
+        hint = (
+            f"did you mean the bundled example {suggestions[0]!r}?"
+            if suggestions
+            else suggest_path(Path(text))
+        )
         raise InputError.single(text, "no such file or folder", hint)
 
 

@@ -1,4 +1,8 @@
-"""The log records of an evidence store as a DataFrame."""
+"""Filter an incident's log records into a DataFrame, for `Incident.logs`.
+
+The records come from the evidence store: a folder with the parsed entries and with copies of the log files in
+which secrets are masked.
+"""
 
 from __future__ import annotations
 
@@ -46,13 +50,15 @@ class LogTable:
         self._folder = folder
         index = _read_index(folder)
         # Stores of earlier releases hold only the parsed lines.
-        unstored = list(_read_unparsed_lines(folder, summary)) if index["parsed"].all() else []
-        unparsed = pd.DataFrame(unstored, columns=["file", "line", "text"])
-        self._unparsed = dict(enumerate(unparsed.pop("text"), len(index)))
-        if len(unparsed):
-            origins = [_infer_origin(file, index) for file in unparsed["file"].unique()]
-            unparsed = unparsed.merge(pd.DataFrame(origins), on="file", how="left").assign(parsed=False)
-            index = pd.concat([index, unparsed], ignore_index=True)
+        unparsed_lines = list(_read_unparsed_lines(folder, summary)) if index["parsed"].all() else []
+        unparsed_rows = pd.DataFrame(unparsed_lines, columns=["file", "line", "text"])
+        self._unparsed = dict(enumerate(unparsed_rows.pop("text"), len(index)))
+        if len(unparsed_rows):
+            origins = [_infer_origin(file, index) for file in unparsed_rows["file"].unique()]
+            unparsed_rows = unparsed_rows.merge(pd.DataFrame(origins), on="file", how="left").assign(
+                parsed=False
+            )
+            index = pd.concat([index, unparsed_rows], ignore_index=True)
         for column in ("component", "program", "kind"):
             index[column] = index[column].where(index[column] != "")
         index["level"] = index["level"].where(index["level"].isin(LEVELS))
@@ -102,8 +108,8 @@ class LogTable:
         self, rows: pd.DataFrame, contains: str, progress: Callable[[int, int], None]
     ) -> pd.DataFrame:
         records = iter_events_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
-        needle = contains.lower()
-        selected = []
+        search_text = contains.lower()
+        matching_rows = []
         messages = []
         texts = []
         with closing(records):
@@ -115,11 +121,11 @@ class LogTable:
                     record = next(records)
                     message = record["text"]
                     text = record["raw"].rstrip("\r\n")
-                if not needle or needle in text.lower() or needle in message.lower():
-                    selected.append(number)
+                if not search_text or search_text in text.lower() or search_text in message.lower():
+                    matching_rows.append(number)
                     messages.append(message or text)
                     texts.append(text)
-        return rows.iloc[selected].assign(message=messages, text=texts)
+        return rows.iloc[matching_rows].assign(message=messages, text=texts)
 
 
 def _read_index(folder: Path) -> pd.DataFrame:
@@ -127,12 +133,14 @@ def _read_index(folder: Path) -> pd.DataFrame:
     rows: pd.DataFrame = read_columns(
         folder / ENTRIES_FILE, ("file", "line", "program", "level", "kind", "form")
     ).to_pandas()
-    resolved = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields).to_pandas()
-    earliest, latest = (resolved[end].where(np.isfinite(resolved[end])) for end in ("earliest", "latest"))
-    by_file = rows["file"].map({name: infer_program(name) for name in rows["file"].unique()})
+    resolutions = read_columns(folder / RESOLUTIONS_FILE, EntryResolution._fields).to_pandas()
+    earliest, latest = (
+        resolutions[end].where(np.isfinite(resolutions[end])) for end in ("earliest", "latest")
+    )
+    inferred_programs = rows["file"].map({name: infer_program(name) for name in rows["file"].unique()})
     return rows.assign(
-        component=resolved["component"],
-        program=rows["program"].where(rows["program"] != "", by_file),
+        component=resolutions["component"],
+        program=rows["program"].where(rows["program"] != "", inferred_programs),
         seconds=(earliest + latest) / 2,
         time_error_s=(latest - earliest) / 2,
         parsed=rows["form"] != "unparsed",

@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 def describe_coverage(summary: Summary) -> str:
     """Describe how much was parsed, and the period that it covers."""
     files = summary["files"]
-    parsed, unparsed = (sum(file[key] for file in files) for key in ("rows", "not_understood"))
-    text = f"Parsed {parsed:,} of {parsed + unparsed:,} lines in {format_count(len(files), 'file')}"
+    parsed_count, unparsed_count = (sum(file[key] for file in files) for key in ("rows", "not_understood"))
+    text = f"Parsed {parsed_count:,} of {parsed_count + unparsed_count:,} lines in {format_count(len(files), 'file')}"
     text += f", {covered(summary)}." if summary["from"] else "; none has a usable timestamp."
-    return text + (" .logs(parsed=False) lists the rest." if unparsed else "")
+    return text + (" .logs(parsed=False) lists the rest." if unparsed_count else "")
 
 
 def describe_caveats(
@@ -59,8 +59,8 @@ def describe_caveats(
     if summary["unread"]:
         names = dict.fromkeys(file["path"] for file in summary["unread"])
         yield f"Skipped or incomplete: {format_name_list(names, 3)}. .files() gives the reasons."
-    reported = {f"{file['path']} {file['why']}" for file in summary["unread"]}
-    if missing := [text for text in stored.not_collected if text not in reported]:
-        yield f"Missing evidence: {format_name_list(missing, 2)}."
-    if clocks := list(clock_lines(summary["clocks"], "timezone= and year=")):
-        yield f"Clocks: {format_name_list(clocks, 3)}."
+    reported_problems = {f"{file['path']} {file['why']}" for file in summary["unread"]}
+    if missing_evidence := [text for text in stored.not_collected if text not in reported_problems]:
+        yield f"Missing evidence: {format_name_list(missing_evidence, 2)}."
+    if clock_notes := list(clock_lines(summary["clocks"], "timezone= and year=")):
+        yield f"Clocks: {format_name_list(clock_notes, 3)}."

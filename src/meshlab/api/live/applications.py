@@ -1,4 +1,7 @@
-"""Match the workloads of a spec to the controllers and pods of a snapshot."""
+"""Match the workloads of a spec to what runs in a cluster snapshot, for status and drift reports.
+
+A "pod set" is the pods of one controller, such as a Deployment.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.health import replica_counts
 
 CONTROLLER_KINDS = {"deployment": "Deployment", "statefulset": "StatefulSet", "daemonset": "DaemonSet"}
-"""The kind that states the desired number of pods, by controller type."""
+"""For each controller type, the Kubernetes kind of the object that holds the desired number of pods."""
 _IMPORT_SUFFIX = re.compile(r"-(?:\d+|application)$")
 """The suffix that the importer adds to a duplicate name."""
 
@@ -23,24 +26,27 @@ class ApplicationMatcher:
 
     def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
-        self.running = [group for group in pod_sets(Index(snapshot)) if not self._is_deleted(group)]
+        self.running = [pod_set for pod_set in pod_sets(Index(snapshot)) if not self._is_deleted(pod_set)]
         self._by_name: dict[str, list[PodSet]] = {}
-        for group in self.running:
-            for name in {normalize_name(group.name), normalize_name(f"{group.namespace}-{group.name}")}:
-                self._by_name.setdefault(name, []).append(group)
+        for pod_set in self.running:
+            for name in {normalize_name(pod_set.name), normalize_name(f"{pod_set.namespace}-{pod_set.name}")}:
+                self._by_name.setdefault(name, []).append(pod_set)
         self.matches: dict[str, PodSet] = {}
-        """By workload name. Pods of one controller with different requests are several workloads."""
+        """The pod set of each workload, by workload name.
+
+        Several workloads share a pod set if the pods of one controller have different resource requests.
+        """
         workloads = (*topology.workloads, *topology.applications)
         for workload in workloads:
             self._match(workload, self._by_name.get(workload.name, ()))
-        taken = {id(group) for group in self.matches.values()}
+        matched_ids = {id(pod_set) for pod_set in self.matches.values()}
         for workload in workloads:
             if workload.name not in self.matches:
                 is_variant = any(gap.startswith("variants") for gap in workload.gaps)
                 candidates = self._by_name.get(_IMPORT_SUFFIX.sub("", workload.name), ())
                 self._match(
                     workload,
-                    (candidate for candidate in candidates if is_variant or id(candidate) not in taken),
+                    (candidate for candidate in candidates if is_variant or id(candidate) not in matched_ids),
                 )
 
     def _is_deleted(self, group: PodSet) -> bool:
@@ -52,13 +58,15 @@ class ApplicationMatcher:
         return all(pod.get("metadata", "deletionTimestamp") for pod in group.pods) and not group.owner
 
     def _match(self, workload: Workload, candidates: Iterable[PodSet]) -> None:
-        named = list(candidates)
-        same_namespace = [group for group in named if group.namespace == workload.namespace]
-        same_type = [group for group in same_namespace if group.controller == workload.controller]
+        name_matches = list(candidates)
+        namespace_matches = [pod_set for pod_set in name_matches if pod_set.namespace == workload.namespace]
+        best_matches = [pod_set for pod_set in namespace_matches if pod_set.controller == workload.controller]
         if not get_namespace_scope(workload):
-            same_type = same_type or same_namespace or (named if len(named) == 1 else [])
-        if same_type:
-            self.matches[workload.name] = same_type[0]
+            best_matches = (
+                best_matches or namespace_matches or (name_matches if len(name_matches) == 1 else [])
+            )
+        if best_matches:
+            self.matches[workload.name] = best_matches[0]
 
     def explain_unobserved(self, workload: Workload) -> str:
         """Return why a workload without a pod set may exist nevertheless; empty if it is known to be missing."""
@@ -72,8 +80,8 @@ class ApplicationMatcher:
         if group.owner and group.kind in CONTROLLER_KINDS.values():
             return ""
         if group.kind in CONTROLLER_KINDS.values():
-            unread = self._snapshot.why_unread(group.kind, group.namespace)
-            return unread or f"the {group.kind} does not exist"
+            read_failure = self._snapshot.why_unread(group.kind, group.namespace)
+            return read_failure or f"the {group.kind} does not exist"
         return self._snapshot.why_unread("Pod", group.namespace)
 
 

@@ -1,4 +1,8 @@
-"""The state of every component of a spec according to a snapshot."""
+"""Derive the health of each component of a spec from a snapshot of the running cluster.
+
+Status reports, drift reports and simulations all start from this assessment. A "reading" is one component's
+state, with the system that reported it and an explanation.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +49,19 @@ class Assessment:
         self.notes = describe_coverage_gaps(
             snapshot, STATUS_KINDS, find_used_systems(topology) | self.inventory.contacted
         )
-        self.machines = {m.name: assess_machine(self.inventory, m) for m in topology.machines}
-        self.groups = {g.name: assess_group(self.inventory, g, self.machines) for g in topology.raft_groups}
+        self.machines = {
+            machine.name: assess_machine(self.inventory, machine) for machine in topology.machines
+        }
+        self.groups = {
+            raft_group.name: assess_group(self.inventory, raft_group, self.machines)
+            for raft_group in topology.raft_groups
+        }
         self.applications = {
             application.name: self._assess_application(application) for application in topology.applications
         }
         self.readings = {
             **self.machines,
-            **{name: group.reading for name, group in self.groups.items()},
+            **{name: group_state.reading for name, group_state in self.groups.items()},
             **{service.name: self._assess_service(service) for service in topology.services},
             **{workload.name: self._assess_workload(workload) for workload in topology.workloads},
             **self.applications,
@@ -62,11 +71,11 @@ class Assessment:
     def other_applications(self) -> dict[str, HealthReading]:
         """The running applications that the spec does not list, by ``namespace/name``."""
         readings = {}
-        for group in self.inventory.find_extra_applications():
-            name = f"{group.namespace}/{group.name}"
+        for pod_set in self.inventory.find_extra_applications():
+            name = f"{pod_set.namespace}/{pod_set.name}"
             if name in readings:
-                name += f" ({group.kind})"
-            readings[name] = self._assess_pod_set(group, count_desired_pods(group))
+                name += f" ({pod_set.kind})"
+            readings[name] = self._assess_pod_set(pod_set, count_desired_pods(pod_set))
         return readings
 
     @property
@@ -92,13 +101,17 @@ class Assessment:
         if not servers and not self._snapshot.covers("Node"):
             return HealthReading(UNKNOWN, "kubernetes", self.inventory.explain_unread("ApiServer"))
         members = {name: reading for name, reading in self.machines.items() if name in service.members}
-        lost = [f"{name} {reading.state}" for name, reading in members.items() if reading.failed]
-        unobserved = [f"{name} not observed" for name, reading in members.items() if reading.state == UNKNOWN]
-        if lost:
+        failed_members = [f"{name} {reading.state}" for name, reading in members.items() if reading.failed]
+        unobserved_members = [
+            f"{name} not observed" for name, reading in members.items() if reading.state == UNKNOWN
+        ]
+        if failed_members:
             state = "degraded"
         else:
-            state = UNKNOWN if unobserved else "up"
-        return HealthReading(state, "kubernetes", join_distinct(["the API responds", *lost, *unobserved]))
+            state = UNKNOWN if unobserved_members else "up"
+        return HealthReading(
+            state, "kubernetes", join_distinct(["the API responds", *failed_members, *unobserved_members])
+        )
 
     def _assess_controller(self, service: Service) -> HealthReading:
         lease = self._snapshot.find("Lease", "kube-system", LEASES.get(service.name, ""))
@@ -116,14 +129,14 @@ class Assessment:
         return HealthReading("up", "kubernetes", f"leader {self.inventory.find_machine(holder) or holder}")
 
     def _assess_mesh(self) -> HealthReading:
-        peers = [peer.health.state for peer in self._snapshot.get_records("KubeSpanPeer")]
+        peer_states = [peer.health.state for peer in self._snapshot.get_records("KubeSpanPeer")]
         failure = self.inventory.find_first_failure("TalosMachine", "KubeSpanPeer")
-        if not set(peers) - {UNKNOWN}:
+        if not set(peer_states) - {UNKNOWN}:
             return HealthReading(UNKNOWN, "talos", failure or "no machine reports KubeSpan peers")
-        up = peers.count("up")
-        detail = f"{up} of {len(peers)} KubeSpan peer connections up"
-        if up < len(peers):
-            return HealthReading("degraded" if up else "down", "talos", detail)
+        up_count = peer_states.count("up")
+        detail = f"{up_count} of {len(peer_states)} KubeSpan peer connections up"
+        if up_count < len(peer_states):
+            return HealthReading("degraded" if up_count else "down", "talos", detail)
         return HealthReading(UNKNOWN if failure else "up", "talos", join_distinct([detail, failure]))
 
     def assess_pod(self, pod: Record) -> tuple[str, str]:
@@ -141,22 +154,26 @@ class Assessment:
     def _assess_workload(self, workload: Workload) -> HealthReading:
         pods = self.inventory.get_pods(workload)
         if not pods:
-            unlabelled = f"no pod has the label {APP_LABEL}={workload.role} or a known {workload.role} image"
-            return HealthReading(UNKNOWN, "kubernetes", self.inventory.explain_unread("Pod") or unlabelled)
+            no_pods_reason = (
+                f"no pod has the label {APP_LABEL}={workload.role} or a known {workload.role} image"
+            )
+            return HealthReading(
+                UNKNOWN, "kubernetes", self.inventory.explain_unread("Pod") or no_pods_reason
+            )
         return self._assess_replicas(pods, workload.replicas)
 
     def _assess_application(self, application: Workload) -> HealthReading:
-        group = self.inventory.applications.matches.get(application.name)
-        if group is None:
+        pod_set = self.inventory.applications.matches.get(application.name)
+        if pod_set is None:
             if reason := self.inventory.applications.explain_unobserved(application):
                 return HealthReading(UNKNOWN, "kubernetes", reason)
             if application.controller == "job":
                 return HealthReading(UNKNOWN, "kubernetes", "the job is not running now")
             return HealthReading("down", "kubernetes", "not found in the cluster")
-        desired = count_desired_pods(group)
-        if group.controller != "daemonset" and (group.owner is None or not desired):
-            desired = max(desired, application.replicas)
-        return self._assess_pod_set(group, desired, application.min_ready)
+        desired_count = count_desired_pods(pod_set)
+        if pod_set.controller != "daemonset" and (pod_set.owner is None or not desired_count):
+            desired_count = max(desired_count, application.replicas)
+        return self._assess_pod_set(pod_set, desired_count, application.min_ready)
 
     def _assess_pod_set(self, group: PodSet, desired: int, min_ready: int = 1) -> HealthReading:
         if reason := self.inventory.explain_unread("Pod", group.namespace):
@@ -169,13 +186,13 @@ class Assessment:
     def _assess_replicas(self, pods: Sequence[Record], desired: int, min_ready: int = 1) -> HealthReading:
         states = [self.assess_pod(pod) for pod in pods]
         counts = Counter(state for state, _ in states)
-        at_best = counts["up"] + counts[UNKNOWN]
+        max_ready_count = counts["up"] + counts[UNKNOWN]
         if counts["up"] >= desired:
             state = "up"
-        elif at_best >= desired:
+        elif max_ready_count >= desired:
             state = UNKNOWN
         else:
-            state = "degraded" if at_best >= max(1, min_ready) else "down"
+            state = "degraded" if max_ready_count >= max(1, min_ready) else "down"
         reasons = sorted({reason for pod_state, reason in states if pod_state != "up"})
         return HealthReading(
             state, "kubernetes", join_distinct([f"{counts['up']} of {desired} pods Ready", *reasons[:3]])

@@ -1,4 +1,8 @@
-"""Bind a topology to a target or to the user's own clients."""
+"""Bind a cluster design to the live systems that run it: AWS, Talos, Kubernetes, Vault and Omni.
+
+A `Binding` reaches them through a target (a named set of endpoints and credential locations) or through the
+user's client objects. `Cluster` delegates its live reads to it.
+"""
 
 from __future__ import annotations
 
@@ -103,7 +107,8 @@ class Binding:
     def prepare_for_analysis(self, topology: Topology) -> Topology:
         """Mark the Nodes that are NotReady now. If a Kubernetes client is bound, also add missing applications.
 
-        They are added only to a spec that lists none. What cannot be read becomes a gap.
+        They are added only to a spec that lists none. A failed read is recorded among the topology's
+        assumptions (``gaps``).
         """
         has_client = self.target.clients is not None and self.target.clients.kubernetes is not None
         if has_client and not topology.applications:
@@ -117,8 +122,8 @@ class Binding:
         if has_client and (reason := snapshot.why_unread("Node")):
             return with_workload_gaps(topology, [f"workloads: the Nodes' current state is unknown: {reason}"])
         states = {name: node.health.state for name, node in Inventory(topology, snapshot).nodes.items()}
-        failed = {name: state == "down" for name, state in states.items() if state != "unknown"}
-        return from_snapshot.with_node_states(topology, failed)
+        is_down_by_machine = {name: state == "down" for name, state in states.items() if state != "unknown"}
+        return from_snapshot.with_node_states(topology, is_down_by_machine)
 
     def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> InitialClusterState:
         """Read the state that a simulation starts from: the current leaders and failed components."""
@@ -127,13 +132,13 @@ class Binding:
 
 def _describe_clients(clients: Clients) -> str:
     names = [SYSTEMS[system] for system in clients.systems]
-    parts = []
+    descriptions = []
     if arguments.is_kube_context(clients.kubernetes):
-        parts.append(f"context {clients.kubernetes.name} ({clients.kubernetes.server})")
+        descriptions.append(f"context {clients.kubernetes.name} ({clients.kubernetes.server})")
         names.remove(SYSTEMS["kubernetes"])
     if names:
-        parts.append(f"your clients for {', '.join(names)}")
-    return " and ".join(parts)
+        descriptions.append(f"your clients for {', '.join(names)}")
+    return " and ".join(descriptions)
 
 
 def bind(
@@ -184,9 +189,9 @@ def bind(
     if state_dir is not None and not isinstance(state_dir, (str, os.PathLike)):
         raise arguments.wrong_type_error("state_dir", state_dir, "a path")
     directory = None if state_dir is None else Path(state_dir).expanduser().absolute()
-    base = _resolve_target(topology, target, directory)
+    base_target = _resolve_target(topology, target, directory)
     try:
-        account, endpoint = arguments.resolve_omni_access(omni, base.omni_endpoint)
+        account, endpoint = arguments.resolve_omni_access(omni, base_target.omni_endpoint)
         clients = Clients(
             aws=arguments.check_aws_session(aws),
             talos=arguments.load_talosconfig(talos),
@@ -201,22 +206,24 @@ def bind(
             raise arguments.BindError(
                 "bind() needs a target, such as 'embedded', or at least one of aws=, talos=, kubernetes=, vault=, omni="
             )
-        return Binding(base)
+        return Binding(base_target)
     if target is None and clients.talos is not None:
-        base = replace(base, reach=())  # the talosconfig's endpoints lead to the machines
+        base_target = replace(base_target, reach=())  # the talosconfig's endpoints lead to the machines
     if target is None and clients.aws is not None and not topology.aws_region:
-        base = replace(base, region=clients.aws.region_name or base.region)
-    base = replace(base, aws_profile="", kubeconfig="", vault_token_file="")
-    return Binding(replace(base, clients=clients, real=True, omni_endpoint=endpoint))
+        base_target = replace(base_target, region=clients.aws.region_name or base_target.region)
+    base_target = replace(base_target, aws_profile="", kubeconfig="", vault_token_file="")
+    return Binding(replace(base_target, clients=clients, real=True, omni_endpoint=endpoint))
 
 
 def _resolve_target(topology: Topology, target: object, directory: Path | None) -> Target:
     if target is None:
-        resolved = replace(target_for("live", topology), name="bound", directory=state_root() / "bound")
+        resolved_target = replace(
+            target_for("live", topology), name="bound", directory=state_root() / "bound"
+        )
         if topology.orchestrator is not None and not is_specified(topology.orchestrator, "endpoint"):
-            resolved = replace(resolved, omni_endpoint="")
+            resolved_target = replace(resolved_target, omni_endpoint="")
     elif isinstance(target, Target):
-        resolved = target
+        resolved_target = target
     elif not isinstance(target, (str, os.PathLike)):
         expected = "'embedded', 'live', a Target or a target file (pass clients by keyword, such as aws=)"
         raise arguments.wrong_type_error("target", target, expected)
@@ -227,7 +234,9 @@ def _resolve_target(topology: Topology, target: object, directory: Path | None) 
     else:
         name = str(Path(target).expanduser())
         if name != "live" and not Path(name).exists():
-            hint = "".join(f" Did you mean {near!r}?" for near in suggest_names(name, ("embedded", "live")))
+            hint = "".join(
+                f" Did you mean {suggestion!r}?" for suggestion in suggest_names(name, ("embedded", "live"))
+            )
             raise NoTarget(f"unknown target {name!r}: use 'embedded', 'live' or a target file.{hint}")
-        resolved = target_for(name, topology)
-    return resolved if directory is None else replace(resolved, directory=directory)
+        resolved_target = target_for(name, topology)
+    return resolved_target if directory is None else replace(resolved_target, directory=directory)

@@ -48,7 +48,7 @@ def bind_running(kubeconfig: object, context: str | None, **clients: Any) -> tup
 def discover(
     empty: Topology, binding: Binding, prometheus: Any, timeout_s: float, progress: Progress | None = None
 ) -> DiscoveredCluster:
-    """Read the machines, workloads and usage of the cluster from `bind_running`.
+    """Read the machines, workloads and usage of a cluster, given the result of `bind_running_cluster`.
 
     Raises
     ------
@@ -68,7 +68,9 @@ def discover(
 def snapshot_running(
     empty: Topology, binding: Binding, timeout_s: float, progress: Progress | None
 ) -> Snapshot:
-    """Read every system of the cluster from `bind_running`. Its Nodes determine which machines are queried.
+    """Read every system of a cluster, given the result of `bind_running_cluster`.
+
+    Its Nodes determine which machines are queried.
 
     Raises
     ------
@@ -77,9 +79,9 @@ def snapshot_running(
     """
     topology = empty
     if binding.systems != ("kubernetes",):
-        nodes = binding.snapshot(empty, timeout=timeout_s, kinds=("Node",), systems=("kubernetes",))
-        require_nodes(nodes, binding)
-        topology = topology_of(nodes)
+        node_snapshot = binding.snapshot(empty, timeout=timeout_s, kinds=("Node",), systems=("kubernetes",))
+        require_nodes(node_snapshot, binding)
+        topology = topology_of(node_snapshot)
     snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)
     if not snapshot.get_records("Pod"):
         require_nodes(snapshot, binding)

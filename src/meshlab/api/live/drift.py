@@ -1,4 +1,8 @@
-"""Differences between the spec and the live systems."""
+"""Detect drift, the differences between a cluster's spec and its live systems, for `Cluster.drift`.
+
+A "pod set" is the running pods of one controller. Its "variants" are the applications of the spec that describe
+it: there are several if its pods have different resource requests.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from meshlab.provision.state.connections import KUBECONFIG, Connections
 from meshlab.review.interface import is_specified
 
 RESOURCES_TIMEOUT_FACTOR = 8
-"""Comparing every resource of a bring-up takes many more calls than a snapshot."""
+"""The timeout multiplier for comparing every provisioned resource, which takes many more calls than a snapshot."""
 _CONTROL_PLANE_LABELS = {
     f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
 }
@@ -118,26 +122,26 @@ def _compare_machine(inventory: Inventory, machine: Machine) -> Iterator[FieldCo
             if machine.zone and is_specified(machine, "zone"):
                 yield FieldComparison(name, "zone", machine.zone, instance.get("zone"), "aws")
     node = inventory.nodes.get(name)
-    info = as_mapping(node.status.get("nodeInfo")) if node else {}
+    node_info = as_mapping(node.status.get("nodeInfo")) if node else {}
     if node is None:
-        read = inventory.snapshot.covers("Node")
-        yield FieldComparison(name, "Node", "present", "missing" if read else None, "kubernetes")
+        nodes_were_read = inventory.snapshot.covers("Node")
+        yield FieldComparison(name, "Node", "present", "missing" if nodes_were_read else None, "kubernetes")
     else:
-        control_plane = _CONTROL_PLANE_LABELS & node.labels.keys()
+        control_plane_labels = _CONTROL_PLANE_LABELS & node.labels.keys()
         yield FieldComparison(
-            name, "role", machine.role, "control-plane" if control_plane else "worker", "kubernetes"
+            name, "role", machine.role, "control-plane" if control_plane_labels else "worker", "kubernetes"
         )
         if get_addresses(machine) and not get_addresses(machine) & get_node_addresses(node):
             actual = ", ".join(sorted(get_node_addresses(node))) or None
             yield FieldComparison(name, "address", machine.address, actual, "kubernetes")
         yield _compare_version(
-            name, "Kubernetes", versions.kubernetes, info.get("kubeletVersion"), "kubernetes"
+            name, "Kubernetes", versions.kubernetes, node_info.get("kubeletVersion"), "kubernetes"
         )
     talos = inventory.talos.get(name)
     if talos is not None and talos.status.get("version"):
         yield _compare_version(name, "Talos", versions.talos, talos.status["version"], "talos")
     else:
-        image = re.sub(r"^Talos \((.*)\)$", r"\1", as_string(info.get("osImage")))
+        image = re.sub(r"^Talos \((.*)\)$", r"\1", as_string(node_info.get("osImage")))
         # A node with another operating system has no Talos version to compare.
         yield _compare_version(
             name, "Talos", versions.talos, image if image.startswith("v") else None, "kubernetes"
@@ -149,9 +153,11 @@ def _compare_version(
 ) -> FieldComparison:
     """A spec that names only a minor version accepts all of its patch releases."""
     release = re.sub(r"(?:\+|-eks|-gke).*", "", actual or "")  # without a distribution's build suffix
-    same = actual == expected or f"{release}.".removeprefix("v").startswith(f"{expected.removeprefix('v')}.")
+    is_match = actual == expected or f"{release}.".removeprefix("v").startswith(
+        f"{expected.removeprefix('v')}."
+    )
     return FieldComparison(
-        machine, f"{software} version", expected, expected if same else actual or None, source
+        machine, f"{software} version", expected, expected if is_match else actual or None, source
     )
 
 
@@ -172,58 +178,64 @@ def _compare_cluster(assessment: Assessment) -> Iterator[FieldComparison]:
             group.name, "voters", ", ".join(sorted(group.voters)), actual, state.reading.source
         )
     for workload in inventory.topology.workloads:
-        pods = len(inventory.get_pods(workload))  # none may also mean that they are labelled differently
+        pod_count = len(inventory.get_pods(workload))  # none may also mean that they are labelled differently
         yield FieldComparison(
-            workload.name, "replicas", str(workload.replicas), str(pods) if pods else None, "kubernetes"
+            workload.name,
+            "replicas",
+            str(workload.replicas),
+            str(pod_count) if pod_count else None,
+            "kubernetes",
         )
 
 
 def compare_applications(inventory: Inventory) -> Iterator[FieldComparison]:
     """Compare the applications of the spec with the running ones. Jobs come and go, so they are skipped."""
-    running = inventory.applications
+    matcher = inventory.applications
     variants: dict[int, list[Workload]] = {}
     for application in (
         workload for workload in inventory.topology.applications if workload.controller != "job"
     ):
-        if group := running.matches.get(application.name):
-            variants.setdefault(id(group), []).append(application)
+        if pod_set := matcher.matches.get(application.name):
+            variants.setdefault(id(pod_set), []).append(application)
             continue
         # Without its controller, an application that has no pods may still exist.
         kind = CONTROLLER_KINDS.get(application.controller, "Pod")
-        known = inventory.snapshot.covers(kind, application.namespace) and not running.explain_unobserved(
-            application
-        )
+        is_known_missing = inventory.snapshot.covers(
+            kind, application.namespace
+        ) and not matcher.explain_unobserved(application)
         yield FieldComparison(
-            application.name, "application", "present", "missing" if known else None, "kubernetes"
+            application.name, "application", "present", "missing" if is_known_missing else None, "kubernetes"
         )
     for applications in variants.values():
-        yield from _compare_application(inventory, applications, running.matches[applications[0].name])
+        yield from _compare_application(inventory, applications, matcher.matches[applications[0].name])
     yield from _find_unlisted_applications(inventory)
 
 
 def _compare_application(
     inventory: Inventory, variants: list[Workload], group: PodSet
 ) -> Iterator[FieldComparison]:
-    first = variants[0]
+    application = variants[0]
     if inventory.applications.explain_unknown_count(group):
-        deleted = (
+        is_deleted = (
             inventory.snapshot.covers(group.kind, group.namespace) and group.kind in CONTROLLER_KINDS.values()
         )
         yield FieldComparison(
-            first.name, "application", "present", "missing" if deleted else None, "kubernetes"
+            application.name, "application", "present", "missing" if is_deleted else None, "kubernetes"
         )
         return
     autoscaled = any(_is_autoscaled(variant) for variant in variants)
-    desired = count_desired_pods(group)
-    if group.controller != "daemonset" and not (autoscaled and desired):
+    desired_count = count_desired_pods(group)
+    if group.controller != "daemonset" and not (autoscaled and desired_count):
         expected = sum(variant.replicas for variant in variants)
         # During a rollout the spec may have been imported with the surge pods.
-        actual = expected if desired and desired < expected == len(group.pods) else desired
-        yield FieldComparison(first.name, "replicas", str(expected), str(actual), "kubernetes")
-    if first.image:
+        actual = expected if desired_count and desired_count < expected == len(group.pods) else desired_count
+        yield FieldComparison(application.name, "replicas", str(expected), str(actual), "kubernetes")
+    if application.image:
         images = _list_images(group) if inventory.snapshot.covers("Pod", group.namespace) else []
-        image = first.image if first.image.partition("@")[0] in images else next(iter(images), None)
-        yield FieldComparison(first.name, "image", first.image, image, "kubernetes")
+        image = (
+            application.image if application.image.partition("@")[0] in images else next(iter(images), None)
+        )
+        yield FieldComparison(application.name, "image", application.image, image, "kubernetes")
 
 
 def _is_autoscaled(application: Workload) -> bool:
@@ -245,13 +257,13 @@ def _list_images(group: PodSet) -> list[str]:
 def _find_unlisted_applications(inventory: Inventory) -> Iterator[FieldComparison]:
     """Report other applications in the spec's namespaces. A spec with kube-system describes all namespaces."""
     namespaces = {application.namespace for application in inventory.topology.applications}
-    everywhere = "kube-system" in namespaces
-    for group in inventory.find_extra_applications():
-        if everywhere or group.namespace in namespaces:
+    covers_all_namespaces = "kube-system" in namespaces
+    for pod_set in inventory.find_extra_applications():
+        if covers_all_namespaces or pod_set.namespace in namespaces:
             yield FieldComparison(
-                f"{group.namespace}/{group.name}", "application", "absent", "present", "kubernetes"
+                f"{pod_set.namespace}/{pod_set.name}", "application", "absent", "present", "kubernetes"
             )
-    scopes = {""} if everywhere else namespaces
+    scopes = {""} if covers_all_namespaces else namespaces
     kinds = ("Pod", *CONTROLLER_KINDS.values())
     if not all(inventory.snapshot.covers(kind, scope) for kind in kinds for scope in scopes):
         yield FieldComparison(inventory.topology.name, "other applications", "absent", None, "kubernetes")

@@ -1,4 +1,7 @@
-"""The state, leader and members of etcd and Vault."""
+"""Derive the health, leader and members of each Raft group (etcd, Vault) from a cluster snapshot.
+
+A "reading" is a state, with the system that reported it and an explanation.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +43,9 @@ def assess_group(inventory: Inventory, group: RaftGroup, machines: Mapping[str, 
 def _assess_etcd(inventory: Inventory, group: RaftGroup, machines: Mapping[str, HealthReading]) -> GroupState:
     records = inventory.snapshot.get_records("EtcdMember")
     hosts = {record: _find_etcd_host(inventory, record) for record in records}
-    responding = [record for record in records if "leader" in record.status]
+    responding_members = [record for record in records if "leader" in record.status]
     members = _find_stopped_etcd_services(inventory, group)
-    for record in responding:
+    for record in responding_members:
         if record.status.get("stalled"):
             state = "down"
         elif record.status.get("learner"):
@@ -50,31 +53,31 @@ def _assess_etcd(inventory: Inventory, group: RaftGroup, machines: Mapping[str, 
         else:
             state = "up" if record.status["leader"] else "no-leader"
         members[hosts[record]] = HealthReading(state, "talos", f"Raft term {record.status.get('term')}")
-    following = [record.status for record in responding if record.status["leader"]]
+    statuses_with_leader = [record.status for record in responding_members if record.status["leader"]]
     leader_id = as_string(
-        max(following, key=lambda status: as_number(status.get("term")), default={}).get("leader")
+        max(statuses_with_leader, key=lambda status: as_number(status.get("term")), default={}).get("leader")
     )
     leader = next(
         (hosts[member] for member in records if leader_id and member.status.get("id") == leader_id), leader_id
     )
-    voting = (
+    voting_members = (
         member for member in records if member.status.get("listed") and not member.status.get("learner")
     )
-    voters = tuple(sorted(hosts[record] for record in voting)) or None
+    voters = tuple(sorted(hosts[record] for record in voting_members)) or None
     alarms = join_distinct(
         error
-        for member in responding
+        for member in responding_members
         for error in as_strings(member.status.get("errors"))
         if "alarm" in error
     )
     if leader:
-        base = HealthReading("degraded" if alarms else "up", "talos", alarms)
-    elif len(responding) >= group.quorum:
-        base = HealthReading("no-leader", "talos", "")
+        group_reading = HealthReading("degraded" if alarms else "up", "talos", alarms)
+    elif len(responding_members) >= group.quorum:
+        group_reading = HealthReading("no-leader", "talos", "")
     else:
         failure = inventory.find_first_failure("TalosMachine", "TalosService", "EtcdMember")
-        base = HealthReading(UNKNOWN, "talos", failure or "no member reports a leader")
-    return _combine_members(group, base, leader, members, voters, machines)
+        group_reading = HealthReading(UNKNOWN, "talos", failure or "no member reports a leader")
+    return _combine_members(group, group_reading, leader, members, voters, machines)
 
 
 def _find_etcd_host(inventory: Inventory, member: Record) -> str:
@@ -86,7 +89,7 @@ def _find_etcd_host(inventory: Inventory, member: Record) -> str:
 
 def _find_stopped_etcd_services(inventory: Inventory, group: RaftGroup) -> dict[str, HealthReading]:
     snapshot = inventory.snapshot
-    stopped = {}
+    stopped_members = {}
     for node in sorted({service.node for service in snapshot.get_records("TalosService")}):
         service = snapshot.find("TalosService", node, "etcd")
         if service is not None:
@@ -95,8 +98,8 @@ def _find_stopped_etcd_services(inventory: Inventory, group: RaftGroup) -> dict[
             phase = "absent" if snapshot.covers("TalosService", node) else ""
         machine = inventory.find_machine(node)
         if machine in group.voters and phase not in ("", "Running"):
-            stopped[machine] = HealthReading("down", "talos", f"etcd service is {phase}")
-    return stopped
+            stopped_members[machine] = HealthReading("down", "talos", f"etcd service is {phase}")
+    return stopped_members
 
 
 def _assess_vault(
@@ -134,19 +137,19 @@ def _assess_vault(
             leader = host
         members.setdefault(host, HealthReading(state, "vault", f"autopilot: {member.health.reason}"))
     if endpoint is not None and endpoint.health.state == "down":
-        base = HealthReading("sealed", "vault", f"{endpoint.name} is {endpoint.health.reason}")
+        group_reading = HealthReading("sealed", "vault", f"{endpoint.name} is {endpoint.health.reason}")
         if host := inventory.find_machine(endpoint.name):
-            members[host] = base
+            members[host] = group_reading
     elif leader or (endpoint is not None and endpoint.health.reason == "active"):
-        base = HealthReading("up", "vault", inventory.find_first_failure("VaultMember"))
+        group_reading = HealthReading("up", "vault", inventory.find_first_failure("VaultMember"))
     elif len(servers) >= group.quorum and all(record.health.state == "down" for record in servers.values()):
-        base = HealthReading("sealed", "vault", "")
+        group_reading = HealthReading("sealed", "vault", "")
     elif "leader_address" in reply or len(servers) == len(group.voters):
-        base = HealthReading("no-leader", "vault", "")
+        group_reading = HealthReading("no-leader", "vault", "")
     else:
         failure = inventory.find_first_failure("VaultServer", "Pod")
-        base = HealthReading(UNKNOWN, "vault", failure or "no active Vault server found")
-    return _combine_members(group, base, leader, members, tuple(sorted(voters)) or None, machines)
+        group_reading = HealthReading(UNKNOWN, "vault", failure or "no active Vault server found")
+    return _combine_members(group, group_reading, leader, members, tuple(sorted(voters)) or None, machines)
 
 
 def _classify_vault_pods(
@@ -154,19 +157,19 @@ def _classify_vault_pods(
 ) -> tuple[dict[str, Record], dict[str, HealthReading]]:
     """Return, by machine, the servers that responded and the others that Kubernetes shows to have failed."""
     servers = {}
-    failed = {}
-    for pod in (
-        p for w in inventory.topology.workloads if w.group == group.name for p in inventory.get_pods(w)
-    ):
+    failed_members = {}
+    workloads = (workload for workload in inventory.topology.workloads if workload.group == group.name)
+    pods = (pod for workload in workloads for pod in inventory.get_pods(workload))
+    for pod in pods:
         host = inventory.find_pod_host(pod)
         containers = as_mappings(pod.status.get("containerStatuses"))
         if server := inventory.snapshot.find("VaultServer", "", pod.name):
             servers[host or pod.name] = server
         elif any(pod.labels.get(f"{app}-sealed") == "true" for app in VAULT_APPS):
-            failed[host] = HealthReading("sealed", "kubernetes", f"pod {pod.name} is labelled sealed")
+            failed_members[host] = HealthReading("sealed", "kubernetes", f"pod {pod.name} is labelled sealed")
         elif containers and "running" not in as_mapping(containers[0].get("state")):
-            failed[host] = HealthReading("down", "kubernetes", f"pod {pod.name} is not running")
-    return servers, failed
+            failed_members[host] = HealthReading("down", "kubernetes", f"pod {pod.name} is not running")
+    return servers, failed_members
 
 
 def _combine_members(
@@ -190,28 +193,28 @@ def _combine_members(
             members[name] = HealthReading(UNKNOWN, base.source, "not observed")
     if base.state == UNKNOWN and not any(reading.source == base.source for reading in observed.values()):
         return GroupState(base, "", members, voters)
-    failed = {
+    failed_states = {
         name: reading.state for name, reading in {**observed, **members}.items() if name and reading.failed
     }
-    lost = sum(reading.failed and reading.state != "no-leader" for reading in members.values())
+    lost_voter_count = sum(reading.failed and reading.state != "no-leader" for reading in members.values())
     state = base.state
-    if state == "up" and failed:
-        state = "no-quorum" if lost > group.tolerance and group.engine == "etcd" else "degraded"
-    elif state in (UNKNOWN, "no-leader") and lost > group.tolerance:
+    if state == "up" and failed_states:
+        state = "no-quorum" if lost_voter_count > group.tolerance and group.engine == "etcd" else "degraded"
+    elif state in (UNKNOWN, "no-leader") and lost_voter_count > group.tolerance:
         state = "no-quorum"
-    healthy = sum(reading.state == "up" for reading in observed.values())
-    unconfirmed = state == "up" and healthy < len(voters or group.voters)
+    healthy_count = sum(reading.state == "up" for reading in observed.values())
+    unconfirmed = state == "up" and healthy_count < len(voters or group.voters)
     if unconfirmed:
         state = UNKNOWN
-    parts = [
+    details = [
         "serving, but not every voter was observed" if unconfirmed else "",
         f"leader {leader}" if leader else "",
-        *(f"{name} {member_state}" for name, member_state in failed.items()),
-        f"{healthy} of {len(voters or group.voters)} voters confirmed healthy" if healthy else "",
+        *(f"{name} {member_state}" for name, member_state in failed_states.items()),
+        f"{healthy_count} of {len(voters or group.voters)} voters confirmed healthy" if healthy_count else "",
         base.detail,
     ]
     return GroupState(
-        HealthReading(state, base.source, join_distinct(parts)),
+        HealthReading(state, base.source, join_distinct(details)),
         leader if leader in members else "",
         members,
         voters,

@@ -46,77 +46,89 @@ class InitialClusterState:
         >>> [(fault.targets, fault.at) for fault in scenario.faults]
         [(('master-1',), 0.0)]
         """
-        present = [Fault.fail(name, 0.0) for name in self.down]
-        present += [Fault.fail(name, 0.0, machine=machine) for name, machine in self.members_down]
-        stopped = {(fault.targets, fault.machine) for fault in present}
-        later = [
+        initial_faults = [Fault.fail(name, 0.0) for name in self.down]
+        initial_faults += [Fault.fail(name, 0.0, machine=machine) for name, machine in self.members_down]
+        stopped_targets = {(fault.targets, fault.machine) for fault in initial_faults}
+        scenario_faults = [
             fault
             for fault in scenario.faults
             if not (
-                fault.kind in KINDS and KINDS[fault.kind].stops and (fault.targets, fault.machine) in stopped
+                fault.kind in KINDS
+                and KINDS[fault.kind].stops
+                and (fault.targets, fault.machine) in stopped_targets
             )
         ]
-        return replace(scenario, faults=(*present, *later), initial={**self.leaders, **scenario.initial})
+        return replace(
+            scenario, faults=(*initial_faults, *scenario_faults), initial={**self.leaders, **scenario.initial}
+        )
 
 
 def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
     """Return the observed state. Anything that could not be read is assumed healthy, and named in the notes."""
     assessment = Assessment(topology, snapshot)
-    down = [name for name, reading in assessment.machines.items() if reading.failed]
-    unknown = [name for name, reading in assessment.readings.items() if reading.state == UNKNOWN]
-    members: dict[tuple[str, str], str] = {}
+    down_names = [name for name, reading in assessment.machines.items() if reading.failed]
+    unobserved_names = [name for name, reading in assessment.readings.items() if reading.state == UNKNOWN]
+    failed_members: dict[tuple[str, str], str] = {}
     leaders = {}
     for name, group in assessment.groups.items():
-        running = {machine: reading for machine, reading in group.members.items() if machine not in down}
+        running_members = {
+            machine: reading for machine, reading in group.members.items() if machine not in down_names
+        }
         # During an election no member has a leader, and none of them has failed.
-        lost = {
-            m: reading
-            for m, reading in running.items()
+        lost_members = {
+            machine: reading
+            for machine, reading in running_members.items()
             if reading.failed and (group.leader or reading.state != "no-leader")
         }
-        members |= {(name, machine): reading.state for machine, reading in lost.items()}
-        if name not in unknown:
-            unknown += [
-                f"{name} on {machine}" for machine, reading in running.items() if reading.state == UNKNOWN
+        failed_members |= {(name, machine): reading.state for machine, reading in lost_members.items()}
+        if name not in unobserved_names:
+            unobserved_names += [
+                f"{name} on {machine}"
+                for machine, reading in running_members.items()
+                if reading.state == UNKNOWN
             ]
-        no_quorum = bool(lost) and len(running) - len(lost) < topology.raft_group(name).quorum
-        if group.reading.failed and (no_quorum or (group.reading.state == "sealed" and not lost)):
-            down.append(name)
-        elif group.leader in running.keys() - lost.keys():
+        no_quorum = (
+            bool(lost_members) and len(running_members) - len(lost_members) < topology.raft_group(name).quorum
+        )
+        if group.reading.failed and (no_quorum or (group.reading.state == "sealed" and not lost_members)):
+            down_names.append(name)
+        elif group.leader in running_members.keys() - lost_members.keys():
             leaders[name] = group.leader
     for workload in (*topology.workloads, *topology.applications):
         if workload.role == "vault":
             continue
-        hosts = [machine for machine in workload.bound if machine not in down]
+        hosts = [machine for machine in workload.bound if machine not in down_names]
         state = assessment.readings[workload.name].state
         pods = assessment.inventory.get_pods(workload)
         if state == "down" and (hosts or not pods):
-            down.append(workload.name)
+            down_names.append(workload.name)
         elif state == "degraded":
-            serving = {
+            serving_hosts = {
                 assessment.inventory.find_pod_host(pod)
                 for pod in pods
                 if assessment.assess_pod(pod)[0] != "down"
             }
-            members |= {(workload.name, host): "not Ready" for host in hosts if host and host not in serving}
-    explained = {*down, *(name for name, _ in members)}
-    lines = {
+            failed_members |= {
+                (workload.name, host): "not Ready" for host in hosts if host and host not in serving_hosts
+            }
+    reported_names = {*down_names, *(name for name, _ in failed_members)}
+    names_by_label = {
         "Already failed, and assumed not to recover": [
-            f"{name} ({assessment.readings[name].state})" for name in down
+            f"{name} ({assessment.readings[name].state})" for name in down_names
         ],
         "Members already failed": [
-            f"{name} on {machine} ({state})" for (name, machine), state in members.items()
+            f"{name} on {machine} ({state})" for (name, machine), state in failed_members.items()
         ],
-        "Not observed, assumed healthy": unknown,
+        "Not observed, assumed healthy": unobserved_names,
         "Observed leaders": [f"{name} on {machine}" for name, machine in leaders.items()],
         "Leader not identified, chosen at random": [
-            n for n in assessment.groups if n not in leaders and n not in down
+            name for name in assessment.groups if name not in leaders and name not in down_names
         ],
         "Impaired now, but modelled as healthy unless a failure above affects them": [
             f"{name} ({reading.state})"
             for name, reading in assessment.readings.items()
-            if reading.state not in ("up", UNKNOWN) and name not in explained
+            if reading.state not in ("up", UNKNOWN) and name not in reported_names
         ],
     }
-    notes = [f"{label}: {format_name_list(names, 12)}." for label, names in lines.items() if names]
-    return InitialClusterState(tuple(down), leaders, (*notes, *assessment.notes), tuple(members))
+    notes = [f"{label}: {format_name_list(names, 12)}." for label, names in names_by_label.items() if names]
+    return InitialClusterState(tuple(down_names), leaders, (*notes, *assessment.notes), tuple(failed_members))

@@ -1,4 +1,8 @@
-"""Match the instances, Nodes, pods and Raft members of a snapshot to the machines of the spec."""
+"""Match the instances, Nodes, pods and Raft members of a snapshot to the machines of the spec.
+
+A "pod set" is the pods of one controller. A workload has a "profile" if meshlab has a built-in model of it, as
+for Vault or a blockchain node. All other workloads are "applications".
+"""
 
 from __future__ import annotations
 
@@ -29,11 +33,14 @@ class Inventory:
         """The systems that were read, or that failed to answer."""
         self.nodes = _match_nodes(topology, snapshot)
         """The Node of each machine that has one."""
-        by_node = {node.name: name for name, node in self.nodes.items()}
-        self.extra_nodes = [node for node in snapshot.get_records("Node") if node.name not in by_node]
-        self._aliases = {a: name for name, node in self.nodes.items() for a in get_node_addresses(node)}
-        self._aliases |= {a: m.name for m in topology.machines for a in (m.name, *get_addresses(m))}
-        self._aliases |= by_node
+        machine_by_node = {node.name: name for name, node in self.nodes.items()}
+        self.extra_nodes = [node for node in snapshot.get_records("Node") if node.name not in machine_by_node]
+        self._aliases = {
+            address: name for name, node in self.nodes.items() for address in get_node_addresses(node)
+        }
+        for machine in topology.machines:
+            self._aliases |= dict.fromkeys((machine.name, *get_addresses(machine)), machine.name)
+        self._aliases |= machine_by_node
         self.applications = ApplicationMatcher(topology, snapshot)
         self._profile_pods = {workload.name: self._find_pods(workload) for workload in topology.workloads}
         for pods in self._profile_pods.values():
@@ -80,38 +87,40 @@ class Inventory:
         """Return the unfinished pods of a workload or application."""
         if workload.name in self._profile_pods:
             return self._profile_pods[workload.name]
-        group = self.applications.matches.get(workload.name)
-        return group.pods if group else []
+        pod_set = self.applications.matches.get(workload.name)
+        return pod_set.pods if pod_set else []
 
     def find_extra_applications(self) -> list[PodSet]:
         """Return the pod sets that no workload of the spec describes, without Jobs."""
-        matched = {id(group) for group in self.applications.matches.values()}
+        matched_ids = {id(pod_set) for pod_set in self.applications.matches.values()}
         profile_pods = {pod for pods in self._profile_pods.values() for pod in pods}
-        extra = [
-            group
-            for group in self.applications.running
-            if id(group) not in matched and group.controller != "job" and profile_pods.isdisjoint(group.pods)
+        unmatched_pod_sets = [
+            pod_set
+            for pod_set in self.applications.running
+            if id(pod_set) not in matched_ids
+            and pod_set.controller != "job"
+            and profile_pods.isdisjoint(pod_set.pods)
         ]
-        return sorted(extra, key=lambda group: (group.namespace, group.name, group.kind))
+        return sorted(unmatched_pod_sets, key=lambda pod_set: (pod_set.namespace, pod_set.name, pod_set.kind))
 
     def _find_pods(self, workload: Workload) -> list[Record]:
         """Find the pods of a workload with a profile by their label, their controller's name, or their image."""
-        servers = [
+        pods = [
             pod
             for pod_set in self.applications.running
             if pod_set.controller != "job"
             for pod in pod_set.pods
         ]
         if namespace := workload.labels and workload.namespace:  # imported, so its namespace is known
-            servers = [pod for pod in servers if pod.namespace == namespace]
+            pods = [pod for pod in pods if pod.namespace == namespace]
         if sum(other.role == workload.role for other in self.topology.workloads) > 1:
-            servers = [pod for pod in servers if self.find_pod_host(pod) in workload.machines]
+            pods = [pod for pod in pods if self.find_pod_host(pod) in workload.machines]
         names = _get_app_names(workload)
-        if labelled := [pod for pod in servers if as_string(pod.labels.get(APP_LABEL)) in names]:
-            return labelled
-        if group := self.applications.matches.get(workload.name):
-            return group.pods
-        return [pod for pod in servers if profile_of(as_mapping(pod.get("spec")))[0] == workload.role]
+        if labelled_pods := [pod for pod in pods if as_string(pod.labels.get(APP_LABEL)) in names]:
+            return labelled_pods
+        if pod_set := self.applications.matches.get(workload.name):
+            return pod_set.pods
+        return [pod for pod in pods if profile_of(as_mapping(pod.get("spec")))[0] == workload.role]
 
     def find_instances(self, machine: Machine) -> list[Record] | None:
         """Return the EC2 instances that could be this machine; None if they could not be looked up.
@@ -150,8 +159,8 @@ class Inventory:
     def find_omni_machine(self, machine: Machine) -> Record | None:
         """Return Omni's status of a machine, by UUID or address. Addresses in other clusters are ignored."""
         uuid = self._get_node_value(machine, "status", "nodeInfo", "systemUUID")
-        if by_uuid := self.snapshot.find("OmniMachine", "", uuid):
-            return by_uuid
+        if uuid_match := self.snapshot.find("OmniMachine", "", uuid):
+            return uuid_match
         candidates = [
             record
             for record in self.snapshot.get_records("OmniMachine")
@@ -179,33 +188,34 @@ def get_node_addresses(node: Record) -> set[str]:
 
 def _match_nodes(topology: Topology, snapshot: Snapshot) -> dict[str, Record]:
     """Assign each Node to at most one machine: by address first, and then by name."""
-    by_address: dict[str, list[Record]] = {}
-    by_name: dict[str, list[Record]] = {}
+    nodes_by_address: dict[str, list[Record]] = {}
+    nodes_by_name: dict[str, list[Record]] = {}
     for node in snapshot.get_records("Node"):
         for address in get_node_addresses(node):
-            by_address.setdefault(address, []).append(node)
+            nodes_by_address.setdefault(address, []).append(node)
         for name in {node.name[:63], node.name.partition(".")[0]}:
-            by_name.setdefault(name, []).append(node)
-    matched: dict[str, Record] = {}
-    taken: set[Record] = set()
+            nodes_by_name.setdefault(name, []).append(node)
+    node_by_machine: dict[str, Record] = {}
+    assigned_nodes: set[Record] = set()
 
     def assign(name: str, candidates: list[Record]) -> None:
-        free = [node for node in candidates if node not in taken]
-        if free and name not in matched:
+        unassigned_nodes = [node for node in candidates if node not in assigned_nodes]
+        if unassigned_nodes and name not in node_by_machine:
             # A replaced machine can leave a stale Node with the same address.
-            matched[name] = min(
-                free, key=lambda node: (names_another_machine(node, name), node.health.state != "up")
+            node_by_machine[name] = min(
+                unassigned_nodes,
+                key=lambda node: (names_another_machine(node, name), node.health.state != "up"),
             )
-            taken.add(matched[name])
+            assigned_nodes.add(node_by_machine[name])
 
     def names_another_machine(node: Record, name: str) -> bool:
         return node.name != name and node.name in topology
 
     for machine in topology.machines:
-        assign(machine.name, [n for a in sorted(get_addresses(machine)) for n in by_address.get(a, ())])
+        assign(machine.name, [n for a in sorted(get_addresses(machine)) for n in nodes_by_address.get(a, ())])
     for machine in topology.machines:
-        assign(machine.name, by_name.get(machine.name, []))
-    return matched
+        assign(machine.name, nodes_by_name.get(machine.name, []))
+    return node_by_machine
 
 
 def _get_app_names(workload: Workload) -> set[str]:

@@ -1,4 +1,4 @@
-"""A machine of a bound cluster."""
+"""The object that `Cluster.machine` returns when the cluster is bound to live systems. It can read its own status."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ class BoundMachine(Machine):
     @classmethod
     def from_topology(cls, topology: Topology, name: str, read: Callable[..., Snapshot]) -> BoundMachine:
         """Return a machine of a topology. `read` is the binding's `snapshot` method."""
-        bound = object.__new__(cls)
-        vars(bound).update(
+        machine = object.__new__(cls)
+        vars(machine).update(
             _get_field_values(Topology.machine(topology, name)), _topology=topology, _read=read
         )
-        return bound
+        return machine
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Machine) and _get_field_values(self) == _get_field_values(other)

@@ -1,4 +1,4 @@
-"""The state of a machine according to each system, and combined."""
+"""Determine a machine's health from what EC2, Talos, Kubernetes and Omni each report in a snapshot."""
 
 from __future__ import annotations
 
@@ -33,11 +33,16 @@ def join_distinct(parts: Iterable[str], separator: str = "; ") -> str:
 
 def collect_machine_readings(inventory: Inventory, machine: Machine) -> dict[str, HealthReading]:
     """Return a machine's state according to each system that applies to it."""
-    by_system = {"aws": _assess_ec2(inventory, machine)} if machine.name in inventory.regions else {}
-    by_system |= {"talos": _assess_talos(inventory, machine), "kubernetes": _assess_node(inventory, machine)}
+    state_by_system = {"aws": _assess_ec2(inventory, machine)} if machine.name in inventory.regions else {}
+    state_by_system |= {
+        "talos": _assess_talos(inventory, machine),
+        "kubernetes": _assess_node(inventory, machine),
+    }
     if inventory.topology.orchestrator is not None or "omni" in inventory.contacted:
-        by_system["omni"] = _assess_omni(inventory, machine)
-    return {system: HealthReading(state, system, detail) for system, (state, detail) in by_system.items()}
+        state_by_system["omni"] = _assess_omni(inventory, machine)
+    return {
+        system: HealthReading(state, system, detail) for system, (state, detail) in state_by_system.items()
+    }
 
 
 def assess_machine(inventory: Inventory, machine: Machine) -> HealthReading:
@@ -47,30 +52,33 @@ def assess_machine(inventory: Inventory, machine: Machine) -> HealthReading:
     the node monitor grace period. A running instance does not replace a Node that should have been read.
     """
     readings = collect_machine_readings(inventory, machine)
-    known = {system: reading.state for system, reading in readings.items() if reading.state != UNKNOWN}
-    ec2 = known.get("aws")
-    talos = known.get("talos")
-    node = known.get("kubernetes")
-    if talos and talos != "unreachable":
-        state = "down" if talos in SERVING and node == "down" else talos
-    elif ec2 and ec2 != "up":
-        state = ec2
-    elif talos and node == "up":
+    known_states = {system: reading.state for system, reading in readings.items() if reading.state != UNKNOWN}
+    ec2_state = known_states.get("aws")
+    talos_state = known_states.get("talos")
+    node_state = known_states.get("kubernetes")
+    if talos_state and talos_state != "unreachable":
+        state = "down" if talos_state in SERVING and node_state == "down" else talos_state
+    elif ec2_state and ec2_state != "up":
+        state = ec2_state
+    elif talos_state and node_state == "up":
         state = "degraded"
-    elif node or talos or "kubernetes" in inventory.contacted:
-        state = node or talos or UNKNOWN
+    elif node_state or talos_state or "kubernetes" in inventory.contacted:
+        state = node_state or talos_state or UNKNOWN
     else:
-        state = known.get("omni") or ec2 or UNKNOWN
-    contacted = [reading for system, reading in readings.items() if system in inventory.contacted]
-    relevant = [
+        state = known_states.get("omni") or ec2_state or UNKNOWN
+    contacted_readings = [reading for system, reading in readings.items() if system in inventory.contacted]
+    relevant_readings = [
         reading
-        for reading in contacted
-        if reading.source != "omni" or not known or inventory.find_omni_machine(machine)
+        for reading in contacted_readings
+        if reading.source != "omni" or not known_states or inventory.find_omni_machine(machine)
     ]
-    details = sorted(
-        relevant or readings.values(), key=lambda reading: (reading.state == UNKNOWN, reading.state == "up")
+    sorted_readings = sorted(
+        relevant_readings or readings.values(),
+        key=lambda reading: (reading.state == UNKNOWN, reading.state == "up"),
     )
-    return HealthReading(state, ", ".join(known), join_distinct(reading.detail for reading in details))
+    return HealthReading(
+        state, ", ".join(known_states), join_distinct(reading.detail for reading in sorted_readings)
+    )
 
 
 def _assess_ec2(inventory: Inventory, machine: Machine) -> tuple[str, str]:
@@ -95,14 +103,16 @@ def _assess_talos(inventory: Inventory, machine: Machine) -> tuple[str, str]:
     if error := record.status.get("no_response"):
         # No response counts as a failure only if a comparable machine responds; firewalls often differ by role.
         peers = (m for m in inventory.topology.machines if (m.site, m.role) == (machine.site, machine.role))
-        answers = (inventory.talos.get(peer.name) for peer in peers)
-        path_works = any(answer and not answer.status.get("no_response") for answer in answers)
-        return "unreachable" if path_works else UNKNOWN, f"no response from the Talos API: {error}"
+        peer_records = (inventory.talos.get(peer.name) for peer in peers)
+        any_peer_responds = any(
+            peer_record and not peer_record.status.get("no_response") for peer_record in peer_records
+        )
+        return "unreachable" if any_peer_responds else UNKNOWN, f"no response from the Talos API: {error}"
     stage = as_string(record.status.get("stage")) or UNKNOWN
     if stage == UNKNOWN:
         return UNKNOWN, "the Talos stage was not reported"
-    unmet = as_strings(record.status.get("unmet"))
-    detail = f"Talos {stage}" + (f", waiting for {', '.join(unmet)}" if unmet else "")
+    unmet_conditions = as_strings(record.status.get("unmet"))
+    detail = f"Talos {stage}" + (f", waiting for {', '.join(unmet_conditions)}" if unmet_conditions else "")
     if stage == "running":
         return "up" if record.health.state == "up" else "degraded", detail
     states = {"shutting down": "down", "resetting": "down", "maintenance": "down"}

@@ -1,4 +1,4 @@
-"""The current state of each component of a bound cluster."""
+"""The result of `Cluster.status`: the current state of each component, as read from the live systems."""
 
 from __future__ import annotations
 

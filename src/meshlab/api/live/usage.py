@@ -1,4 +1,8 @@
-"""Read a cluster's usage without port forwarding: history from its Prometheus, current use from the metrics API."""
+"""Read a cluster's CPU, memory and storage usage for capacity forecasts.
+
+History comes from the cluster's Prometheus, and current use from the Kubernetes metrics API. Prometheus is
+reached through the API server's service proxy, so no port forwarding is needed.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ QUERY_TIMEOUT_S = 30.0
 _PROBE_TIMEOUT_S = 5.0
 _MAX_SERVICES = 5
 _MAX_SAMPLES = 1_000_000
-"""Larger clusters get a coarser step, which keeps the saved file within the readers' size limits."""
+"""The limit on samples in a history. Larger clusters get a coarser step, so that the saved file can still be loaded."""
 _STEP_HOURS = (1, 2, 3, 4, 6, 8, 12, 24)
 _NODES_QUERY = (
     f"count by (__name__, node, nodename, instance, {BY_CLUSTER}) "
@@ -102,22 +106,22 @@ def _read_history(
         candidates = _find_candidate_servers(snapshot, api, requested)
     except LiveError as error:
         return Usage(notes=(f"no usage history: {error}",))
-    step = _choose_step_hours(snapshot)
+    step_hours = _choose_step_hours(snapshot)
     failures: list[str] = []
     denials: list[str] = []
     for candidate in candidates:
         try:
             client = _scope_to_cluster(candidate, snapshot, end, deadline, discovered=not requested.address)
             usage = query_usage(
-                client, end, DEFAULT_HISTORY_S, progress, min_step_hours=step, deadline=deadline
+                client, end, DEFAULT_HISTORY_S, progress, min_step_hours=step_hours, deadline=deadline
             )
         except MeshlabError as error:
             denied = isinstance(error, PrometheusError) and error.status == 403
             (denials if denied else failures).append(f"no usage history: {error}")
             continue
         if usage.series:
-            selected = f" with {selector_text(client.selector)}" if client.selector else ""
-            source = f"usage history comes from {client.address}{selected}, in steps of {step} h"
+            selector_note = f" with {selector_text(client.selector)}" if client.selector else ""
+            source = f"usage history comes from {client.address}{selector_note}, in steps of {step_hours} h"
             return Usage(usage.series, (source, *usage.notes))
         failures += usage.notes
     return Usage(notes=tuple(dict.fromkeys((*denials[:1], *failures))))
@@ -163,25 +167,31 @@ def _scope_to_cluster(
     client: Prometheus, snapshot: Snapshot, at: float, deadline: float, *, discovered: bool
 ) -> Prometheus:
     """Return the client, with a selector if the server is shared and exactly one cluster has our nodes."""
-    remaining = deadline - time.monotonic()
-    if remaining <= 0:
+    remaining_s = deadline - time.monotonic()
+    if remaining_s <= 0:
         raise LiveError("the time limit was reached")
-    timeout_s = min(_PROBE_TIMEOUT_S, remaining) if discovered else remaining
+    timeout_s = min(_PROBE_TIMEOUT_S, remaining_s) if discovered else remaining_s
     result = client.query_range(_NODES_QUERY, at, at, 60, timeout_s=timeout_s)
     targets = [series["metric"] for series in result.series]
     cluster_nodes = _collect_node_identifiers(snapshot)
-    mixed = mixed_clusters([SampledSeries(labels.get("__name__", ""), labels, [at]) for labels in targets])
-    if mixed is None:
+    cluster_conflict = mixed_clusters(
+        [SampledSeries(labels.get("__name__", ""), labels, [at]) for labels in targets]
+    )
+    if cluster_conflict is None:
         if discovered and not any(_get_series_node(labels) in cluster_nodes for labels in targets):
             raise LiveError(f"{client!r} has no recent metrics of this cluster's nodes")
         return client
-    nodes: dict[str, set[str]] = {}
+    nodes_by_cluster: dict[str, set[str]] = {}
     for labels in targets:
-        nodes.setdefault(labels.get(mixed.label, ""), set()).add(_get_series_node(labels))
-    matching = [value for value, names in nodes.items() if names & cluster_nodes]
-    if len(matching) != 1 or 2 * len(nodes[matching[0]] & cluster_nodes) <= len(nodes[matching[0]]):
-        raise mixed.error(client.address)
-    return client.with_selector({mixed.label: matching[0]})
+        nodes_by_cluster.setdefault(labels.get(cluster_conflict.label, ""), set()).add(
+            _get_series_node(labels)
+        )
+    matching_clusters = [value for value, names in nodes_by_cluster.items() if names & cluster_nodes]
+    if len(matching_clusters) != 1 or 2 * len(nodes_by_cluster[matching_clusters[0]] & cluster_nodes) <= len(
+        nodes_by_cluster[matching_clusters[0]]
+    ):
+        raise cluster_conflict.error(client.address)
+    return client.with_selector({cluster_conflict.label: matching_clusters[0]})
 
 
 def _collect_node_identifiers(snapshot: Snapshot) -> set[str]:
@@ -205,6 +215,6 @@ def _get_series_node(labels: Mapping[str, str]) -> str:
 
 def _choose_step_hours(snapshot: Snapshot) -> int:
     series_per_object = {"Pod": 2, "PersistentVolumeClaim": 2, "Node": 8}
-    series = sum(count * len(snapshot.get_records(kind)) for kind, count in series_per_object.items())
-    needed = series * DEFAULT_HISTORY_S / 3_600 / _MAX_SAMPLES
-    return next((hours for hours in _STEP_HOURS if hours >= needed), _STEP_HOURS[-1])
+    series_count = sum(count * len(snapshot.get_records(kind)) for kind, count in series_per_object.items())
+    min_step_hours = series_count * DEFAULT_HISTORY_S / 3_600 / _MAX_SAMPLES
+    return next((hours for hours in _STEP_HOURS if hours >= min_step_hours), _STEP_HOURS[-1])

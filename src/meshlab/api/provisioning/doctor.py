@@ -1,4 +1,4 @@
-"""The preflight checklist as a notebook result."""
+"""The result of `Cluster.doctor`: the checks of accounts, machines, disks and images before provisioning."""
 
 from __future__ import annotations
 
@@ -56,14 +56,14 @@ class DoctorReport(Result):
         from meshlab.views.tables import Sheet
 
         frame = self.to_frame()
-        passed = frame[frame["status"] == "pass"]
-        rest = frame[frame["status"] != "pass"]
+        passed_checks = frame[frame["status"] == "pass"]
+        other_checks = frame[frame["status"] != "pass"]
         html = f"<p><strong>{escape(self.title)}</strong></p>"
-        if len(rest):
-            html += Sheet(rest.assign(status=rest["status"].map(_LABELS)))._repr_html_()
-        if len(passed):
-            table = Sheet(passed[["detail"]])._repr_html_()
-            html += f"<details><summary>✔ {len(passed)} passed</summary>{table}</details>"
+        if len(other_checks):
+            html += Sheet(other_checks.assign(status=other_checks["status"].map(_LABELS)))._repr_html_()
+        if len(passed_checks):
+            table = Sheet(passed_checks[["detail"]])._repr_html_()
+            html += f"<details><summary>✔ {len(passed_checks)} passed</summary>{table}</details>"
         return html
 
 

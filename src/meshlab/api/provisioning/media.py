@@ -1,4 +1,4 @@
-"""Boot media from Python."""
+"""Write the boot settings with which bare-metal machines join Omni, for `Cluster.media`."""
 
 from __future__ import annotations
 

@@ -26,13 +26,17 @@ _CHOICES = {
 
 def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest:
     """Return the request for these options. Errors name Python arguments, not command-line flags."""
-    known = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _DEFAULTS)]
+    known_options = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _DEFAULTS)]
     for name in options:
         if name in _FIELDS and _FIELDS[name] in options:
             raise InputError.single(name, f"cannot be combined with its former name {_FIELDS[name]}")
-        if name not in (*known, *_DEFAULTS):
-            near = suggest_names(name, known)
-            hint = f"did you mean {near[0]!r}?" if near else f"the options are {', '.join(known)}"
+        if name not in (*known_options, *_DEFAULTS):
+            suggestions = suggest_names(name, known_options)
+            hint = (
+                f"did you mean {suggestions[0]!r}?"
+                if suggestions
+                else f"the options are {', '.join(known_options)}"
+            )
             raise InputError.single("plan", f"unknown option {name!r}", hint)
     values = {
         name: _check_option(topology, name, value) for name, value in options.items() if value is not None
@@ -43,12 +47,12 @@ def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest
     except InputError as error:
         raise InputError(
             replace(
-                p,
-                file=flags_to_keywords(p.file),
-                message=flags_to_keywords(p.message),
-                hint=flags_to_keywords(p.hint),
+                problem,
+                file=flags_to_keywords(problem.file),
+                message=flags_to_keywords(problem.message),
+                hint=flags_to_keywords(problem.hint),
             )
-            for p in error.problems
+            for problem in error.problems
         ) from None
 
 
@@ -61,11 +65,11 @@ def flags_to_keywords(text: str) -> str:
     "add recover='etcd' or leave_out="
     """
 
-    def keyword(match: re.Match[str]) -> str:
+    def to_keyword(match: re.Match[str]) -> str:
         return f"{match[1].replace('-', '_')}={repr(match[2]) if match[2] else ''}"
 
     flags = "|".join(name.replace("_", "-") for name in ("mode", *_DEFAULTS, *_FIELDS))
-    return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", keyword, text)
+    return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", to_keyword, text)
 
 
 def _check_option(topology: Topology, name: str, value: Any) -> Any:

@@ -1,4 +1,8 @@
-"""Plans for a cluster: inspect the steps, then approve and apply them."""
+"""The result of `Cluster.plan`: the steps of a provisioning operation, to inspect, approve and apply.
+
+A "bring-up" creates the cluster or brings it in line with its design. A plan runs only when the user repeats
+its approval phrase. The "quorum guard" refuses steps that would leave etcd or Vault without a majority.
+"""
 
 from __future__ import annotations
 
@@ -192,12 +196,12 @@ class ClusterPlan(Result):
             return Run(handle)
         if self.empty:
             with Workspace.locate(self.target, self.plan.cluster).open_journal() as journal:
-                done = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
-            for name in reversed(done):
+                finished_runs = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
+            for name in reversed(finished_runs):
                 if name.startswith(f"{self.plan.purpose}-{self.plan.life}-"):
-                    earlier = attach(self.target, self.plan.cluster, name)
-                    if earlier.plan.name == self.plan.name:
-                        return Run(earlier)
+                    earlier_handle = attach(self.target, self.plan.cluster, name)
+                    if earlier_handle.plan.name == self.plan.name:
+                        return Run(earlier_handle)
         return None
 
     def apply(
@@ -277,13 +281,13 @@ class ClusterPlan(Result):
         approve_more_wipes(self.plan, handle.target, str(approve))
 
         def start() -> None:
-            pace = PauseOptions(until, step, bool(pause_before_irreversible))
-            overriding = None if override is None else str(override)
+            pause_options = PauseOptions(until, step, bool(pause_before_irreversible))
+            override_phrase = None if override is None else str(override)
             if not start_if_new(
                 handle,
                 lambda _: str(approve),
-                pace,
-                override=overriding,
+                pause_options,
+                override=override_phrase,
                 replace_paused=replace,
                 offered=given_phrase,
             ):
@@ -371,8 +375,8 @@ class ClusterPlan(Result):
             for drain in preview_drains(self.plan, self.topology)
             for pod in drain.pods
         )
-        text = dict.fromkeys(("machine", "action", "workload", "outcome", "target", "reason"), str)
-        return build_frame(rows, {**text, "interrupted": bool})
+        text_columns = dict.fromkeys(("machine", "action", "workload", "outcome", "target", "reason"), str)
+        return build_frame(rows, {**text_columns, "interrupted": bool})
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per step, in plan order, indexed by step id.
@@ -380,19 +384,19 @@ class ClusterPlan(Result):
         The columns are phase, title, action, guard (the quorum guard's verdict at planning time), irreversible,
         duration_p50_s and duration_p95_s (estimates), and cost_usd_per_month (the change; NaN if the price is unknown).
         """
-        phase = phases(self.plan, self.topology)
-        changes = {step.id for step in self.plan.changes}
+        phase_by_step = phases(self.plan, self.topology)
+        changed_step_ids = {step.id for step in self.plan.changes}
         rows = []
         for step in self.plan:
             cost = math.nan if step.cost.missing else step.cost.monthly
             cost_change = 0.0
-            if cost and step.id in changes:
+            if cost and step.id in changed_step_ids:
                 cost_change = -cost if step.intent == "remove" else cost
             verdict = self._verdicts.get(step.id)
             rows.append(
                 (
                     step.id,
-                    phase[step.id],
+                    phase_by_step[step.id],
                     step.title,
                     str(self.plan.actions.get(step.id, "unknown")),
                     verdict.ruling if verdict else "unknown",
@@ -402,9 +406,9 @@ class ClusterPlan(Result):
                     cost_change,
                 )
             )
-        text = dict.fromkeys(("step", "phase", "title", "action", "guard"), str)
-        numbers = dict.fromkeys(("duration_p50_s", "duration_p95_s", "cost_usd_per_month"), float)
-        return build_frame(rows, {**text, "irreversible": bool, **numbers})
+        text_columns = dict.fromkeys(("step", "phase", "title", "action", "guard"), str)
+        numeric_columns = dict.fromkeys(("duration_p50_s", "duration_p95_s", "cost_usd_per_month"), float)
+        return build_frame(rows, {**text_columns, "irreversible": bool, **numeric_columns})
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Plot the steps, their dependencies and the critical path.
@@ -433,46 +437,59 @@ class ClusterPlan(Result):
     def notes(self) -> Sequence[str]:
         """Points to review before approving: refusals, irreversible steps, duration, cost and omissions."""
         run_plan = self.plan
-        notes = [f"{v.step}: {v.text}" for v in self._verdicts.values() if v.ruling == "refused"]
+        notes = [
+            f"{verdict.step}: {verdict.text}"
+            for verdict in self._verdicts.values()
+            if verdict.ruling == "refused"
+        ]
         if self.target is None:
             notes.append(f"Not compared with a live cluster. To apply it, {_BIND_HINT}.")
         elif not self.empty and (run := self.run):
             notes.append(f"Already started ({run.state}); see plan.run.")
-        unbound = find_missing_clients(run_plan, self.target) if self.target else {}
+        missing_clients = find_missing_clients(run_plan, self.target) if self.target else {}
         notes += [
-            f"{describe_unbound(system)} (first needed by {ids[0]})." for system, ids in unbound.items()
+            f"{describe_unbound(system)} (first needed by {ids[0]})."
+            for system, ids in missing_clients.items()
         ]
-        if irreversible := [step.id for step in run_plan.changes if is_irreversible(run_plan, step)]:
-            notes.append(f"Irreversible: {format_name_list(irreversible)}.")
+        if irreversible_ids := [step.id for step in run_plan.changes if is_irreversible(run_plan, step)]:
+            notes.append(f"Irreversible: {format_name_list(irreversible_ids)}.")
         if not self.empty:
             cost = (
                 f"; {format_monthly_cost(run_plan.monthly_cost, run_plan.unpriced)}"
                 if run_plan.monthly_cost or run_plan.unpriced
                 else ""
             )
-            billed = " on real infrastructure" if cost and self.target and not self.target.real else ""
-            notes.append(f"Takes about {format_seconds(estimate_remaining_s(run_plan, ()))}{cost}{billed}.")
+            cost_qualifier = (
+                " on real infrastructure" if cost and self.target and not self.target.real else ""
+            )
+            notes.append(
+                f"Takes about {format_seconds(estimate_remaining_s(run_plan, ()))}{cost}{cost_qualifier}."
+            )
         notes += [
-            f"Cannot pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}."
-            for s in find_critical_sequences(run_plan)
+            f"Cannot pause from {sequence.steps[0]} to {sequence.steps[-1]}: {sequence.reason}."
+            for sequence in find_critical_sequences(run_plan)
         ]
         notes += format_cautions(run_plan)
-        omitted = [
+        plan_notices = [
             *notices.describe_unreachable_steps(run_plan),
             *notices.format_approval_notices(run_plan, self.topology),
         ]
         return [
             *notes,
-            *map(flags_to_keywords, [*omitted, *notices.format_destroy_notices(run_plan, self._leave_out)]),
+            *map(
+                flags_to_keywords, [*plan_notices, *notices.format_destroy_notices(run_plan, self._leave_out)]
+            ),
         ]
 
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
         frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in self.plan.changes]))
-        cost = "cost_usd_per_month"
+        cost_column = "cost_usd_per_month"
         groups = frame.groupby("phase", sort=False)
-        totals = groups[["steps", "changes", cost]].sum()
-        totals[cost] = totals[cost].where(groups[cost].count() == totals["steps"])  # unknown is not zero
+        totals = groups[["steps", "changes", cost_column]].sum()
+        totals[cost_column] = totals[cost_column].where(
+            groups[cost_column].count() == totals["steps"]
+        )  # unknown is not zero
         return totals
 
     def _require_target(self) -> Target:

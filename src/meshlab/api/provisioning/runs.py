@@ -1,4 +1,8 @@
-"""The run of an approved plan: advance it, pause it and inspect its results."""
+"""`Run`, the execution of an approved provisioning plan: advance it, pause it and inspect its results.
+
+A background "runner" executes the steps and records them in the cluster's journal. It holds the cluster's
+lease, so that only one run changes the cluster at a time.
+"""
 
 from __future__ import annotations
 
@@ -162,8 +166,8 @@ class Run(Result):
         TimeoutError
             The timeout passed. The run continues.
         """
-        limit = None if timeout is None else parse_duration("timeout", timeout, allow_zero=True)
-        advance_and_wait(self._handle, lambda: None, self.progress, limit)
+        timeout_s = None if timeout is None else parse_duration("timeout", timeout, allow_zero=True)
+        advance_and_wait(self._handle, lambda: None, self.progress, timeout_s)
         return self
 
     def abort(self) -> Run:
@@ -195,14 +199,15 @@ class Run(Result):
         """
         plan = self._handle.plan
         records = self._handle.records()
-        phase = phases(plan, self._handle.topology)
+        phase_by_step = phases(plan, self._handle.topology)
         states = compute_step_states(plan, records)
         rows = []
         for step in plan:
             step_records = [record for record in records if record.step == step.id]
-            started = step_records[0].time - records[0].time if step_records else math.nan
-            duration = next(
-                (r.time - step_records[0].time for r in step_records if r.kind in SETTLED), math.nan
+            started_s = step_records[0].time - records[0].time if step_records else math.nan
+            duration_s = next(
+                (record.time - step_records[0].time for record in step_records if record.kind in SETTLED),
+                math.nan,
             )
             attempts = sum(record.kind is RecordKind.INTENT for record in step_records)
             detail = (
@@ -212,10 +217,12 @@ class Run(Result):
             )
             detail = detail.removeprefix(f"{step.title}: ")
             state = format_step_status(step, states[step.id])
-            rows.append((step.id, phase[step.id], step.title, state, attempts, started, duration, detail))
-        text = dict.fromkeys(("step", "phase", "title", "state"), str)
+            rows.append(
+                (step.id, phase_by_step[step.id], step.title, state, attempts, started_s, duration_s, detail)
+            )
+        text_columns = dict.fromkeys(("step", "phase", "title", "state"), str)
         return build_frame(
-            rows, text | {"attempts": int, "started_s": float, "duration_s": float, "detail": str}
+            rows, text_columns | {"attempts": int, "started_s": float, "duration_s": float, "detail": str}
         )
 
     def checks(self) -> Table:
@@ -225,8 +232,10 @@ class Run(Result):
         A check whose status is ``not run`` has not passed.
         """
         plan = self._handle.plan
-        latest = (r.data for r in reversed(self._handle.records()) if "claims" in r.data)
-        result = dict(next(latest, {}))
+        verifications = (
+            record.data for record in reversed(self._handle.records()) if "claims" in record.data
+        )
+        result = dict(next(verifications, {}))
         rows = [
             (check["claim"], check["holds"], check["status"], check["measured"])
             for check in verify.list_checks(result)

@@ -57,35 +57,35 @@ def credentials(
         _require_confirmation(
             f"credentials {topology.name}", approve, "these files grant admin access to a real cluster"
         )
-    texts = {}
+    file_contents = {}
     kubeconfig = store.get(KUBECONFIG)
     talosconfig = store.get(TALOSCONFIG)
     init_reply = store.get(INIT_REPLY)
     if kubeconfig is not None:
-        texts["kubeconfig"] = _point_kubeconfig_at(
+        file_contents["kubeconfig"] = _point_kubeconfig_at(
             kubeconfig, live_target, topology.name, topology.control_plane[0].address
         )
     if talosconfig is not None:
-        texts["talosconfig"] = talosconfig.reveal_text()
+        file_contents["talosconfig"] = talosconfig.reveal_text()
     if shares and init_reply is None:
         raise InputError.single(
             "--shares", "Vault is not initialised, so it has no unseal keys", "see `meshlab status`"
         )
     if shares and init_reply is not None:
-        texts["vault-shares.json"] = init_reply.reveal_text()
+        file_contents["vault-shares.json"] = init_reply.reveal_text()
         pending_keys = store.get(PENDING_KEYS)
         if pending_keys is not None:  # a rekey is in progress, so either set of keys may be valid
-            texts["vault-shares-to-come.json"] = pending_keys.reveal_text()
-    if not texts:
+            file_contents["vault-shares-to-come.json"] = pending_keys.reveal_text()
+    if not file_contents:
         raise InputError.single(
             "credentials",
             f"cluster {topology.name} has no credentials yet",
             "bring it up: meshlab apply SPEC",
         )
     output.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for name, text in texts.items():
+    for name, text in file_contents.items():
         private_file.write(output / name, text)
-    files = [str(output / name) for name in texts]
+    files = [str(output / name) for name in file_contents]
     print_result({"files": files}, as_json, f"wrote {', '.join(files)}")
 
 
@@ -209,16 +209,16 @@ def _point_kubeconfig_at(kubeconfig: Secret[bytes], target: Target, cluster: str
     if any("token" in entry["user"] for entry in document.get("users", ())):  # only Omni issues tokens
         return kubeconfig.reveal_text()
     address = target.dial(machine)
-    public = target.get_reach_rule(machine).by == "public"
-    if public:
-        routes = AccessRouter(target, cluster)
+    uses_public_address = target.get_reach_rule(machine).by == "public"
+    if uses_public_address:
+        router = AccessRouter(target, cluster)
         try:
-            address = routes.dial(machine)
+            address = router.dial(machine)
         finally:
-            routes.close()
+            router.close()
     for entry in document["clusters"]:
         entry["cluster"]["server"] = f"https://{address}:6443"
-        if public:  # the certificate lists the machine's own address, not the public one
+        if uses_public_address:  # the certificate lists the machine's own address, not the public one
             entry["cluster"]["tls-server-name"] = machine
     return yaml_text.dump(document)
 

@@ -45,8 +45,8 @@ def doctor(
     lines = [report.summary]
     for result in report.filter_by_status("fail", "unknown"):
         lines += ["", f"{result.status.upper()} {result.id}", f"  {result.detail}", f"  fix: {result.fix}"]
-    if passed := [[result.id, result.detail] for result in report.filter_by_status("pass")]:
-        lines += ["", table("", ["passed", "detail"], passed)]
+    if passed_rows := [[result.id, result.detail] for result in report.filter_by_status("pass")]:
+        lines += ["", table("", ["passed", "detail"], passed_rows)]
     print_result(report.to_dict(), as_json, "\n".join(lines))
     if report.filter_by_status("fail"):
         raise typer.Exit(CheckFailed.exit_code)

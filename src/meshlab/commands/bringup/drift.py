@@ -1,4 +1,4 @@
-"""The `drift` command."""
+"""The `meshlab drift` command, which lists the differences between a running cluster and its spec."""
 
 from __future__ import annotations
 
@@ -42,20 +42,20 @@ def drift(
     Exits with 1 if they differ, or with 3 if no difference was found but something could not be checked.
     With `--from-cluster`, only Nodes and workloads are compared.
     """
-    from meshlab.api.live import drift as live
+    from meshlab.api.live import drift as live_drift
     from meshlab.api.live.binding import Binding
     from meshlab.api.live.inventory import Inventory
     from meshlab.provision import bringup
 
     topology = load_topology(spec)
     if from_cluster is not None or kubeconfig is not None:
-        report = live.detect_drift(topology, read_state(topology, kubeconfig, from_cluster, target))
-        compared = (
+        report = live_drift.detect_drift(topology, read_state(topology, kubeconfig, from_cluster, target))
+        comparisons = (
             comparison
             for comparison in (*report.differences, *report.unchecked)
             if comparison.source == "kubernetes"
         )
-        result = _add_comparisons(bringup.Drift((), ()), compared)
+        result = _add_comparisons(bringup.Drift((), ()), comparisons)
         print_notice("Comparing only Nodes and workloads")
     else:
         live_target = resolve_target(target, topology)
@@ -63,11 +63,18 @@ def drift(
             result = bringup.detect_drift(topology, live_target, mode)
             if topology.applications:
                 snapshot = Binding(live_target).read_state(topology)
-                result = _add_comparisons(result, live.compare_applications(Inventory(topology, snapshot)))
+                result = _add_comparisons(
+                    result, live_drift.compare_applications(Inventory(topology, snapshot))
+                )
     document = {
-        "drift": [{"step": d.step, "title": d.title, "difference": d.text} for d in result.differences],
-        "unseen": [{"step": d.step, "title": d.title, "reason": d.text} for d in result.unseen],
-        "below": [{"step": d.step, "title": d.title, "reason": d.text} for d in result.below],
+        "drift": [
+            {"step": entry.step, "title": entry.title, "difference": entry.text}
+            for entry in result.differences
+        ],
+        "unseen": [
+            {"step": entry.step, "title": entry.title, "reason": entry.text} for entry in result.unseen
+        ],
+        "below": [{"step": entry.step, "title": entry.title, "reason": entry.text} for entry in result.below],
     }
     print_result(document, as_json, _describe(result))
     if result:
@@ -79,28 +86,30 @@ def _add_comparisons(result: Drift, comparisons: Iterable[FieldComparison]) -> D
     from meshlab.provision.bringup import DriftEntry
 
     differences = list(result.differences)
-    unseen = list(result.unseen)
+    unchecked_entries = list(result.unseen)
     for comparison in comparisons:
         if comparison.actual is None:
-            unseen.append(DriftEntry(comparison.component, comparison.field, "unreachable", "not observed"))
+            unchecked_entries.append(
+                DriftEntry(comparison.component, comparison.field, "unreachable", "not observed")
+            )
         elif comparison.actual != comparison.expected:
             text = f"{comparison.actual}; expected {comparison.expected}"
             differences.append(DriftEntry(comparison.component, comparison.field, "change", text))
-    return replace(result, differences=tuple(differences), unseen=tuple(unseen))
+    return replace(result, differences=tuple(differences), unseen=tuple(unchecked_entries))
 
 
 def _describe(result: Drift) -> str:
     if not result:
         return "no drift"
-    rows = [[d.step, d.title, d.text] for d in result.differences]
+    rows = [[entry.step, entry.title, entry.text] for entry in result.differences]
     count = len(rows)
     lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
     if rows:
         lines = [table(lines[0], ["step", "description", "difference"], rows)]
     if result.below:
-        names = ", ".join(d.step for d in result.below[:4]) + (" …" if len(result.below) > 4 else "")
+        names = ", ".join(entry.step for entry in result.below[:4]) + (" …" if len(result.below) > 4 else "")
         lines.append(f"{len(result.below)} dependent steps could not be checked: {names}")
     if result.unseen:
-        rows = [[d.step, d.title, d.text] for d in result.unseen]
+        rows = [[entry.step, entry.title, entry.text] for entry in result.unseen]
         lines.append(table("not checked", ["step", "description", "reason"], rows))
     return "\n".join(lines)

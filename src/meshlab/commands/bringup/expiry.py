@@ -20,12 +20,12 @@ def read_vault_certificate_dates(topology: Topology, target: Target) -> dict[str
     """Return the expiry and renewal dates of Vault's certificate, or None if it is not stored."""
     with open_context(target, topology.name) as context:
         try:
-            stored = context.strongbox.get(VAULT_CERTIFICATE)
+            key_pair = context.strongbox.get(VAULT_CERTIFICATE)
         except SecretStoreError:
             return None
-    if stored is None:
+    if key_pair is None:
         return None
-    pem = decode_key_pair(stored).certificate
+    pem = decode_key_pair(key_pair).certificate
     return _format_dates(expiry(pem), get_renewal_time(pem))
 
 
@@ -38,8 +38,8 @@ def read_ca_expiry_dates(topology: Topology, target: Target) -> dict[str, str]:
             bundle = context.connections.talos_secrets
         except SecretStoreError:
             return {}
-    cas = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
-    return {system: f"{expiry(ca.certificate):%Y-%m-%d}" for system, ca in cas.items()}
+    ca_by_system = {"talos": bundle.os, "kubernetes": bundle.kubernetes}
+    return {system: f"{expiry(ca.certificate):%Y-%m-%d}" for system, ca in ca_by_system.items()}
 
 
 def read_credential_dates(topology: Topology, target: Target) -> dict[str, str] | None:

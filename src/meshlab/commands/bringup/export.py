@@ -44,8 +44,8 @@ def export(
         for name, text in files.items():
             (output / name).parent.mkdir(parents=True, exist_ok=True)
             (output / name).write_text(text, encoding="utf-8")
-    written = [str(output / name) for name in files]
+    written_paths = [str(output / name) for name in files]
     omissions = (
         "not included: bootstrapping etcd, initialising and unsealing Vault, generating keys and certificates"
     )
-    print_result({"files": written}, as_json, f"wrote {', '.join(written)}; {omissions}")
+    print_result({"files": written_paths}, as_json, f"wrote {', '.join(written_paths)}; {omissions}")

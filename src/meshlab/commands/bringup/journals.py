@@ -1,4 +1,8 @@
-"""The `journal` command: verify the integrity of a run journal, or repair it."""
+"""The `meshlab journal` command, which verifies or repairs a cluster's journal.
+
+The journal records each step of every provisioning run. Its "seal" is a checkpoint in the secret store, which
+reveals whether the journal was rewritten.
+"""
 
 from __future__ import annotations
 
@@ -47,11 +51,13 @@ def journal(
         return
     try:
         with Journal(workspace.journal) as current_journal:
-            sealed = verify(current_journal, store)
-            rows = len(current_journal.records())
+            has_checkpoint = verify(current_journal, store)
+            entry_count = len(current_journal.records())
     except JournalDamaged as error:
         raise CheckFailed(str(error)) from None
-    text = f"journal is intact: {rows} entries" + (
-        "" if sealed else "; a full rewrite would go undetected: the secret store has no checkpoint yet"
+    text = f"journal is intact: {entry_count} entries" + (
+        ""
+        if has_checkpoint
+        else "; a full rewrite would go undetected: the secret store has no checkpoint yet"
     )
-    print_result({"rows": rows, "sealed": sealed}, as_json, text)
+    print_result({"rows": entry_count, "sealed": has_checkpoint}, as_json, text)

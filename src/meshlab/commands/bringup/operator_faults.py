@@ -27,11 +27,16 @@ def seal_vault(state_dir: Path | None = None) -> str:
 
 def remove_vault_peer(machine: str, state_dir: Path | None = None) -> None:
     """Remove a machine's Vault pod from the Raft cluster, as autopilot does."""
-    running = next(
+    running_processes = next(
         (entry["running"] for entry in status(state_dir)["machines"] if entry["name"] == machine), ()
     )
     pod = next(
-        (pod for pod in _list_vault_pods(state_dir) if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None
+        (
+            pod
+            for pod in _list_vault_pods(state_dir)
+            if f"pod-{vault.NAMESPACE}-{pod}-vault" in running_processes
+        ),
+        None,
     )
     if pod is None:
         raise InputError.single("emulate remove-peer", f"no Vault pod is running on {machine[:60]}")
@@ -45,11 +50,11 @@ def _list_vault_pods(state_dir: Path | None) -> list[str]:
 
 def _run_on_active_vault(action: Callable[[VaultClient], None], state_dir: Path | None) -> str:
     """Call `action` with a root client of the active Vault pod, and return the pod's name."""
-    spec = status(state_dir)["spec"]
+    cluster_name = status(state_dir)["spec"]
     target = Target.embedded(state_dir or select())
-    store = SecretStore.for_workspace(Workspace.locate(target, spec))
+    store = SecretStore.for_workspace(Workspace.locate(target, cluster_name))
     token = InitKeys.parse(store.require(INIT_REPLY)).root_token
-    with closing(Connections(target, spec, store)) as connections:
+    with closing(Connections(target, cluster_name, store)) as connections:
         for pod in _list_vault_pods(state_dir):
             with suppress(VaultError), connections.vault(pod, token) as client:
                 if client.health().active:

@@ -1,4 +1,7 @@
-"""The options that `plan`, `apply` and `destroy` share."""
+"""The command-line options that `meshlab plan`, `apply` and `destroy` share, as Typer annotations.
+
+STATE and EPHEMERAL are the Talos partitions for a machine's configuration and for its runtime data.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The `pause` command. It sets a flag in the journal, which the runner checks between operations."""
+"""The `meshlab pause` command, which pauses or resumes a provisioning run.
+
+It sets a flag in the cluster's journal. The runner, the background process that executes the plan, checks that
+flag between operations.
+"""
 
 from __future__ import annotations
 
@@ -43,8 +47,8 @@ def pause(
         raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")
     topology = load_topology(spec)
     live_target = resolve_target(target, topology)
-    runs = list_open_runs(live_target, topology.name)
-    if not runs:
+    open_run_ids = list_open_runs(live_target, topology.name)
+    if not open_run_ids:
         raise InputError.single(
             "pause", f"{topology.name} has no unfinished run on {live_target.name}", "see `meshlab apply`"
         )
@@ -52,25 +56,25 @@ def pause(
     with Journal(workspace.journal) as journal:
         journal.hold(not release, by=getpass.getuser())
     if end:
-        with show_activity(f"stopping run {runs[-1]}"):
-            attach(live_target, topology.name, runs[-1]).end()
-    alive = is_runner_alive(workspace)
-    paused = False
+        with show_activity(f"stopping run {open_run_ids[-1]}"):
+            attach(live_target, topology.name, open_run_ids[-1]).end()
+    runner_alive = is_runner_alive(workspace)
+    is_paused = False
     billing = None
     with suppress(InputError):  # pausing must work even if the stored plan is unreadable
-        run_status = attach(live_target, topology.name, runs[-1]).read_status()
-        paused, billing = run_status.paused, run_status.billing
-    message = f"{runs[-1]}: " + (
+        run_status = attach(live_target, topology.name, open_run_ids[-1]).read_status()
+        is_paused, billing = run_status.paused, run_status.billing
+    message = f"{open_run_ids[-1]}: " + (
         "resumed" if release else "paused: active steps finish, and no new steps start"
     )
-    if release and alive and paused:
+    if release and runner_alive and is_paused:
         message += "; still paused at its stop point: `meshlab status` shows how to continue"
-    if not alive:
+    if not runner_alive:
         message += "; no runner process is active: to continue, repeat the command that started the run"
     document = {
-        "run": runs[-1],
+        "run": open_run_ids[-1],
         "held": not release,
-        "runner_alive": alive,
+        "runner_alive": runner_alive,
         "billing": billing.to_dict() if billing else None,
     }
     print_result(document, as_json, "\n".join([message, *(billing.lines() if billing else ())]))

@@ -1,4 +1,9 @@
-"""Format a plan and the status of its run for the terminal."""
+"""Format a provisioning plan and the status of its run, for `meshlab plan` and `meshlab apply`.
+
+Each row is the JSON description of one step. Its ``stands`` key holds the step's state in an unfinished run.
+Its ``guard`` key holds the ruling of the quorum guard, which decides whether etcd and Vault keep a majority
+during the step.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +30,11 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
 
     if not rows:
         return "nothing to do"
-    changing = {step.id for step in plan.changes}
-    done = [row for row in rows if row.get("stands") in COMPLETED_STATES]
-    idle = [row for row in rows if row["step"] not in changing and row["action"] != "check"]
-    hidden = [] if show_all else [row for row in rows if row in done or row in idle]
-    if not changing and not show_all:
+    changed_step_ids = {step.id for step in plan.changes}
+    completed_rows = [row for row in rows if row.get("stands") in COMPLETED_STATES]
+    unchanged_rows = [row for row in rows if row["step"] not in changed_step_ids and row["action"] != "check"]
+    hidden_rows = [] if show_all else [row for row in rows if row in completed_rows or row in unchanged_rows]
+    if not changed_step_ids and not show_all:
         return f"all {len(rows)} steps are up to date: --all shows them"
     columns = [
         "description",
@@ -40,23 +45,23 @@ def format_steps(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool, 
         *(["why"] if show_reasons else []),
         "step",
     ]
-    visible = [row for row in rows if row not in hidden]
+    visible_rows = [row for row in rows if row not in hidden_rows]
     cells = [
         [
             row["title"],
             _format_action(plan, row),
-            format_seconds(row["duration_s"]) if row["step"] in changing else "",
+            format_seconds(row["duration_s"]) if row["step"] in changed_step_ids else "",
             _format_cost_change(row),
             _format_risks(row),
             *([row["why"]] if show_reasons else []),
             row["step"],
         ]
-        for row in visible
+        for row in visible_rows
     ]
     lines = [table("plan", columns, cells)]
-    if hidden:
-        lines.append(f"{len(hidden)} more steps are done or up to date: --all shows them")
-    return "\n".join([*lines, *_format_legend(visible)])
+    if hidden_rows:
+        lines.append(f"{len(hidden_rows)} more steps are done or up to date: --all shows them")
+    return "\n".join([*lines, *_format_legend(visible_rows)])
 
 
 def format_diffs(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool) -> list[str]:
@@ -66,9 +71,9 @@ def format_diffs(plan: Plan, rows: Sequence[dict[str, Any]], *, show_all: bool) 
     lines = []
     for row in rows:
         diff_lines = [] if row.get("stands") in COMPLETED_STATES else format_diff(plan, plan[row["step"]])
-        omitted = 0 if show_all else max(0, len(diff_lines) - MAX_DIFF_LINES)
-        lines += diff_lines[: len(diff_lines) - omitted]
-        lines += [f"  and {omitted} more lines: --all shows them"] if omitted else []
+        omitted_count = 0 if show_all else max(0, len(diff_lines) - MAX_DIFF_LINES)
+        lines += diff_lines[: len(diff_lines) - omitted_count]
+        lines += [f"  and {omitted_count} more lines: --all shows them"] if omitted_count else []
     return lines
 
 

@@ -205,7 +205,7 @@ def apply(
         run_plan = request.plan(topology, live_target, mode)
     for line in plan_text.format_approval_notices(run_plan, topology):
         print_notice(line)
-    pace = PauseOptions(until, step, pause_before_irreversible)
+    pause_options = PauseOptions(until, step, pause_before_irreversible)
     with show_activity("running the preflight checks"):
         preflight_result = preflight(run_plan, topology, live_target, skip_check or ())
     for line in preflight_result.warnings:
@@ -213,7 +213,7 @@ def apply(
     preflight_result.require(preflight_result.checklist.wipes)  # occupied disks are decided by the approval
     approve_more_wipes(run_plan, live_target, approve or "")
     run = _execute_plan(
-        run_plan, topology, live_target, approve, yes, override, pace, verbose, preflight_result
+        run_plan, topology, live_target, approve, yes, override, pause_options, verbose, preflight_result
     )
     verification = format_verdict(run.results())
     message = f"done: {len(run.plan)} steps"
@@ -262,8 +262,8 @@ def destroy(
         run_plan = request.plan(topology, live_target, mode)
     for line in plan_text.format_destroy_notices(run_plan, request.leave_out):
         print_notice(line)
-    pace = PauseOptions(until, step, pause_before_irreversible)
-    run = _execute_plan(run_plan, topology, live_target, approve, yes, override, pace, verbose)
+    pause_options = PauseOptions(until, step, pause_before_irreversible)
+    run = _execute_plan(run_plan, topology, live_target, approve, yes, override, pause_options, verbose)
     lines = [
         "done: AWS resources deleted" if aws_only else "done: cluster destroyed",
         *describe_remaining_resources(run_plan),
@@ -316,13 +316,13 @@ def _output_policies(
 def _format_refusals(run_plan: Plan, step_verdicts: dict[str, GuardVerdict]) -> list[str]:
     from meshlab.provision.state.approval import format_approval_phrase
 
-    refused = [
+    refusals = [
         f"{name}: {verdict.text}" for name, verdict in step_verdicts.items() if verdict.ruling == "refused"
     ]
-    if not refused:
+    if not refusals:
         return []
     return [
-        *refused,
+        *refusals,
         f'to override the safety check, add: --override "{format_approval_phrase(run_plan, "override")}"',
     ]
 
@@ -360,8 +360,8 @@ def _execute_plan(
 
     def request_approval(required_phrase: str) -> str:
         if preflight_result and not yes:
-            for occupied in preflight_result.blocking:
-                print_notice(f"{occupied.subject}: {occupied.detail if given_phrase else occupied}")
+            for disk_check in preflight_result.blocking:
+                print_notice(f"{disk_check.subject}: {disk_check.detail if given_phrase else disk_check}")
         phrase = _get_approval_phrase(run_plan, target, given_phrase, yes, required_phrase)
         if preflight_result:
             preflight_result.require(split_phrase(phrase)[1])
@@ -423,8 +423,8 @@ def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message:
     )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
     document["checks"] = verify.list_checks(run.results().get(verify.VERIFY_STEP_ID, {}))
-    paused = [
+    pause_lines = [
         *plan_text.format_run_status(run_status),
         f"to continue: {command} (add --step or --until STEP to pause again)",
     ]
-    print_result(document, as_json, "\n".join(paused) if run_status.open else success_message)
+    print_result(document, as_json, "\n".join(pause_lines) if run_status.open else success_message)

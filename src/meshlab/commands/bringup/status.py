@@ -79,7 +79,7 @@ def status(
         assessment = Assessment(topology, _read_target_state(topology, live_target))
         machine_states = _summarize_machines(assessment)
         alarms = _find_etcd_alarms(assessment)
-        chains = _read_chain_lag(topology, live_target)
+        blockchain_sync = _read_chain_lag(topology, live_target)
         remote_run = remote_runs.describe_remote_run(topology, live_target)
         node_health = _read_node_health(topology, live_target) if machine_states else {}
     ca_expiries = read_ca_expiry_dates(topology, live_target)
@@ -109,7 +109,7 @@ def status(
     else:
         groups = [group.name for group in topology.raft_groups]
         rows = [
-            [name, *(s.replace("no part", "not participating") for s in states.values())]
+            [name, *(state.replace("no part", "not participating") for state in states.values())]
             for name, states in machine_states.items()
         ]
         lines.append(table(f"{topology.name} on {live_target.name}", ["machine", "Talos API", *groups], rows))
@@ -119,18 +119,20 @@ def status(
         command = PlanRequest(defragment=True).format_command(str(spec), target)
         lines.append(f"etcd is full, so Kubernetes rejects writes: run `{command}` to free space")
     lines += format_node_warnings(node_health, lambda request: request.format_command(str(spec), target))
-    lines += [f"{pod}: {node.describe()}" for pod, node in chains.items()]
+    lines += [f"{pod}: {node.describe()}" for pod, node in blockchain_sync.items()]
     if certificate:
         expires_on = certificate["ends"]
-        renewed = certificate["renewed_from"]
-        lines.append(f"Vault's certificate expires on {expires_on}; `apply` renews it from {renewed}")
+        renewal_date = certificate["renewed_from"]
+        lines.append(f"Vault's certificate expires on {expires_on}; `apply` renews it from {renewal_date}")
     if credential_dates and credential_dates["renewed_from"] <= f"{datetime.now(UTC):%Y-%m-%d}":
         command = PlanRequest().format_command(str(spec), target)
         lines.append(
             f"the Talos and Kubernetes credentials expire on {credential_dates['ends']}: `{command}` renews them"
         )
     lines += _format_ca_warnings(ca_expiries, spec, target)
-    chain_lag = {pod: {"behind_s": node.lag_s, "left_s": node.remaining_s} for pod, node in chains.items()}
+    blockchain_lag = {
+        pod: {"behind_s": node.lag_s, "left_s": node.remaining_s} for pod, node in blockchain_sync.items()
+    }
     run = run_status.to_dict() if run_status else None
     document = {
         "run": run,
@@ -138,7 +140,7 @@ def status(
         **_build_component_document(assessment),
         "alarms": alarms,
         "at_work_elsewhere": remote_run or None,
-        "chains": chain_lag,
+        "chains": blockchain_lag,
         "clocks_ahead_s": {
             name: health.clock_offset_s
             for name, health in node_health.items()
@@ -199,9 +201,9 @@ def _format_ca_warnings(expiries: dict[str, str], spec: Path, target: str) -> li
 def _read_node_health(topology: Topology, live_target: Target) -> dict[str, NodeHealthReport]:
     from meshlab.provision.observed_state import observe_cluster
 
-    with observe_cluster(topology, live_target) as observed:
+    with observe_cluster(topology, live_target) as cluster_state:
         try:
-            return observed.node_health
+            return cluster_state.node_health
         except MeshlabError as error:
             print_notice(f"could not check clocks and volumes: {error}")
             return {}
@@ -215,16 +217,16 @@ def _read_chain_lag(topology: Topology, live_target: Target) -> dict[str, ChainS
     from meshlab.provision.systems.chains.sync_status import measure_sync_status
     from meshlab.provision.systems.session import open_context
 
-    nodes = {
-        pod: chain.role
-        for chain in topology.workloads
-        if chain.is_blockchain
-        for pod in list_chain_pods(chain)
+    role_by_pod = {
+        pod: workload.role
+        for workload in topology.workloads
+        if workload.is_blockchain
+        for pod in list_chain_pods(workload)
     }
     with open_context(live_target, topology.name) as context:
         try:
             kubernetes = context.connections.kubernetes
-            return measure_sync_status(kubernetes, nodes) if nodes and kubernetes.ready() else {}
+            return measure_sync_status(kubernetes, role_by_pod) if role_by_pod and kubernetes.ready() else {}
         except (SecretStoreError, KubernetesError):
             return {}
 

@@ -1,4 +1,9 @@
-"""The `availability` command: exact results for a spec's services or for Open-PSA fault trees."""
+"""The `meshlab availability` command: the exact availability of a spec's services, or of fault trees in files.
+
+A fault tree expresses an outage (its "top" event) as a logical function of component failures; Open-PSA is an
+XML format for such trees. A "cut set" is a set of failures that together cause the outage. A "mission" is a
+fixed period that starts with all components healthy.
+"""
 
 from __future__ import annotations
 
@@ -143,15 +148,17 @@ def _analyse_services(
     for note in (*describe_assumed_fields(topology, "the failure rates", "fails"), *result.warnings):
         print_notice(note)
     results = result.services
-    services = {name: exact.to_dict() for name, exact in results.items()}
+    service_documents = {name: service_result.to_dict() for name, service_result in results.items()}
     scope = result.coverage
     notes = list(result.model_notes)
     if result.includes_applications and (repair_crews.count or (sampling_options and mission_s is not None)):
         notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
     if not as_json:
-        shown = most_affected(topology, {name: exact.unavailability for name, exact in results.items()})
-        notes[:0] = describe_omitted(len(results) - len(shown), "--json or --service NAME")
-        results = {name: results[name] for name in shown}
+        displayed_services = most_affected(
+            topology, {name: service_result.unavailability for name, service_result in results.items()}
+        )
+        notes[:0] = describe_omitted(len(results) - len(displayed_services), "--json or --service NAME")
+        results = {name: results[name] for name in displayed_services}
     text = "" if as_json else _format_services(topology.name, results, notes)
     if scope.missing:
         text = f"{PARTIAL_RESULT}\n{text}"
@@ -164,25 +171,25 @@ def _analyse_services(
             sampling_options.to_sampler_arguments(),
             make_progress_printer,
         )
-        for name, repaired in crew_results.items():
-            services[name]["crews"] = repaired.to_dict()
+        for name, crew_result in crew_results.items():
+            service_documents[name]["crews"] = crew_result.to_dict()
         text += "" if as_json else "\n" + format_crew_table(results, crew_results)
     if sampling_options:
         estimates = sampling.sample_services(topology, list(results), sampling_options)
         for name, estimate in estimates.items():
-            services[name]["sampled"] = estimate.to_dict()
+            service_documents[name]["sampled"] = estimate.to_dict()
         text += "" if as_json else "\n" + sampling.format_comparison(results, estimates)
         if mission_s is not None:
             missions = sampling.sample_missions(
                 topology, list(results), sampling_options, mission_s, repair_crews
             )
             for name, mission_estimate in missions.items():
-                services[name]["mission"]["sampled"] = mission_estimate.to_dict()
+                service_documents[name]["mission"]["sampled"] = mission_estimate.to_dict()
             text += "" if as_json else "\n" + sampling.format_missions(missions)
-    document = {"services": services, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
+    document = {"services": service_documents, "elapsed_s": time.perf_counter() - start, **scope.json_entry()}
     if notes:
         document["notes"] = notes
-    if as_json and len(services) > _MAX_INDENTED_SERVICES:
+    if as_json and len(service_documents) > _MAX_INDENTED_SERVICES:
         print_unwrapped(json.dumps(document))
     else:
         print_result(document, as_json, text)
@@ -207,8 +214,10 @@ def _format_services(title: str, results: dict[str, ServiceAvailability], notes:
         "cut sets",
         "limited by",
     ]
-    if known := [result for result in results.values() if result.unavailability and not result.unknown]:
-        worst = max(known, key=lambda result: result.unavailability)
+    if known_results := [
+        result for result in results.values() if result.unavailability and not result.unknown
+    ]:
+        worst = max(known_results, key=lambda result: result.unavailability)
         title += f": {worst.service} has the most downtime, {_format_figures(worst)[2]} minutes per year"
     lines = [table(title, columns, rows), *notes]
     single_points = [
@@ -286,15 +295,27 @@ def _describe_limiting_factor(result: ServiceAvailability) -> str:
 
 
 def _format_details(result: ServiceAvailability) -> str:
-    cuts = [[" + ".join(c.events), f"{c.probability:.3g}"] for c in result.cut_sets]
+    cut_set_rows = [[" + ".join(cut_set.events), f"{cut_set.probability:.3g}"] for cut_set in result.cut_sets]
     importance_rows = [
-        [i.component, *(f"{value:.3g}" for value in (i.criticality, i.birnbaum, i.raw, i.rrw, i.shapley))]
-        for i in result.importance[:10]
+        [
+            measure.component,
+            *(
+                f"{value:.3g}"
+                for value in (
+                    measure.criticality,
+                    measure.birnbaum,
+                    measure.raw,
+                    measure.rrw,
+                    measure.shapley,
+                )
+            ),
+        ]
+        for measure in result.importance[:10]
     ]
-    title = f"the {len(cuts)} most probable of {_format_count(result.cut_set_count)} minimal cut sets"
+    title = f"the {len(cut_set_rows)} most probable of {_format_count(result.cut_set_count)} minimal cut sets"
     return "\n".join(
         [
-            table(title, ["down together", "probability"], cuts),
+            table(title, ["down together", "probability"], cut_set_rows),
             table(
                 "component importance (criticality equals the exact Fussell-Vesely measure)",
                 ["component", "criticality", "birnbaum", "raw", "rrw", "shapley"],

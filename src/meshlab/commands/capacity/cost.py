@@ -1,4 +1,4 @@
-"""The cost command."""
+"""The `meshlab cost` command, which prints a cluster's estimated monthly bill, item by item."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Limited repair crews in `meshlab availability`: the `--crews`, `--repair-order` and `--inspection` options."""
+"""The `--crews`, `--repair-order` and `--inspection` options of `meshlab availability`.
+
+A repair crew fixes one component at a time, so with few crews failed components have to queue. A "mission" is a
+fixed period that starts with all components healthy.
+"""
 
 from __future__ import annotations
 
@@ -35,14 +39,14 @@ class CrewOptions:
 
         if not self.count and (self.order != "first" or self.inspection):
             raise InputError.single("--crews", "required by --repair-order and --inspection", "add --crews 1")
-        inspection = (
+        inspection_s = (
             parse_duration_option("--inspection", self.inspection, "for example 30m")
             if self.inspection
             else 0.0
         )
         if self.order in ("first", "random"):
             order = RepairOrder.FIRST_COME if self.order == "first" else RepairOrder.RANDOM
-            return Crews(self.count, order, inspection)
+            return Crews(self.count, order, inspection_s)
         ranks: dict[str, int] = {}
         for rank, selector in enumerate(self.order.split(",")):
             matches = [c.name for c in topology if selector in (c.name, c.kind)]
@@ -54,7 +58,7 @@ class CrewOptions:
                 )
             for name in matches:
                 ranks.setdefault(name, rank)
-        return Crews(self.count, RepairOrder.PRIORITY, inspection, ranks)
+        return Crews(self.count, RepairOrder.PRIORITY, inspection_s, ranks)
 
 
 def solve_with_crews(
@@ -91,12 +95,14 @@ def format_crew_table(exact: dict[str, ServiceAvailability], results: dict[str, 
     """Return a table that compares unavailability with limited and unlimited crews."""
     rows = []
     for name, result in results.items():
-        steady = result.unavailability
+        steady_state = result.unavailability
         mission = result.mission
         rows.append(
             [
                 name,
-                _format_estimate(steady.low, steady.mid, steady.high) if steady else "",
+                _format_estimate(steady_state.low, steady_state.mid, steady_state.high)
+                if steady_state
+                else "",
                 f"{exact[name].unavailability:.5g}",
                 *(
                     [f"{mission.unavailability.mid:.4g}", f"{mission.unreliability.mid:.4g}"]
@@ -106,9 +112,9 @@ def format_crew_table(exact: dict[str, ServiceAvailability], results: dict[str, 
                 f"{result.method}: {result.why}",
             ]
         )
-    first = next(iter(results.values()))
-    crews = first.crews
-    mission = first.mission
+    first_result = next(iter(results.values()))
+    crews = first_result.crews
+    mission = first_result.mission
     title = f"repair crews: {crews.count}, order: {crews.order.value}; each service is modelled separately"
     mission_columns = (
         [f"unavailability over {mission.seconds / 86400:g} days", "chance of an outage"] if mission else []

@@ -1,4 +1,7 @@
-"""The `explore` command: compare design variants and recommend one."""
+"""The `meshlab explore` command, which compares variants of a cluster design and recommends one.
+
+A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The capacity command."""
+"""The `meshlab capacity` command, which forecasts when a cluster's resources run out.
+
+A cluster has "N+1" capacity while its workloads still fit after the loss of any one node, host or zone. The
+text output is formatted from the same document that ``--json`` prints.
+"""
 
 from __future__ import annotations
 
@@ -122,18 +126,20 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
         forecast["resources"],
         key=lambda resource: (_get_days_left(resource)[1], resource["subject"], resource["resource"]),
     )
-    soon = [resource for resource in resources if verbose or _get_days_left(resource)[0] <= cutoff_days]
+    listed_resources = [
+        resource for resource in resources if verbose or _get_days_left(resource)[0] <= cutoff_days
+    ]
     yield headline
     yield from [f"does not fit: {problem}" for problem in forecast["shortages"]] or [forecast["verdict"]]
-    specific = [resource for resource in soon if not resource["generic"]]
-    if specific:
-        first = specific[0]
-        median_days = _get_days_left(first)[1]
+    non_generic_resources = [resource for resource in listed_resources if not resource["generic"]]
+    if non_generic_resources:
+        runout = non_generic_resources[0]
+        median_days = _get_days_left(runout)[1]
         start = date.fromisoformat(forecast["day"])
         if median_days <= min(cutoff_days, (date.max - start).days):
-            when = start + timedelta(median_days)
-            time_left = _format_time_left(first)
-            yield f"first to run out: {first['resource']} of {first['subject']}, {time_left}, around {when}"
+            runout_date = start + timedelta(median_days)
+            time_left = _format_time_left(runout)
+            yield f"first to run out: {runout['resource']} of {runout['subject']}, {time_left}, around {runout_date}"
     for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
         yield from (f"{label}: {text}" for text in forecast[key] if text != headline)
     columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]
@@ -146,11 +152,11 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
             resource["rests_on"],
             resource["consequence"],
         ]
-        for resource in soon
+        for resource in listed_resources
     ]
     yield from format_section("", columns, rows)
-    if hidden := len(resources) - len(soon):
-        yield f"{hidden} more resources last over {cutoff_days / DAYS:.0f} years: --verbose shows them"
+    if hidden_count := len(resources) - len(listed_resources):
+        yield f"{hidden_count} more resources last over {cutoff_days / DAYS:.0f} years: --verbose shows them"
     losses = [
         loss for loss in forecast["n_plus_one"] if verbose or loss["survives"] is False or loss["unavailable"]
     ]
@@ -159,8 +165,18 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
         for loss in sorted(losses, key=lambda loss: loss["survives"] is not False)
     ]
     yield from format_section("single losses today", ["lost", "pods moved", "result"], rows)
-    use = "current use" if all(row["pattern"] == "current" for row in forecast["usage"]) else "7-day peak"
-    columns = ["component", "resource", "requested", use, "limit", "total growth per day", "history"]
+    usage_heading = (
+        "current use" if all(row["pattern"] == "current" for row in forecast["usage"]) else "7-day peak"
+    )
+    columns = [
+        "component",
+        "resource",
+        "requested",
+        usage_heading,
+        "limit",
+        "total growth per day",
+        "history",
+    ]
     yield from format_section(
         "measured use (requests and peaks of workloads are per pod)",
         columns,
@@ -208,7 +224,9 @@ def _format_citations(sources: Sequence[str]) -> Iterator[str]:
     from meshlab.planning.provenance import describe, split_source
 
     for source in sources:
-        if titles := [piece.title for piece in split_source(source) if not isinstance(piece, str)]:
+        if titles := [
+            reference.title for reference in split_source(source) if not isinstance(reference, str)
+        ]:
             yield f"{titles[0]} ({source.rpartition(', ')[2]})"
         else:
             yield describe(source) if "[T]" in source or source.endswith("[M]") else "meshlab estimate"

@@ -54,10 +54,10 @@ def build_prometheus_client(
         return None
     from meshlab.prometheus import client
 
-    parsed = {}
+    header_values = {}
     for header in headers or ():
         name, *value = re.split("[:=]", header, maxsplit=1)
-        if not value:  # not quoted: it may be a token
+        if not value:  # the error omits the header, because it may contain a token
             raise InputError.single("--prometheus-header", "invalid header", "use 'X-Scope-OrgID: tenant'")
-        parsed[name] = value[0]
-    return client.Prometheus(url or "", selector=selector, headers=parsed)
+        header_values[name] = value[0]
+    return client.Prometheus(url or "", selector=selector, headers=header_values)

@@ -1,4 +1,4 @@
-"""The latency command."""
+"""The `meshlab latency` command, which estimates request latency and evaluates etcd's Raft timeouts."""
 
 from __future__ import annotations
 
@@ -53,25 +53,27 @@ def latency(
     from meshlab.planning.assumptions import describe_assumed_fields
     from meshlab.planning.latency import choices, stretched, tunnel_cost
 
-    original = load_topology(spec)
-    for note in describe_assumed_fields(original, "the latency", "latency"):
+    original_topology = load_topology(spec)
+    for note in describe_assumed_fields(original_topology, "the latency", "latency"):
         print_notice(note)
     round_trips_s = {
         "masters": _parse_round_trip("--control-plane-rtt", stretch),
         "workers": _parse_round_trip("--worker-rtt", away),
     }
-    topology = stretched(original, **round_trips_s)
-    down = [name.strip() for name in without.split(",") if name.strip()]
-    changed = bool(down) or any(round_trips_s.values())
+    topology = stretched(original_topology, **round_trips_s)
+    failed_names = [name.strip() for name in without.split(",") if name.strip()]
+    has_overrides = bool(failed_names) or any(round_trips_s.values())
     start = time.perf_counter()
     with errors_as_options(fail="--without"), show_activity("estimating latency"):
         latencies = Latencies(
-            topology, (), request or None, load, down, samples=samples, seed=seed, relayed=relay
+            topology, (), request or None, load, failed_names, samples=samples, seed=seed, relayed=relay
         ).requests
         baseline: tuple[Latency, ...] = ()
-        if changed:
-            baseline = Latencies(original, (), request or None, load, (), samples=samples, seed=seed).requests
-        tunnels = [
+        if has_overrides:
+            baseline = Latencies(
+                original_topology, (), request or None, load, (), samples=samples, seed=seed
+            ).requests
+        tunnel_costs = [
             tunnel_cost(topology, estimate.request, samples=samples, seed=seed) for estimate in latencies
         ]
         timer_choices = []
@@ -83,18 +85,18 @@ def latency(
     timer_reports = [_evaluate_timers(topology, group, candidates) for group, candidates in timer_choices]
     document = {
         "load_per_s": load,
-        "without": down,
+        "without": failed_names,
         "relayed": relay,
         "round_trips_s": round_trips_s,
         "requests": [
             {**estimate.to_dict(), "tunnel": tunnel.to_dict()}
-            for estimate, tunnel in zip(latencies, tunnels, strict=True)
+            for estimate, tunnel in zip(latencies, tunnel_costs, strict=True)
         ],
         "before": [estimate.to_dict() for estimate in baseline],
         "timers": timer_reports,
         "elapsed_s": time.perf_counter() - start,
     }
-    text = _format_latencies(latencies, baseline, tunnels)
+    text = _format_latencies(latencies, baseline, tunnel_costs)
     for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
         text += "\n" + (
             _format_timer_choices(group.name, candidates) if candidates else _format_timers(report)
@@ -125,10 +127,10 @@ def _evaluate_timers(topology: Topology, group: RaftGroup, candidates: tuple[Cho
 def _format_timers(report: dict[str, Any]) -> str:
     current = report["now"]
     recommended = report["advised"]
-    pair = f"{_format_time(current['heartbeat'])} / {_format_time(current['election'])}"
+    timeouts = f"{_format_time(current['heartbeat'])} / {_format_time(current['election'])}"
     failover = _format_time(current["failover"])
     text = (
-        f"{report['group']} heartbeat / election timeout: {pair}; an election starts {failover}"
+        f"{report['group']} heartbeat / election timeout: {timeouts}; an election starts {failover}"
         f" after the leader fails (mean), at most {current['false_elections']:.2g} spurious elections per day"
     )
     if (current["heartbeat"], current["election"]) == (recommended["heartbeat"], recommended["election"]):

@@ -85,7 +85,7 @@ def report(
         "selector": selector,
     }
     topology = search.attach_inputs(topology, on, **input_options)
-    others = {
+    alternative_designs = {
         path.stem: search.attach_inputs(load_topology(path), on, **input_options) for path in against or []
     }
     exploration = None
@@ -108,7 +108,7 @@ def report(
             topology,
             [output],
             horizon_s,
-            others,
+            alternative_designs,
             exploration,
             samples=samples,
             seed=seed,
@@ -119,24 +119,26 @@ def report(
             signature=Signed(date.today(), author),
             progress=progress,
         )
-    [written] = result.pages
+    [written_plan] = result.pages
     document = {
-        "files": [str(path) for path in written.files],
-        "numbers": written.numbers,
-        "sources": len(written.report.sources),
-        "answer": written.answer,
+        "files": [str(path) for path in written_plan.files],
+        "numbers": written_plan.numbers,
+        "sources": len(written_plan.report.sources),
+        "answer": written_plan.answer,
         "n_plus_one": result.sizing and result.sizing.to_dict(),
     }
     lines = [*result.sizing.lines, ""] if result.sizing else []
-    lines += [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
-    print_result(document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written.files)]))
+    lines += [f"{question} {verdict}: {line}" for question, verdict, line in written_plan.answer]
+    print_result(
+        document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written_plan.files)])
+    )
 
 
 def _require_vary_for_limits(vary: list[str] | None, limits: dict[str, object]) -> None:
     """Reject design limits without ``--vary``, because they would have no effect."""
     from meshlab.model.errors import InputError, Problem
 
-    passed = [option for option, value in limits.items() if value not in (None, [], "")]
-    if passed and not vary:
+    passed_options = [option for option, value in limits.items() if value not in (None, [], "")]
+    if passed_options and not vary:
         hint = "add --vary all, or --vary masters=3,5"
-        raise InputError([Problem(name, 0, 0, "requires --vary", hint) for name in passed])
+        raise InputError([Problem(name, 0, 0, "requires --vary", hint) for name in passed_options])

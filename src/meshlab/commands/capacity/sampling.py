@@ -1,4 +1,8 @@
-"""Monte Carlo cross-checks for `meshlab availability`, on the same fault trees as the exact solution."""
+"""Monte Carlo cross-checks of the exact results of `meshlab availability`.
+
+Each service's fault tree is compiled to a Boolean circuit, which is evaluated for random component failures. A
+"mission" is a fixed period that starts with all components healthy.
+"""
 
 from __future__ import annotations
 
@@ -121,14 +125,14 @@ def format_comparison(
     rows = []
     for name, result in results.items():
         low, high = result.interval
-        inside = low <= exact[name].unavailability <= high
+        contains_exact = low <= exact[name].unavailability <= high
         rows.append(
             [
                 name,
                 f"{exact[name].unavailability:.4g}",
                 f"{result.unavailability:.4g}",
                 f"{low:.4g} to {high:.4g}",
-                "inside" if inside else "outside",
+                "inside" if contains_exact else "outside",
                 f"{result.samples:,}",
                 result.method,
             ]

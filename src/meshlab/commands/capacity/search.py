@@ -79,8 +79,8 @@ def run_search(topology: Topology, vary: Sequence[str] | None, on: str, **option
             last_printed = now
             print_notice(f"design {done + 1} of {count}: {name}")
 
-    varied = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
+    dimension_values = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
     with errors_as_options():
         return search_designs(
-            topology, varied, day=parse_date_option("--on", on), progress=progress, **options
+            topology, dimension_values, day=parse_date_option("--on", on), progress=progress, **options
         ).exploration

@@ -35,5 +35,7 @@ def site(
     with progress_bar("analysing") as progress:
         page = site_page(topology, spec.name, seed=seed, samples=samples, progress=progress)
     write_output(output, page)
-    size = len(page.encode())
-    print_result({"file": str(output), "bytes": size}, as_json, f"wrote {output} ({size / 1e6:.1f} MB)")
+    size_bytes = len(page.encode())
+    print_result(
+        {"file": str(output), "bytes": size_bytes}, as_json, f"wrote {output} ({size_bytes / 1e6:.1f} MB)"
+    )

@@ -84,13 +84,13 @@ def advise(
     if incident:
         from meshlab.incident.current_state import read_final_state
 
-        observed, caveats = read_final_state(incident, topology)
-        condition = condition.merge(observed)
+        observed_condition, caveats = read_final_state(incident, topology)
+        condition = condition.merge(observed_condition)
     if target:
-        observed, caveats = _probe_cluster(
+        observed_condition, caveats = _probe_cluster(
             topology, target, parse_duration_option("--for", seconds, "for example 6s")
         )
-        condition = condition.merge(observed)
+        condition = condition.merge(observed_condition)
     result = RecoveryOptions(topology, condition, caveats)
     sections = ["\n".join([_format_condition(condition), *caveats])] if incident or target else []
     sections.append(_format_contacts(result.contacts))
@@ -115,20 +115,24 @@ def _parse_states(text: str, topology: Topology) -> list[tuple[str, str]]:
     """Parse the comma-separated NAME=STATE pairs of ``--state``. A sealed group expands to all its voters."""
     from meshlab.incident.advise.condition import DEAD_VOTER, IMPAIRMENTS
 
-    groups = {group.name: group.voters for group in topology.raft_groups}
+    voters_by_group = {group.name: group.voters for group in topology.raft_groups}
     states = []
-    for part in filter(None, map(str.strip, text.split(","))):
-        name, _, value = part.partition("=")
+    for assignment in filter(None, map(str.strip, text.split(","))):
+        name, _, value = assignment.partition("=")
         state, _, count = value.partition(":") if value.startswith(f"{DEAD_VOTER}:") else (value, "", "1")
         if state not in IMPAIRMENTS:
             hint = next(iter(suggest_names(state, IMPAIRMENTS)), "|".join(IMPAIRMENTS))
-            raise InputError.single("--state", f"unknown or missing state in {part!r}", f"{name}={hint}")
+            raise InputError.single(
+                "--state", f"unknown or missing state in {assignment!r}", f"{name}={hint}"
+            )
         if state == DEAD_VOTER and (
-            name not in groups or count not in map(str, range(1, MAX_DEAD_VOTERS + 1))
+            name not in voters_by_group or count not in map(str, range(1, MAX_DEAD_VOTERS + 1))
         ):
-            problem = f"expected a Raft group and a count from 1 to {MAX_DEAD_VOTERS}, got {part!r}"
-            raise InputError.single("--state", problem, f"{next(iter(groups), 'etcd')}={DEAD_VOTER}:2")
-        names = groups.get(name, (name,)) if state == "sealed" else (name,) * int(count)
+            problem = f"expected a Raft group and a count from 1 to {MAX_DEAD_VOTERS}, got {assignment!r}"
+            raise InputError.single(
+                "--state", problem, f"{next(iter(voters_by_group), 'etcd')}={DEAD_VOTER}:2"
+            )
+        names = voters_by_group.get(name, (name,)) if state == "sealed" else (name,) * int(count)
         states += [(component, state) for component in names]
     return states
 
@@ -156,9 +160,10 @@ def _format_group_advice(advice: Advice) -> str:
     lines = [advice.verdict]
     if advice.now.breakers and advice.now.margin == 0:
         lines.append(
-            "  quorum is lost if any of these fails: " + ", ".join(b.component for b in advice.now.breakers)
+            "  quorum is lost if any of these fails: "
+            + ", ".join(failure.component for failure in advice.now.breakers)
         )
-    lines += [f"  do not {p.what}\n      {p.why}" for p in advice.prohibitions]
+    lines += [f"  do not {prohibition.what}\n      {prohibition.why}" for prohibition in advice.prohibitions]
     for number, action in enumerate(advice.actions, 1):
         lines.append(f"  {number}. {action.what}: {action.why}" + _format_risk(action, advice.now.serving))
         lines += [f"      - {step}" for step in action.steps]
@@ -171,16 +176,16 @@ def _format_risk(action: RecoveryAction, serving: bool) -> str:
 
     if action.exposure is None:
         return "\n      duration unknown" + ("" if action.keeps_data else "; committed data may be lost")
-    time = action.exposure.seconds
+    duration = action.exposure.seconds
     text = (
-        f"\n      takes {humanize_duration(time.mid)}"
-        f" ({humanize_duration(time.low)} to {humanize_duration(time.high)})"
+        f"\n      takes {humanize_duration(duration.mid)}"
+        f" ({humanize_duration(duration.low)} to {humanize_duration(duration.high)})"
     )
     if serving:
         risk = action.exposure.risk
         low, mid, high = (f"{value:.2g}" for value in (risk.low, risk.mid, risk.high))
-        spread = "" if low == high else f" ({low} to {high})"
-        text += f"; probability of losing quorum meanwhile: {mid}{spread}"
+        interval = "" if low == high else f" ({low} to {high})"
+        text += f"; probability of losing quorum meanwhile: {mid}{interval}"
     text += f"; then {_format_margin(action.after)}"
     return text if action.keeps_data else text + "; committed data may be lost"
 

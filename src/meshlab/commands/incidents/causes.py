@@ -66,11 +66,11 @@ def explain(
     if folder.is_file() and (folder.suffix == ".zip" or is_zipfile(folder)):
         time = parse_selection_time(at, episode)
         with temporary_folder() as store:
-            gathered = analyse_files(
+            analysis = analyse_files(
                 [folder], store, topology=load_topology(spec) if spec else None, name=folder.name
             )
-            summary = select_episode(gathered.summary, time, episode)
-            _explain_logs(gathered.incident, summary, report, seed, as_json, links=False)
+            summary = select_episode(analysis.summary, time, episode)
+            _explain_logs(analysis.incident, summary, report, seed, as_json, links=False)
         return
     if spec and not (folder / HEADER_FILE).exists() and (folder / SAMPLES_FILE).exists():
         begin_recording(folder, load_topology(spec), folder.name, {})
@@ -104,7 +104,10 @@ def explain(
 def _explain_logs(
     incident: Incident, summary: Summary, report: Path | None, seed: int, as_json: bool, *, links: bool = True
 ) -> None:
-    """Print the diagnosis of imported logs, and write their report. `links` needs evidence that stays on disk."""
+    """Print the diagnosis of imported logs, and write their report.
+
+    With `links`, the report links to the evidence files, which must then stay on disk.
+    """
     from meshlab.commands.incidents.screen import print_triage
     from meshlab.incident.report.from_logs.impact import impacts
     from meshlab.incident.report.from_logs.simulated import episode_of, simulated

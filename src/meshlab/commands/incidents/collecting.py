@@ -58,7 +58,7 @@ def collect(
     Read-only; finishes within a minute even if machines are unreachable. Secrets are masked before writing.
     """
     from meshlab.incident.collect.collection import MANIFEST
-    from meshlab.incident.collect.collection import collect as gather
+    from meshlab.incident.collect.collection import collect as collect_evidence
     from meshlab.incident.collect.systems import open_live_sources
 
     start = parse_time_option("--since", since)
@@ -78,13 +78,13 @@ def collect(
         ) as sources,
         show_activity("collecting"),
     ):
-        collected = gather(sources, output)
-    if not collected.files:
+        evidence = collect_evidence(sources, output)
+    if not evidence.files:
         raise LiveError(f"nothing could be collected; see {output / MANIFEST} for the reasons")
     print_result(
         json.loads((output / MANIFEST).read_text()),
         as_json,
-        "" if as_json else _summarize_collection(collected, spec),
+        "" if as_json else _summarize_collection(evidence, spec),
     )
 
 

@@ -1,4 +1,7 @@
-"""The `triage`, `incident ingest` and `incident events` commands, which read saved logs into one timeline."""
+"""The `triage`, `incident ingest` and `incident events` commands, which read saved logs into one timeline.
+
+The diagnosis splits the logs into "episodes", periods of related symptoms, and describes one selected episode.
+"""
 
 from __future__ import annotations
 
@@ -81,8 +84,8 @@ def triage(
 
     options = _parse_ingest_options(spec, given, zone, year, since, until, rules)
     time = parse_selection_time(at, episode)
-    first = Path(paths[0])
-    summary = load_summary(first) if len(paths) == 1 and first.is_dir() and not options else None
+    first_path = Path(paths[0])
+    summary = load_summary(first_path) if len(paths) == 1 and first_path.is_dir() and not options else None
     if summary is None:
         with temporary_folder() as folder, _show_file_progress() as progress:
             _, summary = open_incident(
@@ -99,7 +102,9 @@ def parse_selection_time(at: str, episode: int | None = None) -> float | None:
 
 
 def select_episode(summary: Summary, time: float | None, number: int | None = None) -> Summary:
-    """Select an episode by Unix time or by number, with a notice if there is only a nearest one."""
+    """Select an episode by Unix time or by number. If none includes that time, select the nearest and print a
+    notice.
+    """
     from meshlab.incident.episodes.selection import select
     from meshlab.incident.report.from_logs.summary import period
 
@@ -119,9 +124,9 @@ def select_episode(summary: Summary, time: float | None, number: int | None = No
 @contextmanager
 def _show_file_progress() -> Iterator[Callable[[str], None]]:
     """Count the files on one line of the terminal. Archives are streamed, so their total is unknown."""
-    files = count(1)
+    file_counter = count(1)
     with progress_bar("reading files") as update:
-        yield lambda name: update(next(files), 0, sanitize_text(name[-40:], single_line=True))
+        yield lambda name: update(next(file_counter), 0, sanitize_text(name[-40:], single_line=True))
 
 
 @contextmanager
@@ -192,10 +197,10 @@ def events(
         if as_json:
             print(json.dumps(event, ensure_ascii=False))
             continue
-        when = (event["from"] or "").replace("T", " ").rstrip("Z")[:23]
+        timestamp = (event["from"] or "").replace("T", " ").rstrip("Z")[:23]
         print(
             sanitize_text(
-                f"{when:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]"
+                f"{timestamp:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]"
             )
         )
 

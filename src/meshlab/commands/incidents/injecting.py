@@ -1,4 +1,8 @@
-"""`meshlab emulate inject`: reproduce a catalogue fault by running the commands that its entry names."""
+"""The `meshlab emulate inject` command, which reproduces a known fault on the emulated cluster.
+
+The fault catalogue (docs/faults.md) gives a recipe for each fault: the `meshlab emulate` subcommands to run,
+and their "fidelity", which is how closely they match the real fault.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The output of `incident watch`: a status screen on a terminal, and one line per change otherwise."""
+"""The output of `meshlab incident watch`: a status screen on a terminal, and one line per change otherwise.
+
+Both are rendered from the JSON document of the live analysis. In it, ``not_well`` holds the unhealthy
+components, ``ranking`` the candidate causes, and ``do`` and ``never`` the actions to take and to avoid.
+``silent_since`` is the time since which no machine has responded.
+"""
 
 from __future__ import annotations
 
@@ -49,23 +54,23 @@ class LiveIncidentDisplay:
         self._next_refresh_s = now + REFRESH_INTERVAL_S
         if self._analysis is None:  # start late: until now, the folder may contain an earlier recording
             self._analysis = self._exit_stack.enter_context(LiveAnalysis(self._folder))
-        latest = self._analysis.latest
+        latest_analysis = self._analysis.latest
         if sys.stdout.isatty() and not self._as_json:
             lines = format_for_terminal(
-                render_screen(latest, now, unresponsive, self._analysis.exited_workers)
+                render_screen(latest_analysis, now, unresponsive, self._analysis.exited_workers)
             ).split("\n")
             print(
                 CURSOR_HOME + "".join(f"{line}{ERASE_LINE_END}\n" for line in lines) + ERASE_BELOW,
                 end="",
                 flush=True,
             )
-        elif latest is not None and latest != self._last_printed:
-            for change in find_changes(self._last_printed, latest):
+        elif latest_analysis is not None and latest_analysis != self._last_printed:
+            for change in find_changes(self._last_printed, latest_analysis):
                 print(
                     json.dumps(change) if self._as_json else format_for_terminal(format_change(change)),
                     flush=True,
                 )
-            self._last_printed = latest
+            self._last_printed = latest_analysis
 
     def __enter__(self) -> LiveIncidentDisplay:
         return self
@@ -76,13 +81,13 @@ class LiveIncidentDisplay:
 
 def find_changes(before: Document | None, current: Document) -> Iterator[dict[str, Any]]:
     """Yield one JSON object, with a ``text`` description, for each difference between two analyses."""
-    old = before or {"not_well": {}, "silent_since": None, "ranking": None, "do": [], "never": []}
-    if current["silent_since"] != old["silent_since"]:
+    previous = before or {"not_well": {}, "silent_since": None, "ranking": None, "do": [], "never": []}
+    if current["silent_since"] != previous["silent_since"]:
         since = current["silent_since"]
         text = f"no machine answers: {CONNECTIVITY_WARNING}" if since else "machines answer again"
         yield {"at": since or current["at"], "change": "silence", "silent": bool(since), "text": text}
-    for name in sorted({*old["not_well"], *current["not_well"]}):
-        old_health = old["not_well"].get(name)
+    for name in sorted({*previous["not_well"], *current["not_well"]}):
+        old_health = previous["not_well"].get(name)
         new_health = current["not_well"].get(name)
         if (old_health and old_health["state"]) != (new_health and new_health["state"]):
             entry = new_health or {"state": "up", "since": current["at"], "why": ""}
@@ -94,7 +99,9 @@ def find_changes(before: Document | None, current: Document) -> Iterator[dict[st
                 "state": entry["state"],
                 "text": text,
             }
-    if current["ranking"] and _summarize_ranking(current["ranking"]) != _summarize_ranking(old["ranking"]):
+    if current["ranking"] and _summarize_ranking(current["ranking"]) != _summarize_ranking(
+        previous["ranking"]
+    ):
         yield {
             "at": current["at"],
             "change": "causes",
@@ -102,7 +109,7 @@ def find_changes(before: Document | None, current: Document) -> Iterator[dict[st
             "text": "; ".join(describe_cause(current["ranking"])),
         }
     for section in ("do", "never"):
-        if current[section] != old[section]:
+        if current[section] != previous[section]:
             text = "; ".join(entry[section] for entry in current[section]) or "nothing"
             yield {"at": current["at"], "change": section, section: current[section], "text": text}
 
@@ -128,8 +135,8 @@ def _summarize_ranking(ranking: Document | None) -> object:
 
 
 def _has_likely_cause(ranking: Document) -> bool:
-    first = ranking["causes"][0]["probability"] if ranking["causes"] else 0.0
-    return bool(first > max(ranking["none_of_these"], ranking["nothing_failed"]))
+    top_probability = ranking["causes"][0]["probability"] if ranking["causes"] else 0.0
+    return bool(top_probability > max(ranking["none_of_these"], ranking["nothing_failed"]))
 
 
 def format_change(change: Document) -> str:
@@ -149,10 +156,10 @@ def describe_cause(ranking: Document | None) -> Iterator[str]:
         yield "no failure detected so far"
         return
     if ranking["settled"]:
-        best = ranking["causes"][0]
-        yield f"{best['name']} ({percent(best['probability'])})"
-        if best["alike"]:
-            yield f"indistinguishable from: {', '.join(best['alike'])}"
+        top_cause = ranking["causes"][0]
+        yield f"{top_cause['name']} ({percent(top_cause['probability'])})"
+        if top_cause["alike"]:
+            yield f"indistinguishable from: {', '.join(top_cause['alike'])}"
         return
     yield "not known yet: the ranking may still change"
     candidates = [(candidate["probability"], candidate["name"]) for candidate in ranking["causes"]]
@@ -178,24 +185,24 @@ def render_screen(
     from meshlab.commands.incidents.screen import MAX_ENTRIES_PER_LABEL, render_labelled
 
     height = shutil.get_terminal_size().lines - 1
-    head = [
+    header = [
         f"{humanize_duration(round(now))} watched; Ctrl-C stops and collects logs, a second Ctrl-C skips the logs"
     ]
     if unresponsive:
-        head += render_labelled("no response", [_format_unresponsive(unresponsive)])
-    head += render_labelled(
+        header += render_labelled("no response", [_format_unresponsive(unresponsive)])
+    header += render_labelled(
         "warning", (f"analysis of the {subject} stopped; recording continues" for subject in stopped_analyses)
     )
     if analysis is None:
-        return "\n".join([*head, "no results yet"])
+        return "\n".join([*header, "no results yet"])
     lag_s = now - analysis["watched_s"]
     lag_note = f", analysed {humanize_duration(round(lag_s))} ago" if lag_s >= 1 else ""
-    head.append(f"status at {analysis['at'][11:19]} UTC{lag_note}:")
+    header.append(f"status at {analysis['at'][11:19]} UTC{lag_note}:")
     if analysis["silent_since"]:
-        head += render_labelled(
+        header += render_labelled(
             "unreachable", [f"all machines since {analysis['silent_since'][11:19]}: {CONNECTIVITY_WARNING}"]
         )
-    head += render_labelled("note", analysis["notes"])
+    header += render_labelled("note", analysis["notes"])
     rows = [
         [name, entry["state"], entry["since"][11:19], entry["why"]]
         for name, entry in analysis["not_well"].items()
@@ -217,8 +224,8 @@ def render_screen(
         *render_labelled("to do", (f"{entry['do']} ({entry['why']})" for entry in analysis["do"])),
         *render_labelled("never", (entry["never"].removeprefix("do not ") for entry in analysis["never"])),
     ]
-    history_limit = min(MAX_ENTRIES_PER_LABEL, max(MIN_HISTORY_LINES, height - len(head) - len(body) - 1))
+    history_limit = min(MAX_ENTRIES_PER_LABEL, max(MIN_HISTORY_LINES, height - len(header) - len(body) - 1))
     history = [
         f"{entry['at'][11:19]}  {entry['component']}  {entry['text']}" for entry in analysis["happened"]
     ]
-    return "\n".join([*head, *body, "", *render_labelled("happened", history[-history_limit:])])
+    return "\n".join([*header, *body, "", *render_labelled("happened", history[-history_limit:])])

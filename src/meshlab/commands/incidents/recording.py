@@ -61,23 +61,23 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
     from meshlab.incident.report import formatting
 
     causes = result.explanation.causes
-    notable = [cause for cause in causes[:MAX_CAUSES_SHOWN] if cause.probability >= formatting.NOTABLE]
-    shown = causes if show_all else notable or causes[:1]
-    ranked = [
+    notable_causes = [cause for cause in causes[:MAX_CAUSES_SHOWN] if cause.probability >= formatting.NOTABLE]
+    listed_causes = causes if show_all else notable_causes or causes[:1]
+    weighted_rows = [
         (
             cause.probability,
             [cause.name, formatting.percent(cause.probability), f"{cause.score:.1f}", ", ".join(cause.alike)],
         )
-        for cause in shown
+        for cause in listed_causes
     ]
-    unsimulated = [
+    unsimulated_causes = [
         entry for entry in result.explanation.named if show_all or entry.probability >= formatting.NOTABLE
     ]
-    ranked += [
+    weighted_rows += [
         (entry.probability, [entry.name, formatting.percent(entry.probability), "not simulated", ""])
-        for entry in unsimulated
+        for entry in unsimulated_causes
     ]
-    rows = [row for _, row in sorted(ranked, key=lambda entry: -entry[0])]
+    rows = [row for _, row in sorted(weighted_rows, key=lambda entry: -entry[0])]
     if unknown_share := formatting.unknown_share(result.explanation):
         rows.append([formatting.UNKNOWN_CAUSE, unknown_share, "", ""])
     lines = [
@@ -97,11 +97,11 @@ def format_diagnosis(result: PostMortem, show_all: bool) -> str:
             rows,
         ),
     ]
-    discarded = result.explanation.discarded
-    if show_all and discarded:
-        lines += ["", table("ruled out", ["candidate", "reason"], [list(entry) for entry in discarded])]
-    elif len(shown) < len(causes) or discarded:
+    exclusions = result.explanation.discarded
+    if show_all and exclusions:
+        lines += ["", table("ruled out", ["candidate", "reason"], [list(entry) for entry in exclusions])]
+    elif len(listed_causes) < len(causes) or exclusions:
         lines.append(
-            f"{len(causes) - len(shown)} less likely causes, {len(discarded)} ruled out: --all shows them"
+            f"{len(causes) - len(listed_causes)} less likely causes, {len(exclusions)} ruled out: --all shows them"
         )
     return "\n".join([*lines, *get_overload_notes(result.report.observed)])

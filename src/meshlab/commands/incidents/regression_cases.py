@@ -59,28 +59,37 @@ def recheck(
     rows = [
         [
             str(folder),
-            ", ".join(map(str, confirmed)),
-            f"{_format_rank(old)} → {_format_rank(new)}",
-            "" if new.rank == 1 else new.first,
+            ", ".join(map(str, confirmed_causes)),
+            f"{_format_rank(old_result)} → {_format_rank(new_result)}",
+            "" if new_result.rank == 1 else new_result.first,
         ]
-        for folder, confirmed, old, new in results
+        for folder, confirmed_causes, old_result, new_result in results
     ]
-    ranks = [new.rank for *_, new in results if new.rank]
+    ranks = [new_result.rank for *_, new_result in results if new_result.rank]
     top_one = ranks.count(1)
     top_three = sum(rank <= 3 for rank in ranks)
     text = table("saved cases", ["incident", "cause", "rank", "ranked first instead"], rows)
     entries = [
-        {"incident": str(folder), "causes": list(map(str, confirmed)), "old": asdict(old), "new": asdict(new)}
-        for folder, confirmed, old, new in results
+        {
+            "incident": str(folder),
+            "causes": list(map(str, confirmed_causes)),
+            "old": asdict(old_result),
+            "new": asdict(new_result),
+        }
+        for folder, confirmed_causes, old_result, new_result in results
     ]
     print_result(
         {"incidents": entries},
         as_json,
         f"{text}\nof {len(results)} confirmed causes: {top_one} ranked first, {top_three} in the top three",
     )
-    if not accept and (worse := [str(folder) for folder, _, old, new in results if new.is_worse(old)]):
+    if not accept and (
+        regressions := [
+            str(folder) for folder, _, old_result, new_result in results if new_result.is_worse(old_result)
+        ]
+    ):
         raise CheckFailed(
-            f"the confirmed cause now ranks lower in: {', '.join(worse)}; --accept saves the new ranks"
+            f"the confirmed cause now ranks lower in: {', '.join(regressions)}; --accept saves the new ranks"
         )
 
 

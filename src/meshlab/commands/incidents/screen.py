@@ -1,4 +1,8 @@
-"""The triage screen: state at capture, episodes, causes with their original lines, and next steps."""
+"""Render the diagnosis of saved logs for the terminal, as `meshlab triage` prints it.
+
+It shows the cluster's state when the logs were captured, the likely causes with their log lines, and the next
+steps. A "finding" is one detected symptom or change, and an "episode" is a period of related findings.
+"""
 
 from __future__ import annotations
 
@@ -48,12 +52,12 @@ def build_document(summary: Summary) -> dict[str, Any]:
 
 def render_screen(summary: Summary) -> str:
     """Return the screen, ready to print: wrapped, and without control characters."""
-    recorded = summary.get("watched")
-    causes = [Entry(RECORDING_HINT)] if recorded else limited(content.causes(summary), 3)
-    unusual = limited(content.messages(summary, shown=causes), 4)
-    recent = limited(content.recent(summary, [*causes, *unusual]), 3)
-    background = content.messages(summary, background=True, shown=[*causes, *recent])
-    clocks = [*clock_lines(summary["clocks"]), *summary.get("contradictions", ())]
+    is_recording = summary.get("watched")
+    causes = [Entry(RECORDING_HINT)] if is_recording else limited(content.causes(summary), 3)
+    unusual_messages = limited(content.messages(summary, shown=causes), 4)
+    recent_messages = limited(content.recent(summary, [*causes, *unusual_messages]), 3)
+    background_messages = content.messages(summary, background=True, shown=[*causes, *recent_messages])
+    clock_notes = [*clock_lines(summary["clocks"]), *summary.get("contradictions", ())]
     paragraphs = [
         {
             "state": limited(content.state(summary), 3),
@@ -61,17 +65,21 @@ def render_screen(summary: Summary) -> str:
             "episode": [*content.current_episode(summary), *_describe_other_episodes(summary)],
         },
         {"causes": causes},
-        {"unusual": unusual, "changed": limited(content.changes(summary), 2), "recent": recent},
-        {"next steps": [] if recorded else content.actions(summary)},
+        {
+            "unusual": unusual_messages,
+            "changed": limited(content.changes(summary), 2),
+            "recent": recent_messages,
+        },
+        {"next steps": [] if is_recording else content.actions(summary)},
         {"episodes": limited(content.other_episodes(summary), 4)},
         {
             "findings": limited(list(_describe_findings(summary)), 8),
-            "background": limited(background, 3 if causes else 6),
+            "background": limited(background_messages, 3 if causes else 6),
         },
         {
             "members": limited(content.members(summary), MAX_ENTRIES_PER_LABEL),
             "read": [Entry(read(summary)), Entry(covered(summary))],
-            "clocks": limited([Entry(text) for text in clocks], 4),
+            "clocks": limited([Entry(text) for text in clock_notes], 4),
             "no logs for": [Entry(", ".join(summary["silent"]))] if summary["silent"] else [],
             "missing": limited([Entry(text) for text in missing(summary)], 4),
         },
@@ -108,22 +116,29 @@ def _render_entries(label: str, entries: Sequence[Entry]) -> list[str]:
 
 
 def _describe_other_episodes(summary: Summary) -> Iterator[Entry]:
-    others = [
+    resolution_states = [
         episode["resolved"]
         for index, episode in enumerate(summary["episodes"])
         if index != summary["episode"]
     ]
-    if others:
-        counts = ", ".join(f"{others.count(key)} {word}" for key, word in STATUS.items() if key in others)
+    if resolution_states:
+        counts = ", ".join(
+            f"{resolution_states.count(key)} {label}"
+            for key, label in STATUS.items()
+            if key in resolution_states
+        )
         yield Entry(f"other episodes: {counts}; select one with --episode N or --at TIME")
 
 
 def _describe_findings(summary: Summary) -> Iterator[Entry]:
     """Yield the selected episode's findings that are not already listed as changes."""
     times = Times(summary)
-    listed = {change.evidence for change in content.changes(summary)}
-    quoted = {(quote.place,) for cause in content.causes(summary) for quote in cause.quotes}
+    change_locations = {change.evidence for change in content.changes(summary)}
+    quoted_locations = {(quote.place,) for cause in content.causes(summary) for quote in cause.quotes}
     for finding in numbered(summary).values():
-        if (location := tuple(finding["proof"][:1])) not in listed:
-            when = ", ".join(filter(None, (times.since(finding) or "time unknown", lasted(finding))))
-            yield Entry(f"{when}: {excerpt(finding['text'], 160 if location in quoted else 400)}", location)
+        if (location := tuple(finding["proof"][:1])) not in change_locations:
+            time_text = ", ".join(filter(None, (times.since(finding) or "time unknown", lasted(finding))))
+            yield Entry(
+                f"{time_text}: {excerpt(finding['text'], 160 if location in quoted_locations else 400)}",
+                location,
+            )

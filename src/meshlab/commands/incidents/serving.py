@@ -1,4 +1,4 @@
-"""`incident serve`: an incident as a read-only Kubernetes API."""
+"""The `meshlab incident serve` command, which lets kubectl browse a saved incident through a read-only API."""
 
 from __future__ import annotations
 

@@ -9,9 +9,10 @@ from meshlab.model import InputError
 
 
 def parse_time_option(option: str, text: str, *, logged: bool = False) -> float:
-    """Return the Unix time of a timestamp or of a duration ago.
+    """Return the Unix time of a timestamp, or of a duration before now.
 
-    A `logged` time is copied from meshlab's output: it is UTC by default, and a wrong clock can put it in the future.
+    Set `from_logs` for a time that the user copies from meshlab's output. It may then omit the zone, which
+    means UTC, and may lie in the future, because a machine's clock can be wrong.
     """
     from meshlab.incident.parse.timestamps import parse_go_timestamp
     from meshlab.model.units import UnitError, parse_with_unit

@@ -119,9 +119,15 @@ def _summarize_recording(timeline: Timeline, output: Path) -> str:
     from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 
     rows = [
-        [i.component, i.state.value, f"{i.start:.1f} s", humanize_duration(i.length), i.cause]
-        for i in timeline.intervals
-        if i.state.value != "up"
+        [
+            interval.component,
+            interval.state.value,
+            f"{interval.start:.1f} s",
+            humanize_duration(interval.length),
+            interval.cause,
+        ]
+        for interval in timeline.intervals
+        if interval.state.value != "up"
     ]
     text = (
         table("unhealthy periods", ["component", "state", "from", "for", "cause"], rows)

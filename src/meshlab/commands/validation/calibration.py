@@ -1,4 +1,4 @@
-"""The `calibrate` command: fit model parameters to measurements."""
+"""The `meshlab calibrate` command, which fits the simulator's parameters to measurements of a cluster."""
 
 from __future__ import annotations
 
@@ -50,47 +50,47 @@ def calibrate(
     from meshlab.model.spec import dump
     from meshlab.parameters import Parameters
     from meshlab.parameters.calibration.calibrate import apply_calibration
-    from meshlab.parameters.calibration.calibrate import calibrate as fit
+    from meshlab.parameters.calibration.calibrate import calibrate as fit_parameters
 
     topology = load_topology(spec)
     if output is not None and output.suffix not in (".json", ".yaml", ".yml"):
         raise InputError.single(output, "the output must be a .json or .yaml file", "name it measured.yaml")
     ensure_writable(output)
     evidence = load_measurements(sources or (), topology)
-    base = Parameters.embedded() if evidence.embedded else Parameters.defaults()
-    calibration = fit(
+    base_parameters = Parameters.embedded() if evidence.embedded else Parameters.defaults()
+    calibration = fit_parameters(
         topology,
         histories=evidence.histories,
         scrapes=evidence.scrapes,
         steps=evidence.steps,
-        parameters=base,
+        parameters=base_parameters,
     )
     if evidence.embedded:
         print_notice(
             f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones"
         )
     if output is not None:
-        parameters = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
-        write_output(parameters, calibration.to_json() + "\n")
-        print_notice(f"wrote {parameters}")
+        parameters_file = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
+        write_output(parameters_file, calibration.to_json() + "\n")
+        print_notice(f"wrote {parameters_file}")
         if output.suffix != ".json":
             write_output(output, dump(apply_calibration(topology, calibration)))
             print_notice(f"wrote {output}")
     rows = [
         [
-            f.name,
-            f"{f.bounded} {f.interval} {f.unit}",
-            _format_previous_value(f.replaced),
-            str(f.count),
-            _format_location(f.evidence),
+            fit.name,
+            f"{fit.bounded} {fit.interval} {fit.unit}",
+            _format_previous_value(fit.replaced),
+            str(fit.count),
+            _format_location(fit.evidence),
         ]
-        for f in calibration.fits
+        for fit in calibration.fits
     ]
     columns = ["parameter", "fitted (90 %)", "previous", "n", "evidence"]
     text = table(f"{topology.name}, calibrated", columns, rows) if rows else "no parameters were fitted"
-    for missing in calibration.not_learnt:
-        text += f"\nnot fitted: {missing.name}: {missing.reason}" + (
-            f" [{missing.place}]" if missing.place else ""
+    for unfitted_parameter in calibration.not_learnt:
+        text += f"\nnot fitted: {unfitted_parameter.name}: {unfitted_parameter.reason}" + (
+            f" [{unfitted_parameter.place}]" if unfitted_parameter.place else ""
         )
     profile = ""
     if evidence.embedded:
@@ -107,6 +107,6 @@ def _format_previous_value(row: Parameter | None) -> str:
 
 
 def _format_location(evidence: tuple[FitEvidence, ...]) -> str:
-    first = evidence[0]
-    location = f"{first.file}:{first.line}" if first.line else first.file
+    first_source = evidence[0]
+    location = f"{first_source.file}:{first_source.line}" if first_source.line else first_source.file
     return location + (f" +{len(evidence) - 1}" if len(evidence) > 1 else "")

@@ -25,8 +25,8 @@ SCRAPE_SUFFIXES = (".prom", ".metrics", ".txt")
 class CalibrationInputs:
     """The measurements that were loaded, and the names of their files.
 
-    ``embedded`` and ``live`` list the sources known to come from an emulated and from a real cluster. After
-    loading, ``scrapes`` has one entry per machine.
+    ``embedded_sources`` and ``live_sources`` list the sources known to come from an emulated and from a real
+    cluster. After loading, ``scrapes`` has one entry per machine.
     """
 
     histories: list[RecordedTimeline] = field(default_factory=list)
@@ -52,10 +52,10 @@ def load_measurements(sources: Iterable[str], topology: Topology) -> Calibration
     """
     inputs = CalibrationInputs()
     for text in sources:
-        machine, _, rest = text.partition("=")
-        if rest and machine in topology and not Path(text).exists():
-            inputs.files.append(rest)
-            _read_metrics(Path(rest), topology, inputs, machine)
+        machine, _, file_name = text.partition("=")
+        if file_name and machine in topology and not Path(text).exists():
+            inputs.files.append(file_name)
+            _read_metrics(Path(file_name), topology, inputs, machine)
             continue
         path = Path(text)
         inputs.files.append(text)
@@ -180,10 +180,11 @@ def _read_run(folder: Path, topology: Topology, inputs: CalibrationInputs) -> No
 
 
 def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Iterator[StepRun]:
-    """Yield the steps that succeeded on the first attempt: one intent, then a result from the same runner process.
+    """Yield the steps that succeeded on the first attempt, from a run's journal records.
 
-    Other steps would distort the durations. An adopted step was not executed here, and a step that was retried
-    or resolved after a crash took longer than usual.
+    Such a step has one start ("intent") record, then a result from the same runner process. Other steps would
+    distort the durations: one whose resource already existed was not executed, and one that was retried or
+    resolved after a crash took longer than usual.
     """
     from meshlab.parameters.calibration.steps import StepRun
     from meshlab.provision.state.records import RecordKind
@@ -194,10 +195,10 @@ def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Itera
         if record.step in steps and record.kind not in (RecordKind.PROGRESS, RecordKind.RUN):
             records_by_step.setdefault(record.step, []).append(record)
     for name, entries in sorted(records_by_step.items()):
-        if [record.kind for record in entries] != [RecordKind.INTENT, RecordKind.RESULT] or entries[
-            0
-        ].life != entries[1].life:
+        if [record.kind for record in entries] != [RecordKind.INTENT, RecordKind.RESULT]:
+            continue
+        start, end = entries
+        if start.life != end.life:  # written by different runner processes
             continue
         step = steps[name]
-        start, end = entries
         yield StepRun(step.operation, start.time, end.time, file, end.seq, step.duration)

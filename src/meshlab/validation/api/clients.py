@@ -1,4 +1,4 @@
-"""A subprocess that runs a closed-loop reader and writer against each Kubernetes API server.
+"""A subprocess that reads from and writes to each Kubernetes API server, to measure outages during validation.
 
     python -m meshlab.validation.api.clients '{"ports": [6443, ...], ...}'
 
@@ -102,9 +102,9 @@ async def _create_probe_configmap(config: ApiClientsConfig) -> None:
 
 
 async def _run_clients(config: ApiClientsConfig) -> None:
-    with Path(config.output).open("w", buffering=1) as out:
+    with Path(config.output).open("w", buffering=1) as request_log:
         await _create_probe_configmap(config)
-        await asyncio.gather(*(_run_client(k, config, out) for k in range(2 * len(config.ports))))
+        await asyncio.gather(*(_run_client(k, config, request_log) for k in range(2 * len(config.ports))))
 
 
 def main() -> None:

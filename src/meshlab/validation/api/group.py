@@ -1,4 +1,7 @@
-"""Run an API server, either kube-apiserver or the emulator, on each member of a real etcd cluster."""
+"""Run the processes of a Kubernetes API validation experiment.
+
+Each member of a real etcd cluster gets one API server, either kube-apiserver or meshlab's emulated one.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ class ApiProcesses:
     async def start(self) -> None:
         """Start etcd, the servers and the clients, without waiting for requests to succeed."""
         await self.etcd.start()
-        await asyncio.gather(*(self.start_server(i) for i in range(self.experiment.members)))
+        await asyncio.gather(*(self.start_server(member) for member in range(self.experiment.members)))
         config = api_clients.ApiClientsConfig(
             self.ports, str(self.keys), str(self.request_log), self.experiment.client_timeout
         )
@@ -67,8 +70,8 @@ class ApiProcesses:
 
     async def close(self) -> None:
         """Terminate all processes."""
-        for i in list(self._servers):
-            await self.kill_server(i)
+        for member in list(self._servers):
+            await self.kill_server(member)
         await self.etcd.close()
 
 

@@ -1,4 +1,4 @@
-"""Simulate an API experiment with the simulator's Raft, control-plane and client layers.
+"""Simulate the Kubernetes API outage after an etcd leader is killed, for comparison with the real `trials`.
 
 The experiment sets the Raft timers and the request timeout, which is the shorter of the client's and etcd's (5
 s plus two election timeouts). Message and fsync latencies are the medians measured on the host. Reading one
@@ -58,8 +58,8 @@ class ApiModel:
         }
         overrides |= {f"link.{link.name}.latency": hop_s for link in self.topology.links}
         overrides |= {
-            f"machine.{m}.fsync": statistics.median(self.host.fsync)
-            for m in self.topology.raft_group(ETCD).voters
+            f"machine.{machine}.fsync": statistics.median(self.host.fsync)
+            for machine in self.topology.raft_group(ETCD).voters
         }
         for name, value in overrides.items():
             table = table.with_value(name, value, "validation: set, or measured beforehand")
@@ -81,25 +81,35 @@ class ApiModel:
         faults = apply_faults(topology, scenario, parameters, streams)
         overlay = build_overlay(topology, parameters, underlay, faults, streams)
         spec = topology.raft_group(ETCD)
-        running = {m: Track(True) for m in spec.voters}
-        running[LEADER].set(fault_time, False, "killed")
+        process_up = {m: Track(True) for m in spec.voters}
+        process_up[LEADER].set(fault_time, False, "killed")
         group = run_group(
-            spec, topology, parameters, underlay, overlay, faults, streams, horizon, running=running, leader=LEADER
+            spec, topology, parameters, underlay, overlay, faults, streams, horizon, running=process_up, leader=LEADER
         )  # fmt: skip
-        control = run_control_plane(topology, parameters, faults, overlay, group, streams, horizon)
-        outages = simulate_clients(topology, parameters, faults, control, [group], streams, horizon)
-        new_leader = next((r for r in group.leaderships if r.elected > fault_time), None)
-        ends = {(o.service, o.kind): o.end - fault_time for o in outages if o.start <= fault_time + 1e-6}
-        return ApiTrial(
-            None if new_leader is None else new_leader.elected - fault_time + self._sample_poll_delay(rng),
-            0 if new_leader is None else new_leader.term - 1,
-            [ends[self._api_service_name, "write"] + self._sample_response_time(rng)]
-            if (self._api_service_name, "write") in ends
-            else [],
-            [ends[ETCD, "linearizable read"] + self._sample_response_time(rng)]
-            if (ETCD, "linearizable read") in ends
-            else [],
+        control_plane = run_control_plane(topology, parameters, faults, overlay, group, streams, horizon)
+        outages = simulate_clients(topology, parameters, faults, control_plane, [group], streams, horizon)
+        new_leader = next(
+            (leadership for leadership in group.leaderships if leadership.elected > fault_time), None
         )
+        outage_durations = {
+            (outage.service, outage.kind): outage.end - fault_time
+            for outage in outages
+            if outage.start <= fault_time + 1e-6
+        }
+        leader_after = None
+        term_increase = 0
+        if new_leader is not None:
+            leader_after = new_leader.elected - fault_time + self._sample_poll_delay(rng)
+            term_increase = new_leader.term - 1
+
+        def sample_outages(service: str, kind: str) -> list[float]:
+            if (service, kind) not in outage_durations:
+                return []
+            return [outage_durations[service, kind] + self._sample_response_time(rng)]
+
+        write_outages = sample_outages(self._api_service_name, "write")
+        read_outages = sample_outages(ETCD, "linearizable read")
+        return ApiTrial(leader_after, term_increase, write_outages, read_outages)
 
     @property
     def _api_service_name(self) -> str:

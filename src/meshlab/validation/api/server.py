@@ -32,13 +32,13 @@ def build_command(config: ServerProcessConfig) -> list[str]:
 def write_tls_files(tls: ServingTls, folder: Path) -> None:
     """Write the certificates and keys, readable only by the current user."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    parts = {
+    file_contents = {
         "serving.crt": tls.certificate,
         "serving.key": tls.key,
         "clients.crt": tls.client_ca,
         "accounts.key": tls.service_account_key,
     }
-    for name, content in parts.items():
+    for name, content in file_contents.items():
         path = folder / name
         path.touch(mode=0o600)
         path.write_bytes(content)

@@ -58,10 +58,12 @@ async def _run_trial(group: ApiProcesses, experiment: Experiment, rng: random.Ra
     fault_time = group.etcd.signal_kill(leader)
     if experiment.fault == "kill-machine":
         await group.kill_server(leader)
-    elected = await group.etcd.wait_for_leader(
+    election = await group.etcd.wait_for_leader(
         survivors, fault_time + MAX_ELECTION_TIMEOUTS * experiment.election
     )
-    term_increase = await wait_for_new_term(group.etcd, elected[0], term) - term if elected is not None else 0
+    term_increase = (
+        await wait_for_new_term(group.etcd, election[0], term) - term if election is not None else 0
+    )
     clients = [client for i in survivors for client in (2 * i, 2 * i + 1)]
     max_wait_s = MAX_ELECTION_TIMEOUTS * experiment.election + 2 * experiment.client_timeout
     first_success = await _wait_for_first_success(
@@ -73,7 +75,7 @@ async def _run_trial(group: ApiProcesses, experiment: Experiment, rng: random.Ra
         await group.start_server(leader)
     outages = [first_success.get(client, fault_time + max_wait_s) - fault_time for client in clients]
     return ApiTrial(
-        None if elected is None else elected[2] - fault_time, term_increase, outages[::2], outages[1::2]
+        None if election is None else election[2] - fault_time, term_increase, outages[::2], outages[1::2]
     )
 
 
@@ -97,17 +99,19 @@ async def _wait_for_clients(group: ApiProcesses, clients: range) -> None:
     deadline = start + READY_TIMEOUT_S
     log_offset = group.request_log.stat().st_size if group.request_log.exists() else 0
     while True:
-        successful = {
-            r.writer
-            for r in writers.read_put_log(group.request_log, log_offset)
-            if r.succeeded and r.start >= start
+        successful_clients = {
+            request.writer
+            for request in writers.read_put_log(group.request_log, log_offset)
+            if request.succeeded and request.start >= start
         }
-        if successful >= set(clients):
+        if successful_clients >= set(clients):
             return
         if time.monotonic() > deadline:
-            unreachable = sorted({client // 2 for client in clients if client not in successful})
+            unreachable_servers = sorted(
+                {client // 2 for client in clients if client not in successful_clients}
+            )
             raise CannotValidate(
-                f"clients cannot reach the API server: {_describe_log_tail(group, unreachable[0])}"
+                f"clients cannot reach the API server: {_describe_log_tail(group, unreachable_servers[0])}"
             )
         await asyncio.sleep(0.2)
 

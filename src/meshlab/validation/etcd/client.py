@@ -41,29 +41,29 @@ def _build_message_classes() -> dict[str, Any]:
     """Build protobuf classes with only the fields in use. Parsing ignores the others."""
     from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
-    kind = descriptor_pb2.FieldDescriptorProto
+    descriptor = descriptor_pb2.FieldDescriptorProto
     fields = {
-        "Header": {"member_id": (2, kind.TYPE_UINT64)},
-        "Put": {"key": (1, kind.TYPE_BYTES), "value": (2, kind.TYPE_BYTES)},
+        "Header": {"member_id": (2, descriptor.TYPE_UINT64)},
+        "Put": {"key": (1, descriptor.TYPE_BYTES), "value": (2, descriptor.TYPE_BYTES)},
         "Done": {},
         "Ask": {},
         "Status": {
-            "header": (1, kind.TYPE_MESSAGE),
-            "leader": (4, kind.TYPE_UINT64),
-            "raft_term": (6, kind.TYPE_UINT64),
-            "raft_applied_index": (7, kind.TYPE_UINT64),
+            "header": (1, descriptor.TYPE_MESSAGE),
+            "leader": (4, descriptor.TYPE_UINT64),
+            "raft_term": (6, descriptor.TYPE_UINT64),
+            "raft_applied_index": (7, descriptor.TYPE_UINT64),
         },
     }
     file = descriptor_pb2.FileDescriptorProto(
         name="meshlab_validation.proto", package="meshlab.validation", syntax="proto3"
     )
-    for message, members in fields.items():
+    for message, message_fields in fields.items():
         message_proto = file.message_type.add(name=message)
-        for field, (number, type_) in members.items():
+        for field, (number, type_) in message_fields.items():
             field_proto = message_proto.field.add(
-                name=field, number=number, type=type_, label=kind.LABEL_OPTIONAL
+                name=field, number=number, type=type_, label=descriptor.LABEL_OPTIONAL
             )
-            if type_ == kind.TYPE_MESSAGE:
+            if type_ == descriptor.TYPE_MESSAGE:
                 field_proto.type_name = ".meshlab.validation.Header"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)

@@ -1,4 +1,4 @@
-"""Compare the commit latency of closed-loop puts on a real etcd leader and in the simulator.
+"""Compare write latency on a real etcd leader and in the simulator. Each client sends one put at a time.
 
 The model's inputs come from a single-member cluster: put latency with one client, fsync latency, and the CPU
 time of puts and status calls under the experiment's client count. Replication is not measured. A follower is
@@ -41,17 +41,17 @@ async def measure_commit_latency(
     experiment: Experiment, folder: Path
 ) -> tuple[HostMeasurements, CommitLatencies]:
     """Measure the single-member baseline and the full cluster alternately, leaving the other idle."""
-    standalone = EtcdProcesses(probes.derive_baseline_experiment(experiment), folder / "alone")
+    single_member = EtcdProcesses(probes.derive_baseline_experiment(experiment), folder / "alone")
     group = EtcdProcesses(experiment, folder / "group")
     inputs = HostMeasurements([], [], [])
     cpu_samples = []
     result = CommitLatencies([])
     try:
-        await standalone.start()
+        await single_member.start()
         await group.start()
         for _ in range(ROUNDS):
-            await _measure_baseline(standalone, inputs, experiment, folder / "alone")
-            cpu_samples.append(await cpu_usage.measure_cpu_usage(standalone, experiment, folder / "alone"))
+            await _measure_baseline(single_member, inputs, experiment, folder / "alone")
+            cpu_samples.append(await cpu_usage.measure_cpu_usage(single_member, experiment, folder / "alone"))
             leader, _ = await group.wait_until_settled()
             result.latencies.extend(
                 await probes.measure_put_latency(
@@ -59,7 +59,7 @@ async def measure_commit_latency(
                 )
             )
     finally:
-        await asyncio.gather(standalone.close(), group.close())
+        await asyncio.gather(single_member.close(), group.close())
     stride = max(1, len(result.latencies) // STORED_PUTS)
     return replace(inputs, use=cpu_usage.aggregate_cpu_usage(cpu_samples)), CommitLatencies(
         result.latencies[::stride]
@@ -89,9 +89,9 @@ def simulate_commit_latency(
 ) -> CommitLatencies:
     """Simulate ``count`` puts by the experiment's clients."""
     version = tuple(map(int, etcd_version.split(".")))
-    pace = _calibrate_pace(experiment, host, version) if host.use and experiment.clients > 1 else 1.0
+    speed_factor = _calibrate_pace(experiment, host, version) if host.use and experiment.clients > 1 else 1.0
     latencies = sample_put_latencies(
-        experiment.members, experiment.clients, _build_costs(experiment, host, version, pace), count
+        experiment.members, experiment.clients, _build_costs(experiment, host, version, speed_factor), count
     )
     return CommitLatencies([float(v) for v in latencies])
 
@@ -102,19 +102,19 @@ def _calibrate_pace(experiment: Experiment, host: HostMeasurements, etcd_version
     CPUs sometimes idle while work is waiting. That lowers real throughput but does not appear in CPU time.
     """
     assert host.use is not None
-    standalone = replace(experiment, members=1)
+    single_member = replace(experiment, members=1)
     clients = experiment.clients
     low = 0.25
     high = 2.0
     for _ in range(BISECTION_STEPS):
-        pace = math.sqrt(low * high)
+        speed_factor = math.sqrt(low * high)
         latencies = sample_put_latencies(
-            1, clients, _build_costs(standalone, host, etcd_version, pace), BISECTION_PUTS
+            1, clients, _build_costs(single_member, host, etcd_version, speed_factor), BISECTION_PUTS
         )
         if float(clients / latencies.mean()) > host.use.rate:
-            high = pace
+            high = speed_factor
         else:
-            low = pace
+            low = speed_factor
     return math.sqrt(low * high)
 
 
@@ -132,10 +132,14 @@ def _build_costs(
     import numpy as np
 
     rng = np.random.default_rng(experiment.seed)
-    fsync = sorted(host.fsync)
-    put = sorted(host.put)
+    fsync_times = sorted(host.fsync)
+    put_times = sorted(host.put)
     waits_for_fsync = etcd_version >= SINGLE_MEMBER_FSYNC_VERSION
-    overhead = [max(0.0, p - f) for p, f in zip(put, fsync, strict=True)] if waits_for_fsync else put
+    overhead = (
+        [max(0.0, p - f) for p, f in zip(put_times, fsync_times, strict=True)]
+        if waits_for_fsync
+        else put_times
+    )
 
     def draw(sample: list[float]) -> float:
         return sample[int(rng.integers(len(sample)))]
@@ -145,11 +149,11 @@ def _build_costs(
         return experiment.link_delay + jitter + 0.5 * draw(host.ask)
 
     if experiment.members > 1:
-        disk = host.together
+        disk_times = host.together
     else:
-        disk = fsync if waits_for_fsync else [0.0]
-    shared = _build_shared_machine(host.use, rng, pace) if host.use else None
-    return CommitCosts(lambda: draw(overhead), lambda: draw(disk), draw_hop_latency, shared)
+        disk_times = fsync_times if waits_for_fsync else [0.0]
+    shared_machine = _build_shared_machine(host.use, rng, pace) if host.use else None
+    return CommitCosts(lambda: draw(overhead), lambda: draw(disk_times), draw_hop_latency, shared_machine)
 
 
 def _build_shared_machine(usage: EtcdCpuUsage, rng: np.random.Generator, pace: float) -> SharedMachine:
@@ -158,13 +162,13 @@ def _build_shared_machine(usage: EtcdCpuUsage, rng: np.random.Generator, pace: f
     A put costs one call plus storing an entry. A call costs two messages plus kernel time. The measured speed
     factors repeat cyclically from a random offset.
     """
-    paces = usage.paces or [1.0]
-    first = int(rng.integers(len(paces)))
+    speed_factors = usage.paces or [1.0]
+    start_offset = int(rng.integers(len(speed_factors)))
     return SharedMachine(
         processors=usage.processors,
         turn=usage.turn,
         choose=lambda n: int(rng.integers(n)),
-        pace=lambda time: pace * paces[(first + int(time / PACE_S)) % len(paces)],
+        pace=lambda time: pace * speed_factors[(start_offset + int(time / PACE_S)) % len(speed_factors)],
         client=usage.client,
         serve=usage.ask + usage.kernel,
         store=max(0.0, usage.put - usage.ask),

@@ -1,4 +1,8 @@
-"""Measure the CPU cost of calls on a single-member etcd. Members, clients and relays share the host's CPUs."""
+"""Measure the CPU cost of calls to a single-member etcd, as an input to the commit latency model.
+
+In a validation experiment, the members, the clients and the relays (proxies that add link delay) all compete
+for this host's CPUs. The model needs these costs to reproduce that contention.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ class _CpuTime(NamedTuple):
 
 
 def aggregate_cpu_usage(samples: list[EtcdCpuUsage]) -> EtcdCpuUsage:
-    """Take the median of each field and concatenate the paces.
+    """Take the median of each field, and concatenate the speed factors (``paces``).
 
     Kernel time uses the mean, because it is counted in coarse 10 ms ticks.
     """
@@ -49,25 +53,26 @@ def aggregate_cpu_usage(samples: list[EtcdCpuUsage]) -> EtcdCpuUsage:
 
 async def measure_cpu_usage(standalone: EtcdProcesses, experiment: Experiment, folder: Path) -> EtcdCpuUsage:
     """Measure a running single-member cluster."""
-    before = _read_cpu_time(standalone)
-    kernel = _read_softirq_s()
+    initial_cpu = _read_cpu_time(standalone)
+    softirq_s = _read_softirq_s()
     concurrent = experiment.clients > 1
-    completed = await probes.run_puts(
+    completed_puts = await probes.run_puts(
         standalone, 0, experiment.clients, MANY_CALLS if concurrent else CALLS, folder
     )
-    member = _read_cpu_time(standalone) - before
-    kernel = _read_softirq_s() - kernel
-    client, puts = writers.read_cpu_time(folder / probes.PUT_LOG_NAME)
+    member_cpu = _read_cpu_time(standalone) - initial_cpu
+    softirq_s = _read_softirq_s() - softirq_s
+    client_cpu_s, put_count = writers.read_cpu_time(folder / probes.PUT_LOG_NAME)
     return EtcdCpuUsage(
-        put=member.seconds / puts,
+        put=member_cpu.seconds / put_count,
         ask=await _measure_status_cpu(standalone, experiment.clients),
-        client=client / puts,
+        client=client_cpu_s / put_count,
         relay=await _measure_relay_cpu(standalone, experiment),
-        kernel=kernel / puts,
-        turn=member.seconds / max(1, member.slices),
-        rate=(len(completed) - 1) / (max(put.end for put in completed) - min(put.end for put in completed)),
+        kernel=softirq_s / put_count,
+        turn=member_cpu.seconds / max(1, member_cpu.slices),
+        rate=(len(completed_puts) - 1)
+        / (max(put.end for put in completed_puts) - min(put.end for put in completed_puts)),
         processors=os.cpu_count() or 1,
-        paces=_compute_paces([put.end for put in completed]) if concurrent else [],
+        paces=_compute_paces([put.end for put in completed_puts]) if concurrent else [],
     )
 
 

@@ -51,7 +51,7 @@ def build_command(program: list[str]) -> list[str]:
 def _build_filter() -> ctypes.Array[ctypes.c_char]:
     """Build the BPF program that intercepts fsync and fdatasync and allows everything else."""
     architecture, _, fsync, fdatasync = SYSTEM_CALLS[platform.machine()]
-    steps = [
+    instructions = [
         (_BPF_LOAD, 0, 0, 4),  # seccomp_data.arch
         (_BPF_JUMP_IF_EQUAL, 0, 3, architecture),
         (_BPF_LOAD, 0, 0, 0),  # seccomp_data.nr
@@ -60,7 +60,9 @@ def _build_filter() -> ctypes.Array[ctypes.c_char]:
         (_BPF_RETURN, 0, 0, _SECCOMP_RET_ALLOW),
         (_BPF_RETURN, 0, 0, _SECCOMP_RET_USER_NOTIF),
     ]
-    return ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    return ctypes.create_string_buffer(
+        b"".join(struct.pack("HBBI", *instruction) for instruction in instructions)
+    )
 
 
 def _install_filter() -> int:
@@ -70,10 +72,10 @@ def _install_filter() -> int:
     program = struct.pack("HL", (len(code) - 1) // 8, ctypes.addressof(code))
     buffer = ctypes.create_string_buffer(program)
     libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    number = SYSTEM_CALLS[platform.machine()][1]
+    seccomp_syscall = SYSTEM_CALLS[platform.machine()][1]
     descriptor = int(
         libc.syscall(
-            number, _SECCOMP_SET_MODE_FILTER, _SECCOMP_FILTER_FLAG_NEW_LISTENER, ctypes.byref(buffer)
+            seccomp_syscall, _SECCOMP_SET_MODE_FILTER, _SECCOMP_FILTER_FLAG_NEW_LISTENER, ctypes.byref(buffer)
         )
     )
     if descriptor < 0:
@@ -109,19 +111,19 @@ class _FsyncGate:
     def release(self, *_: object) -> None:
         self.stalled = False
         blocked, self.blocked = self.blocked, []
-        for call in blocked:
-            self._resume(call)
+        for call_id in blocked:
+            self._resume(call_id)
 
     def handle_notification(self) -> None:
         """Receive one intercepted call. Its caller may already have exited."""
-        notice = ctypes.create_string_buffer(_NOTIFICATION_BYTES)
-        if self._libc.ioctl(self.listener, ctypes.c_ulong(_SECCOMP_IOCTL_NOTIF_RECV), notice) != 0:
+        notification = ctypes.create_string_buffer(_NOTIFICATION_BYTES)
+        if self._libc.ioctl(self.listener, ctypes.c_ulong(_SECCOMP_IOCTL_NOTIF_RECV), notification) != 0:
             return
-        (call,) = struct.unpack_from("Q", notice)
+        (call_id,) = struct.unpack_from("Q", notification)
         if self.stalled:
-            self.blocked.append(call)
+            self.blocked.append(call_id)
         else:
-            self._resume(call)
+            self._resume(call_id)
 
     def _resume(self, call: int) -> None:
         response = ctypes.create_string_buffer(

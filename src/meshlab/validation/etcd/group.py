@@ -1,4 +1,8 @@
-"""Run real etcd members on loopback addresses, with relays if links need delay or partitions."""
+"""Run a real etcd cluster on loopback addresses, for validation experiments.
+
+If the experiment needs link delay or partitions, traffic between members passes through relays: local proxies
+managed by the emulator's network `Fabric`.
+"""
 
 from __future__ import annotations
 
@@ -63,10 +67,10 @@ class EtcdProcesses:
         self.experiment = experiment
         self.folder = folder
         block = allocate_address_block()
-        self.names = [f"e{i}" for i in range(experiment.members)]
-        self.addresses = [f"{NETWORK}.{block}.{i + 1}" for i in range(experiment.members)]
-        places = dict(zip(self.names, self.addresses, strict=True))
-        self.fabric = Fabric(places, seed=experiment.seed) if experiment.needs_relays else None
+        self.names = [f"e{member}" for member in range(experiment.members)]
+        self.addresses = [f"{NETWORK}.{block}.{member + 1}" for member in range(experiment.members)]
+        address_by_name = dict(zip(self.names, self.addresses, strict=True))
+        self.fabric = Fabric(address_by_name, seed=experiment.seed) if experiment.needs_relays else None
         self.table = ProcessTable(folder, self.fabric)
         self.program = binaries.find("etcd")
         self.version = ".".join(map(str, binaries.version(self.program)))
@@ -81,15 +85,15 @@ class EtcdProcesses:
         """Start the links and members, each member after its delay, and wait for a leader."""
         if self.fabric is not None:
             self.restore_links()
-            for i, name in enumerate(self.names):
-                await self.fabric.expose(name, PEER_PORT, ("127.0.0.1", self._peer_ports[i]))
-                await self.fabric.expose(name, CLIENT_PORT, self.client_address(i))
+            for member, name in enumerate(self.names):
+                await self.fabric.expose(name, PEER_PORT, ("127.0.0.1", self._peer_ports[member]))
+                await self.fabric.expose(name, CLIENT_PORT, self.client_address(member))
 
         async def start_after_delay(i: int) -> None:
             await asyncio.sleep(delays_s[i] if delays_s else 0.0)
             await self.start_member(i)
 
-        await asyncio.gather(*(start_after_delay(i) for i in range(len(self.names))))
+        await asyncio.gather(*(start_after_delay(member) for member in range(len(self.names))))
         await self.wait_until_settled()
 
     async def start_member(self, i: int) -> None:
@@ -157,8 +161,8 @@ class EtcdProcesses:
 
     async def close(self) -> None:
         """Terminate all processes and close all connections."""
-        for i in list(self._clients):
-            await self._close_client(i)
+        for member in list(self._clients):
+            await self._close_client(member)
         await self.table.close(0.0)
         if self.fabric is not None:
             await self.fabric.close()
@@ -168,17 +172,17 @@ class EtcdProcesses:
     def cut(self, pairs: Iterable[tuple[int, int]]) -> None:
         """Block traffic for each (source, destination) pair."""
         assert self.fabric is not None
-        for a, b in pairs:
-            self.fabric.set_link(self.names[a], self.names[b], LinkPolicy(cut=True))
+        for source, destination in pairs:
+            self.fabric.set_link(self.names[source], self.names[destination], LinkPolicy(cut=True))
 
     def restore_links(self) -> None:
         """Reset every link to the experiment's delay and jitter."""
         assert self.fabric is not None
         policy = LinkPolicy(delay_s=self.experiment.link_delay, jitter_s=self.experiment.jitter)
-        for a in (OUTSIDE, *self.names):
-            for b in (OUTSIDE, *self.names):
-                if a != b:
-                    self.fabric.set_link(a, b, policy)
+        for source in (OUTSIDE, *self.names):
+            for destination in (OUTSIDE, *self.names):
+                if source != destination:
+                    self.fabric.set_link(source, destination, policy)
 
     # Queries
 
@@ -204,8 +208,10 @@ class EtcdProcesses:
     async def fetch_statuses(self, members: Iterable[int]) -> dict[int, EtcdProbeStatus]:
         """Return the status of each member that responds."""
         indices = list(members)
-        statuses = await asyncio.gather(*(self.get_client(i).fetch_status() for i in indices))
-        return {i: status for i, status in zip(indices, statuses, strict=True) if status is not None}
+        statuses = await asyncio.gather(*(self.get_client(member).fetch_status() for member in indices))
+        return {
+            member: status for member, status in zip(indices, statuses, strict=True) if status is not None
+        }
 
     async def wait_until_settled(self, deadline_s: float = 60.0) -> tuple[int, int]:
         """Wait until all members agree on leader, term and applied index. Return (leader, term).
@@ -221,13 +227,15 @@ class EtcdProcesses:
         while time.monotonic() < deadline and len(self.table.running()) >= len(self.names):
             statuses = await self.fetch_statuses(members)
             if len(statuses) == len(self.names):
-                in_agreement = len({(s.leader, s.term, s.applied) for s in statuses.values()}) == 1
-                leader = next((i for i, s in statuses.items() if s.is_leader), None)
+                in_agreement = (
+                    len({(status.leader, status.term, status.applied) for status in statuses.values()}) == 1
+                )
+                leader = next((member for member, status in statuses.items() if status.is_leader), None)
                 if in_agreement and leader is not None:
                     return leader, statuses[leader].term
             await asyncio.sleep(0.05)
-        unresponsive = [i for i in members if i not in statuses]
-        lines = [self._read_last_log_line(i) for i in unresponsive or members][:1]
+        unresponsive = [member for member in members if member not in statuses]
+        lines = [self._read_last_log_line(member) for member in unresponsive or members][:1]
         raise LiveError(
             f"etcd did not become healthy: {statuses}; last log lines of an unresponsive member: {lines}"
         )
@@ -246,9 +254,9 @@ class EtcdProcesses:
         while next_poll < deadline:
             statuses = await self.fetch_statuses(members)
             now = time.monotonic()
-            for i, status in statuses.items():
+            for member, status in statuses.items():
                 if status.is_leader:
-                    return i, status, now
+                    return member, status, now
             next_poll = max(next_poll + self.experiment.poll, now)
             await asyncio.sleep(max(0.0, next_poll - time.monotonic()))
         return None

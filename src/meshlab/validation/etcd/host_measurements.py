@@ -137,13 +137,13 @@ async def measure_host(experiment: Experiment, folder: Path) -> HostMeasurements
     fsync = measure_fsync(folder)
     work_dir = folder / "alone"
     work_dir.mkdir()
-    standalone = EtcdProcesses(derive_baseline_experiment(experiment), work_dir)
+    single_member = EtcdProcesses(derive_baseline_experiment(experiment), work_dir)
     try:
-        await standalone.start()
-        status = await measure_status_latency(standalone, ROUND_TRIPS)
-        put = await measure_put_latency(standalone, 0, 1, ROUND_TRIPS, work_dir)
+        await single_member.start()
+        status = await measure_status_latency(single_member, ROUND_TRIPS)
+        put = await measure_put_latency(single_member, 0, 1, ROUND_TRIPS, work_dir)
     finally:
-        await standalone.close()
+        await single_member.close()
     return HostMeasurements(fsync, status, put)
 
 
@@ -176,10 +176,10 @@ async def measure_status_latency(standalone: EtcdProcesses, count: int) -> list[
     if standalone.experiment.link_delay > SLOW_LINK_DELAY_S:
         count = max(20, count // 4)
     try:
-        for k in range(count + 5):
+        for call_index in range(count + 5):
             start = time.perf_counter()
             status = await client.fetch_status(5.0)
-            if status is not None and k >= 5:  # The first calls include connection setup.
+            if status is not None and call_index >= 5:  # The first calls include connection setup.
                 latencies.append(max(0.0, time.perf_counter() - start - 2 * standalone.experiment.link_delay))
             await asyncio.sleep(0.002)
     finally:
@@ -200,12 +200,12 @@ async def run_puts(
     config = writers.WritersConfig(targets, str(path), 30.0, 0.0, warmup_per_client + puts_per_client)
     child = await group.table.spawn("writers", writers.build_command(config), log=folder / "writers.log")
     await child.wait()
-    successful = sorted(
+    successful_puts = sorted(
         (put for put in writers.read_put_log(path) if put.succeeded), key=lambda put: put.start
     )
-    if len(successful) <= warmup_per_client * clients:
+    if len(successful_puts) <= warmup_per_client * clients:
         raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
-    return successful[warmup_per_client * clients :]
+    return successful_puts[warmup_per_client * clients :]
 
 
 def _count_warmup_puts(experiment: Experiment, clients: int) -> int:

@@ -1,4 +1,7 @@
-"""Simulate an etcd experiment with message-level Raft, using only its settings and the host measurements.
+"""Simulate an etcd failover with message-level Raft, for comparison with the real `trials`.
+
+The only inputs are the experiment's settings and the host's measured latencies. Faults are expressed as changes
+to a `Track`, which is a value over simulated time.
 
 Client outages are derived from the election log by etcd's rules (server/etcdserver/v3_server.go, raft/node.go).
 A member that still follows the lost leader forwards a put to it, and the put times out. A member without a
@@ -137,24 +140,29 @@ class EtcdModel:
         self, log: list[ElectionEvent], fault_time: float, rng: np.random.Generator
     ) -> SimulatedEtcdTrial:
         """Derive from the election log what the poller and the writers would measure."""
-        elected = next(
-            (e for e in log if e.kind == "leader" and e.time > fault_time and e.member != LEADER), None
+        leader_event = next(
+            (
+                event
+                for event in log
+                if event.kind == "leader" and event.time > fault_time and event.member != LEADER
+            ),
+            None,
         )
-        if elected is None:
-            terms = max((e.term for e in log if e.time > fault_time), default=1) - 1
+        if leader_event is None:
+            terms = max((event.term for event in log if event.time > fault_time), default=1) - 1
             return SimulatedEtcdTrial(
                 None,
                 terms,
                 self._sample_step_down_time(log, fault_time, rng),
                 self._sample_outages(log, None, fault_time, rng),
             )
-        terms = elected.term - 1
-        leader_after = elected.time - fault_time + self._sample_poll_delay(rng)
+        terms = leader_event.term - 1
+        leader_after = leader_event.time - fault_time + self._sample_poll_delay(rng)
         return SimulatedEtcdTrial(
             leader_after,
             terms,
             self._sample_step_down_time(log, fault_time, rng),
-            self._sample_outages(log, elected, fault_time, rng),
+            self._sample_outages(log, leader_event, fault_time, rng),
         )
 
     def _sample_poll_delay(self, rng: np.random.Generator) -> float:
@@ -166,10 +174,15 @@ class EtcdModel:
     ) -> float | None:
         if not self.experiment.fault.startswith("partition"):
             return None
-        down = next(
-            (e for e in log if e.kind == "step-down" and e.time > fault_time and e.member == LEADER), None
+        step_down = next(
+            (
+                event
+                for event in log
+                if event.kind == "step-down" and event.time > fault_time and event.member == LEADER
+            ),
+            None,
         )
-        return None if down is None else down.time - fault_time + self._sample_poll_delay(rng)
+        return None if step_down is None else step_down.time - fault_time + self._sample_poll_delay(rng)
 
     # Client outages
 
@@ -194,8 +207,12 @@ class EtcdModel:
     ) -> float:
         """Sample the time from the fault until a put started after it succeeds at one surviving member."""
         timeout = self.experiment.client_timeout
-        hop = self.experiment.link_delay
-        latency = float(rng.choice(self.host.put)) + 2 * hop + (2 * hop if member != LEADER else 0.0)
+        link_delay_s = self.experiment.link_delay
+        latency = (
+            float(rng.choice(self.host.put))
+            + 2 * link_delay_s
+            + (2 * link_delay_s if member != LEADER else 0.0)
+        )
         if self.experiment.fault == "kill-follower" or elected is None:
             return (
                 float(rng.random()) * PAUSE_S + latency
@@ -203,7 +220,7 @@ class EtcdModel:
                 else math.inf
             )
         detected_at = self._find_detection_time(member, log, elected, fault_time)
-        recovered_at = elected.time + (0.0 if member == elected.member else hop)
+        recovered_at = elected.time + (0.0 if member == elected.member else link_delay_s)
         request_timeout = min(timeout, 5.0 + 2 * self.experiment.election)  # etcd's server-side limit
         start = fault_time + float(rng.random()) * PAUSE_S
         if float(rng.random()) < latency / (latency + PAUSE_S):  # A put was in flight.
@@ -216,18 +233,20 @@ class EtcdModel:
             start += request_timeout + PAUSE_S
 
     def _is_leader_stable(self, log: list[ElectionEvent], fault_time: float) -> bool:
-        return not any(e.kind == "step-down" and e.time > fault_time for e in log)
+        return not any(event.kind == "step-down" and event.time > fault_time for event in log)
 
     def _find_detection_time(
         self, member: str, log: list[ElectionEvent], elected: ElectionEvent, fault_time: float
     ) -> float:
         """Return when a member stops forwarding to the lost leader: on its own pre-vote, or on a vote request."""
         campaigns = (
-            e.time for e in log if e.member == member and e.time > fault_time and e.kind == "pre-candidate"
+            event.time
+            for event in log
+            if event.member == member and event.time > fault_time and event.kind == "pre-candidate"
         )
         vote_requests = (
-            e.time + self.experiment.link_delay
-            for e in log
-            if e.member != member and e.time > fault_time and e.kind == "candidate"
+            event.time + self.experiment.link_delay
+            for event in log
+            if event.member != member and event.time > fault_time and event.kind == "candidate"
         )
         return min([*campaigns, *vote_requests], default=elected.time)

@@ -122,14 +122,16 @@ async def _run_trial(
     deadline = fault_time + MAX_ELECTION_TIMEOUTS * experiment.election
     step_down_task = asyncio.create_task(_wait_for_step_down(group, experiment, leader, deadline))
     try:
-        elected = await group.wait_for_leader(followers, deadline)
+        election = await group.wait_for_leader(followers, deadline)
         stepped_down_at = await step_down_task if experiment.fault.startswith("partition") else None
-        term_increase = await wait_for_new_term(group, elected[0], term) - term if elected is not None else 0
+        term_increase = (
+            await wait_for_new_term(group, election[0], term) - term if election is not None else 0
+        )
         outages, in_flight = await _measure_outages(experiment, folder, log_offset, fault_time, followers)
     finally:
         step_down_task.cancel()
         await _revert_fault(group, experiment, leader, rng)
-    leader_after = elected[2] - fault_time if elected is not None else None
+    leader_after = election[2] - fault_time if election is not None else None
     return EtcdTrial(
         leader_after,
         term_increase,

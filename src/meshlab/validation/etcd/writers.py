@@ -54,9 +54,11 @@ def read_put_log(path: Path, offset: int = 0) -> list[PutRecord]:
         text = file.read().decode()
     records = []
     for line in text.rpartition("\n")[0].splitlines():
-        parts = line.split()
-        if len(parts) == 4:
-            records.append(PutRecord(int(parts[0]), float(parts[1]), float(parts[2]), parts[3] == "1"))
+        columns = line.split()
+        if len(columns) == 4:
+            records.append(
+                PutRecord(int(columns[0]), float(columns[1]), float(columns[2]), columns[3] == "1")
+            )
     return records
 
 
@@ -91,13 +93,16 @@ async def _run_writer(writer: int, client: EtcdProbeClient, config: WritersConfi
 async def _run_writers(config: WritersConfig) -> None:
     endpoints = [(host, port) for host, port in config.targets]
     clients = {endpoint: EtcdProbeClient(*endpoint) for endpoint in dict.fromkeys(endpoints)}
-    with Path(config.output).open("w", buffering=1) as out:
+    with Path(config.output).open("w", buffering=1) as put_log:
         try:
-            before = time.process_time()
+            initial_cpu_s = time.process_time()
             await asyncio.gather(
-                *(_run_writer(k, clients[endpoint], config, out) for k, endpoint in enumerate(endpoints))
+                *(
+                    _run_writer(writer, clients[endpoint], config, put_log)
+                    for writer, endpoint in enumerate(endpoints)
+                )
             )
-            out.write(f"took {time.process_time() - before:.6f} {config.puts * len(endpoints)}\n")
+            put_log.write(f"took {time.process_time() - initial_cpu_s:.6f} {config.puts * len(endpoints)}\n")
         finally:
             for client in clients.values():
                 await client.close()

@@ -1,4 +1,5 @@
-"""Simulate a mesh experiment on one pair of peers, using only the default parameters.
+"""Simulate a fault between two WireGuard peers of the KubeSpan mesh, for comparison with the real `trials`.
+Only the default parameters are used.
 
 The peers are two workers in one site of the reference cluster. Talos has only one endpoint to try there, so the
 comparison isolates WireGuard's behaviour. The interval and link delay of the real probe packets are added to
@@ -76,29 +77,31 @@ class _OverlayObserver:
         overlay = self.overlay
         flows = (overlay.get_flow(PEER_A, PEER_B), overlay.get_flow(PEER_B, PEER_A))
         start = self._find_recovery_start()
-        handshakes = [e.time for e in overlay.events if e.kind == "handshake" and e.time > FAULT_TIME_S]
+        handshakes = [
+            event.time for event in overlay.events if event.kind == "handshake" and event.time > FAULT_TIME_S
+        ]
         recovered_at = max(flow.next_at(start, True) for flow in flows) + self._sample_probe_delay(
             handshakes, rng
         )
-        back_after = (
+        recovery_s = (
             recovered_at - start
             if recovered_at < FOREVER and recovered_at - start < RECOVERY_TIMEOUT_S
             else None
         )
-        outage_s = self.heal_time - FAULT_TIME_S + back_after if back_after is not None else None
-        down = [
-            e.time - FAULT_TIME_S
-            for e in overlay.events
-            if e.kind == "peer-down" and FAULT_TIME_S < e.time < self.heal_time
+        outage_s = self.heal_time - FAULT_TIME_S + recovery_s if recovery_s is not None else None
+        marked_down_times = [
+            event.time - FAULT_TIME_S
+            for event in overlay.events
+            if event.kind == "peer-down" and FAULT_TIME_S < event.time < self.heal_time
         ]
-        one_way = self.experiment.fault == "partition-one-way"
-        restart = self.experiment.fault == "restart"
+        is_one_way = self.experiment.fault == "partition-one-way"
+        is_restart = self.experiment.fault == "restart"
         return MeshTrial(
             key_age=None,
-            back_after=back_after,
+            back_after=recovery_s,
             black_hole=outage_s,
-            carried_on=self._sample_one_way_survival(flows[0], rng) if one_way else None,
-            marked_down=None if restart else next(iter(down), None),
+            carried_on=self._sample_one_way_survival(flows[0], rng) if is_one_way else None,
+            marked_down=None if is_restart else next(iter(marked_down_times), None),
         )
 
     def _find_recovery_start(self) -> float:
@@ -123,9 +126,9 @@ class _OverlayObserver:
         return float(max(rng.random(2))) * poll + hop
 
     def _sample_one_way_survival(self, flow: Track[bool], rng: np.random.Generator) -> float:
-        lost = min(flow.next_at(FAULT_TIME_S, False), self.heal_time)
+        lost_at = min(flow.next_at(FAULT_TIME_S, False), self.heal_time)
         return (
-            max(0.0, lost - FAULT_TIME_S - float(rng.random()) * self.experiment.poll)
-            if lost < self.heal_time
-            else lost - FAULT_TIME_S
+            max(0.0, lost_at - FAULT_TIME_S - float(rng.random()) * self.experiment.poll)
+            if lost_at < self.heal_time
+            else lost_at - FAULT_TIME_S
         )

@@ -35,8 +35,10 @@ KEEPALIVE_S = 25
 
 @dataclass(frozen=True)
 class PairSchedule:
-    """The times in seconds at which the first peer starts, the second joins, the fault begins and heals, and
-    both stop.
+    """The timetable of one pair of peers, in seconds. The field names are the JSON keys that ``pairs.go`` reads.
+
+    The first peer starts at `start` and the second at `join`. The fault lasts from `cut` to `heal`. Both peers
+    stop at `end`.
     """
 
     start: float
@@ -79,7 +81,11 @@ class MeshTrial:
 
 @dataclass(frozen=True)
 class PairEvent:
-    """One event reported by ``wireguard/pairs.go``."""
+    """One event reported by ``wireguard/pairs.go``.
+
+    `side` is the peer within the pair (0 or 1), and `t` is the time in seconds. For a ``resumed`` event,
+    `since` is when packets had stopped arriving.
+    """
 
     pair: int
     side: int
@@ -96,10 +102,10 @@ async def run_trials(
     remaining = experiment.repeats
     batch = 0
     while remaining > 0:
-        plans = schedule_pairs(experiment, min(remaining, PAIRS_PER_BATCH), rng)
-        for trial in await _run_batch(experiment, plans, folder / f"batch-{batch}", rng, progress):
+        schedules = schedule_pairs(experiment, min(remaining, PAIRS_PER_BATCH), rng)
+        for trial in await _run_batch(experiment, schedules, folder / f"batch-{batch}", rng, progress):
             yield trial
-        remaining = remaining - len(plans)
+        remaining = remaining - len(schedules)
         batch = batch + 1
 
 
@@ -109,10 +115,12 @@ def schedule_pairs(experiment: Experiment, pairs: int, rng: random.Random) -> li
     schedules = []
     for _ in range(pairs):
         start = rng.random() * spread
-        cut = warmup + rng.random()
-        heal = cut + experiment.cut + rng.random() * HEAL_SPREAD_S
+        fault_time = warmup + rng.random()
+        heal_time = fault_time + experiment.cut + rng.random() * HEAL_SPREAD_S
         schedules.append(
-            PairSchedule(start, start + 0.2 + rng.random(), cut, heal, heal + RECOVERY_TIMEOUT_S)
+            PairSchedule(
+                start, start + 0.2 + rng.random(), fault_time, heal_time, heal_time + RECOVERY_TIMEOUT_S
+            )
         )
     return schedules
 
@@ -128,7 +136,7 @@ async def _run_batch(
         "delay_s": experiment.link_delay,
         "jitter_s": experiment.jitter,
         "keepalive_s": KEEPALIVE_S,
-        "pairs": [asdict(plan) for plan in plans],
+        "pairs": [asdict(schedule) for schedule in plans],
     }
     (folder / "orders.json").write_text(json.dumps(config))
     table = ProcessTable(folder)
@@ -136,14 +144,21 @@ async def _run_batch(
         child = await table.spawn(
             "pairs", [str(program), str(folder / "orders.json")], log=folder / "events.jsonl"
         )
-        await _wait_with_progress(child, max(plan.end for plan in plans), f"{len(plans)} pairs", progress)
+        await _wait_with_progress(
+            child, max(schedule.end for schedule in plans), f"{len(plans)} pairs", progress
+        )
     finally:
         await table.close(0.0)
     events = parse_events((folder / "events.jsonl").read_text())
-    tick = Parameters.defaults().value("kubespan.reconcile-tick")
+    check_interval_s = Parameters.defaults().value("kubespan.reconcile-tick")
     return [
-        summarize_trial([event for event in events if event.pair == k], experiment, rng.random() * tick, tick)
-        for k in range(len(plans))
+        summarize_trial(
+            [event for event in events if event.pair == pair],
+            experiment,
+            rng.random() * check_interval_s,
+            check_interval_s,
+        )
+        for pair in range(len(plans))
     ]
 
 
@@ -151,8 +166,8 @@ async def _wait_with_progress(child: ChildProcess, seconds: float, label: str, p
     from tqdm import tqdm
 
     with tqdm(total=round(seconds), desc=label, unit="s", disable=not progress) as bar:
-        waiting = asyncio.create_task(child.wait())
-        while not (await asyncio.wait([waiting], timeout=1.0))[0]:
+        exit_task = asyncio.create_task(child.wait())
+        while not (await asyncio.wait([exit_task], timeout=1.0))[0]:
             bar.update(min(1, bar.total - bar.n))
 
 
@@ -176,33 +191,40 @@ def parse_events(text: str) -> list[PairEvent]:
 
 
 def summarize_trial(events: list[PairEvent], experiment: Experiment, phase: float, tick: float) -> MeshTrial:
-    """Summarize one pair's events. Talos checks its peers every ``tick`` seconds, starting at ``phase``."""
-    cut = next(event.t for event in events if event.kind == "cut")
-    heal = next(event.t for event in events if event.kind == "heal")
+    """Summarize one pair's events.
+
+    Talos checks its peers every `check_interval_s` seconds, starting at `first_check_time`.
+    """
+    fault_time = next(event.t for event in events if event.kind == "cut")
+    heal_time = next(event.t for event in events if event.kind == "heal")
     handshakes = [event.t for event in events if event.kind == "handshake"]
-    before = [t for t in handshakes if t < cut]
-    recovery_times = [_find_recovery_time(events, side, heal) for side in (0, 1)]
+    earlier_handshakes = [t for t in handshakes if t < fault_time]
+    recovery_times = [_find_recovery_time(events, side, heal_time) for side in (0, 1)]
     recovered_at = max(t for t in recovery_times if t is not None) if None not in recovery_times else None
-    noticed = [event.t - cut for event in events if event.kind == "noticed" and cut < event.t < heal]
+    detection_delays = [
+        event.t - fault_time
+        for event in events
+        if event.kind == "noticed" and fault_time < event.t < heal_time
+    ]
     return MeshTrial(
-        key_age=cut - before[-1] if before else None,
-        back_after=None if recovered_at is None else recovered_at - heal,
-        black_hole=None if recovered_at is None else recovered_at - cut,
-        carried_on=_measure_one_way_survival(events, cut, heal)
+        key_age=fault_time - earlier_handshakes[-1] if earlier_handshakes else None,
+        back_after=None if recovered_at is None else recovered_at - heal_time,
+        black_hole=None if recovered_at is None else recovered_at - fault_time,
+        carried_on=_measure_one_way_survival(events, fault_time, heal_time)
         if experiment.fault == "partition-one-way"
         else None,
         marked_down=None
         if experiment.fault == "restart"
-        else _find_marked_down_time(handshakes, cut, heal, phase, tick),
-        noticed=min(noticed, default=None),
-        renewals=[b - a for a, b in pairwise(before)],
+        else _find_marked_down_time(handshakes, fault_time, heal_time, phase, tick),
+        noticed=min(detection_delays, default=None),
+        renewals=[b - a for a, b in pairwise(earlier_handshakes)],
     )
 
 
 def _find_traffic_gap(events: Iterable[PairEvent], side: int, heal: float) -> PairEvent | None:
     """Return the gap in one side's traffic that spans the repair. Earlier gaps are caused by host load."""
-    resumed = (event for event in events if event.side == side and event.kind == "resumed")
-    return next((event for event in resumed if event.since < heal < event.t), None)
+    resume_events = (event for event in events if event.side == side and event.kind == "resumed")
+    return next((event for event in resume_events if event.since < heal < event.t), None)
 
 
 def _find_recovery_time(events: list[PairEvent], side: int, heal: float) -> float | None:
@@ -210,8 +232,10 @@ def _find_recovery_time(events: list[PairEvent], side: int, heal: float) -> floa
     gap = _find_traffic_gap(events, side, heal)
     if gap is not None:
         return gap.t
-    last = max((event.t for event in events if event.side == side and event.kind == "last"), default=-1.0)
-    return heal if last > heal + 1.0 else None
+    last_packet_time = max(
+        (event.t for event in events if event.side == side and event.kind == "last"), default=-1.0
+    )
+    return heal if last_packet_time > heal + 1.0 else None
 
 
 def _measure_one_way_survival(events: list[PairEvent], cut: float, heal: float) -> float:
@@ -226,11 +250,11 @@ def _find_marked_down_time(
     """Return the time from the cut until Talos would mark the peer down, assuming a long-unchanged endpoint."""
     check_time = phase
     while check_time < heal:
-        completed = [t for t in handshakes if t <= check_time]
+        completed_handshakes = [t for t in handshakes if t <= check_time]
         if (
             check_time > cut
-            and completed
-            and classify_peer(float("inf"), check_time - completed[-1]) == "down"
+            and completed_handshakes
+            and classify_peer(float("inf"), check_time - completed_handshakes[-1]) == "down"
         ):
             return check_time - cut
         check_time += tick

@@ -38,27 +38,31 @@ def ensure_wireguard_binary() -> Path:
     CannotValidate
         Neither the program nor Go is installed, or the build fails.
     """
-    installed = shutil.which(NAME)
-    if installed is not None:
-        return Path(installed)
-    cached = get_user_cache_dir() / f"wireguard-pairs-{_hash_sources()}"
-    if cached.is_file():
-        return cached
+    installed_path = shutil.which(NAME)
+    if installed_path is not None:
+        return Path(installed_path)
+    cached_path = get_user_cache_dir() / f"wireguard-pairs-{_hash_sources()}"
+    if cached_path.is_file():
+        return cached_path
     go = shutil.which("go")
     if go is None:
         raise CannotValidate(MISSING_GO_MESSAGE)
-    cached.parent.mkdir(parents=True, exist_ok=True)
-    temporary = cached.with_suffix(f".{os.getpid()}")
+    cached_path.parent.mkdir(parents=True, exist_ok=True)
+    temporary_path = cached_path.with_suffix(f".{os.getpid()}")
     result = subprocess.run(
-        [go, "build", "-o", str(temporary), "."], cwd=SOURCE_DIR, capture_output=True, text=True, check=False
+        [go, "build", "-o", str(temporary_path), "."],
+        cwd=SOURCE_DIR,
+        capture_output=True,
+        text=True,
+        check=False,
     )
     if result.returncode != 0:
         raise CannotValidate(
             f"mesh: wireguard-go could not be built with {go}: {result.stderr.strip()[-400:]}; the build needs Go 1.23 "
             "or later and, the first time, network access (GOPROXY)"
         )
-    temporary.replace(cached)  # Atomic, so concurrent builds are safe.
-    return cached
+    temporary_path.replace(cached_path)  # Atomic, so concurrent builds are safe.
+    return cached_path
 
 
 def read_wireguard_version() -> str:

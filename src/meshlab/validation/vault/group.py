@@ -1,4 +1,4 @@
-"""Run real OpenBao or Vault servers with Raft storage on loopback addresses."""
+"""Run a real OpenBao or Vault cluster with Raft storage on loopback addresses, for validation experiments."""
 
 from __future__ import annotations
 
@@ -71,8 +71,8 @@ class VaultProcesses:
         self.stanzas = stanzas
         folder.mkdir(parents=True, exist_ok=True)
         block = allocate_address_block(API_PORT)
-        self.names = [f"v{i}" for i in range(experiment.members)]
-        self.hosts = [loopback(f"{NETWORK}.{block}.{i + 1}") for i in range(experiment.members)]
+        self.names = [f"v{member}" for member in range(experiment.members)]
+        self.hosts = [loopback(f"{NETWORK}.{block}.{member + 1}") for member in range(experiment.members)]
         self.table = ProcessTable(folder)
         self.program = binaries.find(experiment.server or "bao")
         self.token = ""
@@ -88,10 +88,10 @@ class VaultProcesses:
     # Processes
 
     async def start(self, *, promoted: bool = True) -> None:
-        """Start and initialise the cluster. Wait until all servers are unsealed and, if `promoted`, are voters."""
+        """Start and initialise the cluster. Wait until all servers are unsealed and, optionally, promoted to voters."""
         if self.auto_unseal and self.experiment.server == "vault":
             await self._start_transit_server()
-        await asyncio.gather(*(self.start_member(i) for i in range(len(self.names))))
+        await asyncio.gather(*(self.start_member(member) for member in range(len(self.names))))
         await self._wait_until(self._try_initialise, 30, "the first Vault pod was not initialised")
         await self._wait_until(self._try_join, 60, "the other Vault pods did not join")
         if promoted:
@@ -102,12 +102,12 @@ class VaultProcesses:
     async def start_member(self, i: int) -> None:
         host = self.hosts[i]
         name = self.names[i]
-        data = self.folder / name
-        data.mkdir(exist_ok=True)
-        joins = "\n".join(
-            f'  retry_join {{ leader_api_addr = "http://{other}:{API_PORT}" }}'
-            for other in self.hosts
-            if other != host
+        data_dir = self.folder / name
+        data_dir.mkdir(exist_ok=True)
+        join_stanzas = "\n".join(
+            f'  retry_join {{ leader_api_addr = "http://{peer}:{API_PORT}" }}'
+            for peer in self.hosts
+            if peer != host
         )
         config = self.folder / f"{name}.hcl"
         config.write_text(
@@ -115,10 +115,10 @@ class VaultProcesses:
                 host=host,
                 api=API_PORT,
                 cluster=CLUSTER_PORT,
-                data=data,
+                data=data_dir,
                 name=name,
                 multiplier=round(self.experiment.heartbeat),
-                joins=joins,
+                joins=join_stanzas,
                 stanzas=self._render_seal_stanza() + self.stanzas,
             )
         )
@@ -151,7 +151,7 @@ class VaultProcesses:
 
     def kill_members(self, members: Iterable[int]) -> float:
         """Send SIGKILL to members and return the monotonic time."""
-        names = {self.names[i] for i in members}
+        names = {self.names[member] for member in members}
         pids = [child.pid for child in self.table.running() if child.name in names]
         killed_at = time.monotonic()
         for pid in pids:
@@ -184,9 +184,11 @@ class VaultProcesses:
                 trust_env=False, connector=aiohttp.TCPConnector(force_close=True, limit=0)
             )
         headers = {"X-Vault-Token": token} if token else {}
-        limit = aiohttp.ClientTimeout(total=timeout_s)
+        timeout = aiohttp.ClientTimeout(total=timeout_s)
         try:
-            async with self._session.request(method, url, json=body, headers=headers, timeout=limit) as reply:
+            async with self._session.request(
+                method, url, json=body, headers=headers, timeout=timeout
+            ) as reply:
                 text = await reply.text()
                 return reply.status, _parse_json_or_none(text)
         except (aiohttp.ClientError, OSError, TimeoutError):
@@ -198,7 +200,7 @@ class VaultProcesses:
 
     async def find_active(self) -> int | None:
         """Return the active server's index if all the others are standbys, otherwise None."""
-        statuses = await asyncio.gather(*(self.fetch_health(i) for i in range(len(self.names))))
+        statuses = await asyncio.gather(*(self.fetch_health(member) for member in range(len(self.names))))
         if sorted(statuses) == [ACTIVE] + [STANDBY] * (len(statuses) - 1):
             return statuses.index(ACTIVE)
         return None
@@ -207,9 +209,9 @@ class VaultProcesses:
         """Wait for one active server with all the others on standby, and return its index."""
         deadline = time.monotonic() + deadline_s
         while time.monotonic() < deadline:
-            active = await self.find_active()
-            if active is not None:
-                return active
+            active_member = await self.find_active()
+            if active_member is not None:
+                return active_member
             await asyncio.sleep(0.2)
         raise LiveError(f"Vault was not healthy within {deadline_s:g} s; {self._read_last_log_line(0)}")
 
@@ -218,7 +220,7 @@ class VaultProcesses:
         members = list(candidates)
         while time.monotonic() < deadline:
             start = time.monotonic()
-            statuses = await asyncio.gather(*(self.fetch_health(i) for i in members))
+            statuses = await asyncio.gather(*(self.fetch_health(member) for member in members))
             now = time.monotonic()
             if ACTIVE in statuses:
                 return members[statuses.index(ACTIVE)], now
@@ -228,8 +230,8 @@ class VaultProcesses:
     def find_election_time(self, candidates: Iterable[int], since: float) -> float | None:
         """Return the first Unix time after `since` at which a candidate logged becoming the Raft leader."""
         times = []
-        for i in candidates:
-            for line in self.get_log_path(i).read_text(errors="replace").splitlines():
+        for member in candidates:
+            for line in self.get_log_path(member).read_text(errors="replace").splitlines():
                 match = _LEADER_LOG_PATTERN.match(line)
                 if match is not None:
                     timestamp = datetime.fromisoformat(match[1]).timestamp()
@@ -250,9 +252,9 @@ class VaultProcesses:
     async def _try_initialise(self) -> bool:
         if self.token:
             return True
-        shares = "recovery" if self.auto_unseal else "secret"
+        key_type = "recovery" if self.auto_unseal else "secret"
         status, response = await self.call(
-            0, "PUT", "sys/init", {f"{shares}_shares": 1, f"{shares}_threshold": 1}, 20
+            0, "PUT", "sys/init", {f"{key_type}_shares": 1, f"{key_type}_threshold": 1}, 20
         )
         if status != ACTIVE:
             return False
@@ -261,8 +263,8 @@ class VaultProcesses:
 
     async def _try_join(self) -> bool:
         if not self.auto_unseal:
-            for i in range(len(self.names)):
-                await self.unseal(i)
+            for member in range(len(self.names)):
+                await self.unseal(member)
         return await self.find_active() is not None and len(await self._list_raft_servers()) == len(
             self.names
         )

@@ -1,4 +1,8 @@
-"""Simulate a Vault experiment, using only its settings and the host measurements."""
+"""Simulate a Vault failover, for comparison with the real `trials`.
+
+The inputs are the experiment's settings, the default parameters and the host's measured latencies. Faults are
+expressed as changes to a `Track`, which is a value over simulated time.
+"""
 
 from __future__ import annotations
 
@@ -64,12 +68,16 @@ class VaultModel:
             commit_interval=self.parameters.distribution("vault.commit-interval"),
         )
         _, log = group.run(fault_time + FAILOVER_TIMEOUT_S)
-        elected = next((e for e in log if e.kind == "leader" and e.time > fault_time), None)
-        if elected is None:
+        leader_event = next(
+            (event for event in log if event.kind == "leader" and event.time > fault_time), None
+        )
+        if leader_event is None:
             return VaultTrial(None, None)
-        mount = float(self.parameters.distribution("vault.mount").sample(rng))
+        mount_s = float(self.parameters.distribution("vault.mount").sample(rng))
         poll_delay = float(rng.random()) * experiment.poll
-        return VaultTrial(elected.time - fault_time, elected.time - fault_time + mount + poll_delay)
+        return VaultTrial(
+            leader_event.time - fault_time, leader_event.time - fault_time + mount_s + poll_delay
+        )
 
     def _build_environment(self, rng: np.random.Generator) -> RaftEnvironment:
         names = self.names

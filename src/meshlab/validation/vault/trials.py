@@ -17,7 +17,10 @@ from meshlab.validation.vault.group import ACTIVE, VaultProcesses
 
 CONCURRENT_GROUPS = 4
 SETTLING_TIMEOUTS = 6.5
-"""Wait out a new server's first timer: up to six heartbeat timeouts (tripled at startup, randomized up to double)."""
+"""The number of heartbeat timeouts to wait before a fault, so that a new server's first timer has expired.
+
+That timer is tripled at startup and randomized up to double, so it lasts up to six heartbeat timeouts.
+"""
 FAILOVER_TIMEOUT_S = 60.0
 """A cluster without an active server after this time counts as unrecovered."""
 
@@ -36,13 +39,18 @@ class VaultTrial:
 async def run_trials(experiment: Experiment, folder: Path) -> AsyncIterator[VaultTrial]:
     """Yield the trials of all clusters as they finish. The processes are always stopped afterwards."""
     results: asyncio.Queue[VaultTrial | BaseException] = asyncio.Queue()
-    groups = min(CONCURRENT_GROUPS, experiment.repeats)
-    counts = [experiment.repeats // groups + (k < experiment.repeats % groups) for k in range(groups)]
+    group_count = min(CONCURRENT_GROUPS, experiment.repeats)
+    trial_counts = [
+        experiment.repeats // group_count + (index < experiment.repeats % group_count)
+        for index in range(group_count)
+    ]
     tasks = [
         asyncio.create_task(
-            _run_group(experiment, folder / f"group-{k}", count, random.Random(experiment.seed + k), results)
+            _run_group(
+                experiment, folder / f"group-{index}", count, random.Random(experiment.seed + index), results
+            )
         )
-        for k, count in enumerate(counts)
+        for index, count in enumerate(trial_counts)
     ]
     try:
         for _ in range(experiment.repeats):
@@ -65,8 +73,8 @@ async def _run_group(
 ) -> None:
     try:
         if experiment.fault == "kill-before-promotion":
-            for k in range(count):
-                results.put_nowait(await _run_pre_promotion_trial(experiment, folder / str(k)))
+            for index in range(count):
+                results.put_nowait(await _run_pre_promotion_trial(experiment, folder / str(index)))
             return
         group = VaultProcesses(experiment, folder, auto_unseal=experiment.fault != "seal-after-restart")
         try:
@@ -80,7 +88,7 @@ async def _run_group(
 
 
 async def _run_trial(group: VaultProcesses, experiment: Experiment, rng: random.Random) -> VaultTrial:
-    active = await group.wait_until_settled()
+    active_member = await group.wait_until_settled()
     await asyncio.sleep((SETTLING_TIMEOUTS + rng.random()) * experiment.heartbeat)
     members = range(experiment.members)
     if experiment.fault == "full-restart":
@@ -91,24 +99,26 @@ async def _run_trial(group: VaultProcesses, experiment: Experiment, rng: random.
         await asyncio.gather(*(group.start_member(i) for i in members))
         return await _observe_failover(group, list(members), fault_time, wall_time)
     if experiment.fault == "seal-after-restart":
-        return await _run_sealed_restart_trial(group, experiment, active, rng)
+        return await _run_sealed_restart_trial(group, experiment, active_member, rng)
     wall_time = time.time()
-    fault_time = group.kill_members([active])
+    fault_time = group.kill_members([active_member])
     try:
-        return await _observe_failover(group, [i for i in members if i != active], fault_time, wall_time)
+        return await _observe_failover(
+            group, [i for i in members if i != active_member], fault_time, wall_time
+        )
     finally:
-        await group.table.kill(group.names[active])
-        await group.start_member(active)
+        await group.table.kill(group.names[active_member])
+        await group.start_member(active_member)
 
 
 async def _observe_failover(
     group: VaultProcesses, candidates: list[int], fault_time: float, wall_time: float
 ) -> VaultTrial:
-    active = await group.wait_for_active(candidates, fault_time + FAILOVER_TIMEOUT_S)
+    activation = await group.wait_for_active(candidates, fault_time + FAILOVER_TIMEOUT_S)
     elected_at = group.find_election_time(candidates, wall_time)
     return VaultTrial(
         None if elected_at is None else elected_at - wall_time,
-        None if active is None else active[1] - fault_time,
+        None if activation is None else activation[1] - fault_time,
     )
 
 
@@ -117,11 +127,11 @@ async def _run_pre_promotion_trial(experiment: Experiment, folder: Path) -> Vaul
     group = VaultProcesses(experiment, folder)
     try:
         await group.start(promoted=False)
-        active = await group.wait_until_settled()
+        active_member = await group.wait_until_settled()
         wall_time = time.time()
-        fault_time = group.kill_members([active])
+        fault_time = group.kill_members([active_member])
         return await _observe_failover(
-            group, [i for i in range(experiment.members) if i != active], fault_time, wall_time
+            group, [i for i in range(experiment.members) if i != active_member], fault_time, wall_time
         )
     finally:
         await group.close()

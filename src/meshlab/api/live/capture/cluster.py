@@ -1,4 +1,7 @@
-"""Read all bound systems in parallel, within one deadline."""
+"""Take a snapshot of a running cluster by reading AWS, Talos, Kubernetes, Vault and Omni in parallel.
+
+All reads share one deadline. The snapshot's "coverage" records whether each read succeeded.
+"""
 
 from __future__ import annotations
 
@@ -43,55 +46,60 @@ def take_snapshot(
 
     `topology` selects the machines, and `kinds` selects the Kubernetes objects.
     """
-    available, notes = _find_available_systems(topology, connections, systems)
+    available_systems, notes = _find_available_systems(topology, connections, systems)
     coverage = []
     for kind in (*kinds, *SYSTEM_KINDS):
         system = get_reporting_system(kind)
-        if system not in available:
+        if system not in available_systems:
             reason = _explain_unavailable(system, topology, connections.target)
             coverage.append(Coverage(kind, Outcome.ABSENT, source=SYSTEMS[system], detail=reason))
-    if "kubernetes" in available:
+    if "kubernetes" in available_systems:
         try:
             # A login in a browser can take longer than the deadline, which therefore starts afterwards.
             connections.kubernetes.authenticate()
         except (MeshlabError, ModuleNotFoundError) as error:
-            available.remove("kubernetes")
+            available_systems.remove("kubernetes")
             coverage += [describe_failed_read(kind, "", error) for kind in (*kinds, "ApiServer")]
     reads = ParallelReads(timeout_s)
-    _start_reads(reads, topology, connections, available, kinds)
-    parts = reads.finish(progress)
-    records = [record for part in parts for record in part if record.kind != "EtcdMember"]
-    records += talos.merge_etcd_members(record for part in parts for record in part.get_records("EtcdMember"))
-    coverage[:0] = [read for part in parts for read in part.reads]
+    _start_reads(reads, topology, connections, available_systems, kinds)
+    partial_snapshots = reads.finish(progress)
+    records = [record for snapshot in partial_snapshots for record in snapshot if record.kind != "EtcdMember"]
+    records += talos.merge_etcd_members(
+        record for snapshot in partial_snapshots for record in snapshot.get_records("EtcdMember")
+    )
+    coverage[:0] = [read for snapshot in partial_snapshots for read in snapshot.reads]
     return Snapshot(records, coverage, topology.name, notes)
 
 
 def find_used_systems(topology: Topology) -> set[str]:
     """Return the systems that know the state of some component."""
-    used = {
+    is_used = {
         "aws": bool(get_aws_regions(topology)),
         "vault": any(group.engine != "etcd" for group in topology.raft_groups),
         "omni": topology.orchestrator is not None,
     }
-    return {system for system in SYSTEMS if used.get(system, True)}
+    return {system for system in SYSTEMS if is_used.get(system, True)}
 
 
 def _find_available_systems(
     topology: Topology, connections: Connections, wanted: Collection[str]
 ) -> tuple[set[str], list[str]]:
     """Return the systems to read, and notes on their credentials."""
-    bound = set((connections.target.clients or Clients()).systems).intersection(wanted)
-    used = find_used_systems(topology)
-    notes = [f"{SYSTEMS[system]} is bound, but the spec does not use it." for system in sorted(bound - used)]
+    bound_systems = set((connections.target.clients or Clients()).systems).intersection(wanted)
+    used_systems = find_used_systems(topology)
+    notes = [
+        f"{SYSTEMS[system]} is bound, but the spec does not use it."
+        for system in sorted(bound_systems - used_systems)
+    ]
     try:
-        stored = used.intersection(connections.systems, wanted) - bound
+        systems_with_credentials = used_systems.intersection(connections.systems, wanted) - bound_systems
     except (MeshlabError, ModuleNotFoundError) as error:
-        stored = set()
+        systems_with_credentials = set()
         notes.append(f"The stored credentials cannot be read: {format_error('', error)}")
-    if bound and stored:
-        names = ", ".join(name for system, name in SYSTEMS.items() if system in stored)
+    if bound_systems and systems_with_credentials:
+        names = ", ".join(name for system, name in SYSTEMS.items() if system in systems_with_credentials)
         notes.append(f"{names}: read with this cluster's credentials in {connections.target.directory}.")
-    return bound | stored, notes
+    return bound_systems | systems_with_credentials, notes
 
 
 def _explain_unavailable(system: str, topology: Topology, target: Target) -> str:

@@ -29,12 +29,12 @@ def start_reads(
 
     def read(kind: str) -> Iterable[Record]:
         with slots:
-            listed = list_kind(api, kind, progress=report_page)
+            listing = list_kind(api, kind, progress=report_page)
         if kind == "Pod":
-            on_pods(listed)
-        if kind == "Lease" and listed.reads[0].outcome == Outcome.DENIED:
+            on_pods(listing)
+        if kind == "Lease" and listing.reads[0].outcome == Outcome.DENIED:
             return _read_leader_leases(api)
-        return listed
+        return listing
 
     reads.start("ApiServer", "", partial(_read_readiness, api))
     for kind in kinds:
@@ -49,19 +49,25 @@ def _read_leader_leases(api: KubernetesApi) -> Iterator[Record]:
 
 
 def _read_readiness(api: KubernetesApi) -> Iterator[Record]:
-    failing = _read_failing_checks(api)
-    health = Health("down", f"/readyz fails: {', '.join(failing)}") if failing else Health("up", "ready")
-    yield system_record("ApiServer", "kube-apiserver", health, SOURCE, failing=failing)
+    failing_checks = _read_failing_checks(api)
+    health = (
+        Health("down", f"/readyz fails: {', '.join(failing_checks)}")
+        if failing_checks
+        else Health("up", "ready")
+    )
+    yield system_record("ApiServer", "kube-apiserver", health, SOURCE, failing=failing_checks)
 
 
 def _read_failing_checks(api: KubernetesApi) -> list[str]:
     try:
-        answer = api.text("GET", "/readyz")
+        response = api.text("GET", "/readyz")
     except KubernetesError as error:
         if error.code != 500 or "[+]" not in str(error):  # not the API server's own list of checks
             raise
-        failing = [line[3:].split(" ")[0] for line in str(error).splitlines() if line.startswith("[-]")]
-        return failing or ["readyz"]
-    if answer.strip() != "ok":
+        failing_checks = [
+            line[3:].split(" ")[0] for line in str(error).splitlines() if line.startswith("[-]")
+        ]
+        return failing_checks or ["readyz"]
+    if response.strip() != "ok":
         raise LiveError("the server is not a Kubernetes API server")
     return []

@@ -1,4 +1,8 @@
-"""Run reads in parallel within one deadline, and record the outcome of each."""
+"""Run the API reads of a cluster snapshot in parallel, within one deadline.
+
+Each read fetches one kind of record in one scope (a namespace, machine or region). Its outcome is recorded as a
+`Coverage` entry, so a failed read does not raise.
+"""
 
 from __future__ import annotations
 
@@ -53,10 +57,10 @@ class ParallelReads:
                 self._wait(progress)
             finally:
                 self._abandoned = True
-            late = LiveError(f"no response within {self._timeout_s:g} s")
+            timeout_error = LiveError(f"no response within {self._timeout_s:g} s")
             reads = sorted(self._reads, key=lambda read: (read.kind, read.scope))
             return [
-                read.result or Snapshot((), [describe_failed_read(read.kind, read.scope, late)])
+                read.result or Snapshot((), [describe_failed_read(read.kind, read.scope, timeout_error)])
                 for read in reads
             ]
 

@@ -61,10 +61,14 @@ class MachineReader:
         self._start("TalosService", self._read_services)
         self._start("KubeSpanPeer", self._read_peers)
         stage = _get_enum_name(spec, "stage")
-        unmet = [condition.name for condition in spec.status.unmet_conditions]
-        state = {"running": "degraded" if unmet else "up", "unknown": "unknown"}.get(stage, "down")
-        status = {"stage": stage, "version": version, "unmet": unmet, **identity}
-        return [self._build_record("TalosMachine", name, Health(state, stage, ", ".join(unmet)), **status)]
+        unmet_conditions = [condition.name for condition in spec.status.unmet_conditions]
+        state = {"running": "degraded" if unmet_conditions else "up", "unknown": "unknown"}.get(stage, "down")
+        status = {"stage": stage, "version": version, "unmet": unmet_conditions, **identity}
+        return [
+            self._build_record(
+                "TalosMachine", name, Health(state, stage, ", ".join(unmet_conditions)), **status
+            )
+        ]
 
     def _read_services(self, client: Any) -> Iterator[Record]:
         for name, service in client.service_list().items():

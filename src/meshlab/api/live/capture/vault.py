@@ -20,15 +20,17 @@ def read_endpoint(reads: ParallelReads, hvac_client: Any, timeout_s: float) -> I
 
     client = BoundVaultClient(hvac_client, timeout_s=timeout_s)
     health = client.health()
-    record = partial(_build_server_record, client.url, health, endpoint=True)
+    build_record = partial(_build_server_record, client.url, health, endpoint=True)
     if health.sealed or not health.initialized:
-        return [record()]
+        return [build_record()]
     reads.start("VaultMember", "", lambda: _build_member_records(client.autopilot()))
     try:
         leader = client.read("sys/leader") or {}
     except LiveError as error:
-        return Snapshot([record()], [describe_failed_read("VaultServer", "", error)])
-    return [record(**{key: leader.get(key, "") for key in ("leader_address", "leader_cluster_address")})]
+        return Snapshot([build_record()], [describe_failed_read("VaultServer", "", error)])
+    return [
+        build_record(**{key: leader.get(key, "") for key in ("leader_address", "leader_cluster_address")})
+    ]
 
 
 def start_pod_reads(reads: ParallelReads, connections: Connections, pods: Snapshot) -> None:
