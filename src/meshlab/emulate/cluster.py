@@ -1,4 +1,9 @@
-"""The emulated environment of a spec: an empty AWS account, bare-metal machines, network, Omni and discovery."""
+"""Assemble the emulated environment of a cluster spec.
+
+It consists of an empty AWS account, the bare-metal Talos machines, Omni (Sidero's cluster manager) and the
+Talos discovery service. They communicate over the fabric, an emulated network on this host's loopback
+addresses.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +45,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions
 from meshlab.live.target import DialRule, Patience, ReachRule, Target
 from meshlab.model import Disk, Topology
-from meshlab.model import Machine as Planned
+from meshlab.model import Machine as MachineSpec
 from meshlab.model.components import Networks
 
 Progress = Callable[[str], None]
@@ -210,13 +215,13 @@ class EmulatedCluster:
             and not self.fabric.link(source, target).cut
         )
 
-    def _create_machine(self, machine_spec: Planned, instance: EmulatedInstance | None = None) -> Machine:
+    def _create_machine(self, machine_spec: MachineSpec, instance: EmulatedInstance | None = None) -> Machine:
         hardware = _build_hardware(self.topology, machine_spec, instance)
         if self._boots_from_omni_media and instance is None:
             url = f"{self.omni.url}?jointoken={self.omni.join_token.reveal()}"
             hardware = replace(hardware, kernel_arguments=(f"siderolink.api={url}",))
-        data = instance.user_data.decode() if instance and instance.user_data else ""
-        secret = Secret(data, name="user data") if data else None
+        user_data = instance.user_data.decode() if instance and instance.user_data else ""
+        secret = Secret(user_data, name="user data") if user_data else None
         return Machine(hardware, self.site, self.state / "machines" / machine_spec.name, user_data=secret)
 
     def _build_aws_environment(self, name: str) -> dict[str, str]:
@@ -234,7 +239,7 @@ class EmulatedCluster:
             "AWS_SECRET_ACCESS_KEY": key.secret_key.reveal(),
         }
 
-    def _find_machine_spec(self, instance: EmulatedInstance) -> Planned | None:
+    def _find_machine_spec(self, instance: EmulatedInstance) -> MachineSpec | None:
         return next((m for m in self.topology.machines if m.address == instance.private_ip), None)
 
     async def _on_instance_running(self, instance: EmulatedInstance) -> None:
@@ -260,20 +265,20 @@ class EmulatedCluster:
             )
             self._expose(machine_spec, instance)
 
-    def _expose(self, machine_spec: Planned, instance: EmulatedInstance) -> None:
+    def _expose(self, machine_spec: MachineSpec, instance: EmulatedInstance) -> None:
         if not self.private:
-            public = (
+            public_address = (
                 DialRule(PUBLIC_CIDR, PUBLIC_LOOPBACK_CIDR).apply(instance.public_ip)
                 if instance.public_ip
                 else None
             )
-            self.fabric.restrict_to_public_address(machine_spec.name, public_address=public)
+            self.fabric.restrict_to_public_address(machine_spec.name, public_address=public_address)
 
     def _on_machine_shutdown(self, machine: MachineProtocol) -> None:
         """Stop an instance that shuts itself down, following `InstanceInitiatedShutdownBehavior`."""
-        instance = machine.hardware.instance_id
-        if instance and self.cloud.instances.state(instance) == "running":
-            self.cloud.instances.stop([instance])
+        instance_id = machine.hardware.instance_id
+        if instance_id and self.cloud.instances.state(instance_id) == "running":
+            self.cloud.instances.stop([instance_id])
 
     async def _on_instance_stopped(self, instance: EmulatedInstance) -> None:
         await self._power_off_instance(instance)
@@ -284,7 +289,7 @@ class EmulatedCluster:
             self.site.machines.pop(machine_spec.name, None)
             _remove_directory(self.state / "machines" / machine_spec.name)
 
-    async def _power_off_instance(self, instance: EmulatedInstance) -> Planned | None:
+    async def _power_off_instance(self, instance: EmulatedInstance) -> MachineSpec | None:
         machine_spec = self._find_machine_spec(instance)
         if machine_spec is None or machine_spec.name not in self.site.machines:
             return None
@@ -346,7 +351,7 @@ class EmulatedCluster:
             "aws_endpoint": self.cloud.endpoint,
         }
 
-    def _describe_machine(self, machine_spec: Planned) -> dict[str, Any]:
+    def _describe_machine(self, machine_spec: MachineSpec) -> dict[str, Any]:
         machine = self.site.machines.get(machine_spec.name)
         return {
             "name": machine_spec.name,
@@ -392,7 +397,7 @@ def _build_aws_settings(topology: Topology) -> AwsSettings:
     )
 
 
-def _resolve_cores_and_memory(topology: Topology, machine: Planned) -> tuple[int, int]:
+def _resolve_cores_and_memory(topology: Topology, machine: MachineSpec) -> tuple[int, int]:
     """Return a machine's cores and memory in bytes. Unspecified values are sized to fit its workloads."""
     workloads = [workload for workload in topology.workloads if machine.name in workload.machines]
     return (
@@ -401,7 +406,9 @@ def _resolve_cores_and_memory(topology: Topology, machine: Planned) -> tuple[int
     )
 
 
-def _build_hardware(topology: Topology, machine_spec: Planned, instance: EmulatedInstance | None) -> Hardware:
+def _build_hardware(
+    topology: Topology, machine_spec: MachineSpec, instance: EmulatedInstance | None
+) -> Hardware:
     # A replacement instance gets a new hardware identity, even at the same address.
     identity = f"{topology.name}/{machine_spec.name}" + (f"/{instance.id}" if instance else "")
     digest = hashlib.sha256(identity.encode()).digest()

@@ -60,12 +60,12 @@ def require_addresses(addresses: Iterable[str], system: str = sys.platform) -> N
     MeshlabError
         Some are missing. The message includes a command that adds them until the next reboot.
     """
-    absent = find_missing_addresses(addresses)
-    if absent:
+    missing = find_missing_addresses(addresses)
+    if missing:
         raise MeshlabError(
-            f"this machine lacks {len(absent)} of the loopback addresses that the embedded cluster needs: "
-            f"{', '.join(absent)}. Nothing was started. To add them until the next reboot, run:\n  for address in "
-            f"{' '.join(absent)}; do {_format_alias_command(system)}; done"
+            f"this machine lacks {len(missing)} of the loopback addresses that the embedded cluster needs: "
+            f"{', '.join(missing)}. Nothing was started. To add them until the next reboot, run:\n  for address in "
+            f"{' '.join(missing)}; do {_format_alias_command(system)}; done"
         )
 
 

@@ -47,19 +47,19 @@ EXTENSIONS = tuple(_EXTENSIONS.split())
 
 def list_releases(software: str) -> list[str]:
     """Return the releases of ``talos`` or ``kubernetes``, oldest first, in the form ``1.13.9``."""
-    known = {
+    versions = {
         (*row.version, patch)
         for row in load_compatibility_ranges()
         if (row.subject, row.dependency) == ("published", software)
         for patch in range(row.highest[2] + 1)
     }
-    declared = (_split_image(image) for image in _read_declared_images())
-    known |= {
+    declared_images = (_split_image(image) for image in _read_declared_images())
+    versions |= {
         parse_version(tag)
-        for repository, tag in declared
+        for repository, tag in declared_images
         if _REPOSITORY_PATTERNS[software].fullmatch(repository)
     }
-    return [format_version(version) for version in sorted(known)]
+    return [format_version(version) for version in sorted(versions)]
 
 
 def find_pull_error(image: str) -> str:

@@ -23,10 +23,10 @@ class JwtSigner:
         from joserfc.jwk import ECKey, RSAKey
 
         # Validating a 4096-bit RSA key would block the cluster's event loop for half a second.
-        private: Any = load_pem_private_key(key, None, unsafe_skip_rsa_key_validation=True)
-        rsa = isinstance(private, RSAPrivateKey)
-        self._key: RSAKey | ECKey = RSAKey(private, key) if rsa else ECKey(private, key)
-        self._header = {"alg": "RS256" if rsa else "ES256", **({"kid": name} if name else {})}
+        private_key: Any = load_pem_private_key(key, None, unsafe_skip_rsa_key_validation=True)
+        is_rsa = isinstance(private_key, RSAPrivateKey)
+        self._key: RSAKey | ECKey = RSAKey(private_key, key) if is_rsa else ECKey(private_key, key)
+        self._header = {"alg": "RS256" if is_rsa else "ES256", **({"kid": name} if name else {})}
 
     def sign(self, claims: Mapping[str, Any]) -> str:
         """Return a signed token."""

@@ -1,4 +1,8 @@
-"""Start and stop the supervisor process, and clean up after one that was killed."""
+"""Start and stop the emulated cluster, and clean up after a crash.
+
+The cluster runs in a background process, the supervisor, and keeps its files in a state directory. This module
+implements ``meshlab emulate up``, ``status`` and ``down``.
+"""
 
 from __future__ import annotations
 
@@ -192,16 +196,26 @@ def _require_state_dir(folder: Path) -> None:
 
 
 def _is_state_dir(folder: Path) -> bool:
-    mark = folder / MARKER_FILE
-    return (mark.is_file() and not mark.is_symlink()) or _is_legacy_state_dir(folder)
+    marker_file = folder / MARKER_FILE
+    return (marker_file.is_file() and not marker_file.is_symlink()) or _is_legacy_state_dir(folder)
 
 
 def _is_legacy_state_dir(folder: Path) -> bool:
     """Whether a directory holds the first release's emulator state, which had no marker file, and nothing else."""
-    required = {SUPERVISOR_FILE, "supervisor.log", "moto.log", "processes"}
-    files = {CONTROL_FILE, "target.json", "images.json", "aws-requests.jsonl", "omni-service-account"}
-    runtime = {"clusters", "machines", "pods", "port", "progress"}
-    return required <= {path.name for path in folder.iterdir()} <= required | files | runtime
+    required_entries = {SUPERVISOR_FILE, "supervisor.log", "moto.log", "processes"}
+    optional_files = {
+        CONTROL_FILE,
+        "target.json",
+        "images.json",
+        "aws-requests.jsonl",
+        "omni-service-account",
+    }
+    runtime_entries = {"clusters", "machines", "pods", "port", "progress"}
+    return (
+        required_entries
+        <= {path.name for path in folder.iterdir()}
+        <= required_entries | optional_files | runtime_entries
+    )
 
 
 def _write_pid_file(folder: Path, pid: int) -> None:
@@ -212,13 +226,13 @@ def _write_pid_file(folder: Path, pid: int) -> None:
 
 
 def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progress, deadline: float) -> None:
-    shown = 0
+    reported_line_count = 0
     while True:
         ready = (folder / "target.json").exists()
         with contextlib.suppress(OSError):
-            for line in (folder / "progress").read_text().split("\n")[shown:-1]:
+            for line in (folder / "progress").read_text().split("\n")[reported_line_count:-1]:
                 progress(line)
-                shown += 1
+                reported_line_count += 1
         if ready:
             return
         if process.poll() is not None:

@@ -42,16 +42,16 @@ def check(topology: Topology, *, omni: bool = False) -> None:
 
 
 def _find_address_problems(topology: Topology) -> Iterator[str]:
-    used = {"127.0.0.1": "localhost"}
+    address_owners = {"127.0.0.1": "localhost"}
     for machine in topology.machines:
         name = machine.name
         address = machine.address
         if find_private_range(address) is None:
             description = f"the address {address}" if address else "no address"
             yield f"{name} has {description}: set its `address` to one in {_PRIVATE_RANGES_TEXT}"
-        elif (other := used.setdefault(loopback(address), name)) != name:
+        elif (owner := address_owners.setdefault(loopback(address), name)) != name:
             yield (
-                f"{name} ({address}) would share {loopback(address)} with {other}: "
+                f"{name} ({address}) would share {loopback(address)} with {owner}: "
                 "change one of the last three octets of its `address`"
             )
     if find_private_range(topology.networks.pods) is None:
@@ -64,23 +64,28 @@ def _find_version_problems(topology: Topology) -> Iterator[str]:
         ("talos", versions.talos, INSTALLER),
         ("kubernetes", versions.kubernetes, "ghcr.io/siderolabs/kubelet"),
     ):
-        newest = {parse_version(release)[:2]: f"v{release}" for release in list_releases(software)}
+        newest_by_minor = {parse_version(release)[:2]: f"v{release}" for release in list_releases(software)}
         minor = parse_version(version)[:2]
         image = f"{repository}:{version}"
-        change = (
+        advice = (
             f"{software.title()} {version} is not available in the emulator: set `versions.{software}` to"
         )
         if software == "talos" and minor not in MINORS:
-            yield f"{change} {' or '.join(newest[known] for known in MINORS)}"
+            yield f"{advice} {' or '.join(newest_by_minor[supported_minor] for supported_minor in MINORS)}"
         elif find_pull_error(image):
-            nearest = newest.get(minor) or newest[max(newest) if minor > max(newest) else min(newest)]
-            yield f"{change} {nearest}, or, if {version} exists, set {PUBLISHED_ENV_VAR}={image}"
+            nearest_release = (
+                newest_by_minor.get(minor)
+                or newest_by_minor[
+                    max(newest_by_minor) if minor > max(newest_by_minor) else min(newest_by_minor)
+                ]
+            )
+            yield f"{advice} {nearest_release}, or, if {version} exists, set {PUBLISHED_ENV_VAR}={image}"
 
 
 def _find_aws_problems(topology: Topology) -> Iterator[str]:
     region = topology.aws_region
-    cloud = {site.name for site in topology.sites if site.place == "aws-region"}
-    for zone in dict.fromkeys(m.zone for m in topology.machines if m.site in cloud and m.zone):
+    cloud_sites = {site.name for site in topology.sites if site.place == "aws-region"}
+    for zone in dict.fromkeys(m.zone for m in topology.machines if m.site in cloud_sites and m.zone):
         if region and not re.fullmatch(f"{re.escape(region)}[a-z]", zone):
             yield (
                 f"{zone} is not an availability zone of {region}, the one region that is emulated: "

@@ -48,16 +48,18 @@ def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> N
         unbound.bind((host, port))
     except OSError as error:
         machine = next((m for m in topology.machines if loopback(m.address) == host), None)
-        user = f"{machine.name} ({machine.address})" if machine else "one of its pods"
-        change = f"change {'the machine addresses' if machine else '`networks.pods`'} in the spec"
+        needed_by = f"{machine.name} ({machine.address})" if machine else "one of its pods"
+        advice = f"change {'the machine addresses' if machine else '`networks.pods`'} in the spec"
         pid = _find_port_owner(host, port)
-        if pid is not None and (other := Emulator.from_pid(pid)):
-            conflict = f"{host}, which is in use by {other}. Stop it with `{other.stop_command}`"
+        if pid is not None and (other_emulator := Emulator.from_pid(pid)):
+            conflict = (
+                f"{host}, which is in use by {other_emulator}. Stop it with `{other_emulator.stop_command}`"
+            )
         else:
             holder = f"Process {pid} holds it" if pid else "A process of another user may hold it"
             conflict = f"{host}:{port}, which is unavailable ({error.strerror}). {holder}: stop that process"
         raise EmulatorConflict(
-            f"cannot emulate {topology.name}: {user} needs {conflict}, or {change}"
+            f"cannot emulate {topology.name}: {needed_by} needs {conflict}, or {advice}"
         ) from None
 
 
@@ -68,11 +70,11 @@ def _find_port_owner(host: str, port: int) -> int | None:
     # Per process: the system-wide table needs root on macOS.
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
-            bound = {
+            bound_addresses = {
                 tuple(connection.laddr)
                 for connection in process.net_connections("inet")
                 if not connection.raddr
             }
-            if bound & {(host, port), ("0.0.0.0", port), ("::", port)}:
+            if bound_addresses & {(host, port), ("0.0.0.0", port), ("::", port)}:
                 return int(process.pid)
     return None

@@ -88,9 +88,9 @@ class Emulator:
         if emulated_topology is None or emulated_topology.name != topology.name:
             return [f"it emulates {self.name}, not {topology.name}"]
         differences = []
-        emulated = {machine.name: machine for machine in emulated_topology.machines}
+        emulated_machines = {machine.name: machine for machine in emulated_topology.machines}
         for machine in topology.machines:
-            emulated_machine = emulated.get(machine.name)
+            emulated_machine = emulated_machines.get(machine.name)
             if emulated_machine is None:
                 differences.append(f"it has no machine {machine.name}")
             elif emulated_machine.address != machine.address:
@@ -121,8 +121,8 @@ def supervisor_pid(folder: Path) -> int | None:
     try:
         record = json.loads((folder / SUPERVISOR_FILE).read_text())
         process = psutil.Process(int(record["pid"]))
-        same = abs(process.create_time() - float(record["started"])) < 1.0
-        return process.pid if same and process.status() != psutil.STATUS_ZOMBIE else None
+        is_same_process = abs(process.create_time() - float(record["started"])) < 1.0
+        return process.pid if is_same_process and process.status() != psutil.STATUS_ZOMBIE else None
     except (OSError, ValueError, KeyError, psutil.Error):
         return None
 
@@ -152,8 +152,10 @@ def directory_for(topology: Topology) -> Path:
     """The state directory of a cluster's emulator, or else the first one in which nothing runs."""
     if emulator := find(topology):
         return emulator.directory
-    numbered = (state_root() / f"embedded-{number}" for number in itertools.count(2))
-    return next(d for d in itertools.chain([default_directory()], numbered) if supervisor_pid(d) is None)
+    numbered_directories = (state_root() / f"embedded-{number}" for number in itertools.count(2))
+    return next(
+        d for d in itertools.chain([default_directory()], numbered_directories) if supervisor_pid(d) is None
+    )
 
 
 def target_for(topology: Topology) -> Target:
@@ -164,14 +166,14 @@ def target_for(topology: Topology) -> Target:
     NoTarget
         None is running, or only emulators of other clusters are.
     """
-    running = list_emulators()
-    for emulator in running:
+    emulators = list_emulators()
+    for emulator in emulators:
         if emulator.shares_addresses(topology):
             return Target.embedded(emulator.directory)
-    if running and all(emulator.topology is not None for emulator in running):
+    if emulators and all(emulator.topology is not None for emulator in emulators):
         raise NoTarget(
             f"no embedded cluster has the machines of {topology.name}: start one with `meshlab emulate up SPEC` "
-            f"or `cluster.emulate()`. Running: {'; '.join(map(str, running))}"
+            f"or `cluster.emulate()`. Running: {'; '.join(map(str, emulators))}"
         )
     return Target.embedded()
 
@@ -187,20 +189,20 @@ def select(name_or_path: str | None = None) -> Path:
     state_dirs = list_state_dirs()
     if name_or_path is None and len(state_dirs) < 2:
         return state_dirs[0] if state_dirs else default_directory()
-    running = list_emulators()
-    matching = [emulator for emulator in running if name_or_path in (None, emulator.name)]
-    if len(matching) > 1:
+    emulators = list_emulators()
+    matches = [emulator for emulator in emulators if name_or_path in (None, emulator.name)]
+    if len(matches) > 1:
         raise MeshlabError(
             "several embedded clusters are running; select one by its name or state directory with "
-            "`meshlab emulate --name NAME COMMAND`:" + "".join(f"\n  - {emulator}" for emulator in matching)
+            "`meshlab emulate --name NAME COMMAND`:" + "".join(f"\n  - {emulator}" for emulator in matches)
         )
-    if matching:
-        return matching[0].directory
+    if matches:
+        return matches[0].directory
     if name_or_path is None:
         return state_dirs[0]
     if _has_state(Path(name_or_path)):
         return Path(name_or_path).absolute()
-    names = [emulator.name for emulator in running]
+    names = [emulator.name for emulator in emulators]
     hint = "".join(f"; did you mean {name}?" for name in suggest_names(name_or_path, names))
     raise NoTarget(
         f"{name_or_path!r} is neither the name nor the state directory of an embedded cluster "

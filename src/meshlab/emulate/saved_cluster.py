@@ -1,4 +1,5 @@
-"""Serve an incident as a read-only Kubernetes API for `kubectl get events -A`, k9s and stern.
+"""Serve the saved evidence of an incident as a read-only Kubernetes API, so that kubectl, k9s and stern can
+browse its events and logs.
 
 The server listens on loopback and requires the token from its kubeconfig.
 """

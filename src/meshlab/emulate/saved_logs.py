@@ -71,8 +71,8 @@ class SavedLogOptions:
             if row.t_hi >= since:
                 prefix = f"{format_rfc3339(row.time) if row.dated else ZERO_TIME} " if self.timestamps else ""
                 lines += [f"{prefix}{line}\n" for line in sanitize_text(row.text).split("\n")]
-        first = 0 if self.last_lines is None else max(0, len(lines) - self.last_lines)
-        return "".join(lines[first:]).encode(errors="replace")[: self.first_bytes]
+        start_index = 0 if self.last_lines is None else max(0, len(lines) - self.last_lines)
+        return "".join(lines[start_index:]).encode(errors="replace")[: self.first_bytes]
 
 
 def parse_flag(query: Mapping[str, str], name: str) -> bool:

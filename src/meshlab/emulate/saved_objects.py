@@ -1,4 +1,8 @@
-"""Convert an incident into Kubernetes nodes, pods, namespaces and events."""
+"""Convert the saved evidence of an incident into Kubernetes nodes, pods, namespaces and events.
+
+`saved_cluster` serves these objects to kubectl. In an evidence row, `component` is the machine that a log line
+comes from, and `actor` is the program that wrote it.
+"""
 
 from __future__ import annotations
 
@@ -67,9 +71,9 @@ def _list_machine_names(incident: Incident) -> list[str]:
 
 def _build_node(incident: Incident, name: str) -> Object:
     machine = incident.topology.machine(name)
-    observed = incident.timeline
-    state = observed.state_at(name, max(0.0, observed.horizon - 1e-6))
-    ready = (
+    timeline = incident.timeline
+    state = timeline.state_at(name, max(0.0, timeline.horizon - 1e-6))
+    ready_condition = (
         {"type": "Ready", "status": _READY_STATUS.get(state, "Unknown"), "reason": str(state)}
         if state
         else None
@@ -83,7 +87,7 @@ def _build_node(incident: Incident, name: str) -> Object:
             "addresses": [{"type": "InternalIP", "address": machine.address}]
             if is_specified(machine, "address")
             else [],
-            "conditions": [ready] if ready else [],
+            "conditions": [ready_condition] if ready_condition else [],
             "allocatable": allocatable if is_specified(machine, "cores") else {},
         },
     }

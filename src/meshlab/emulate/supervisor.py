@@ -114,7 +114,7 @@ class Supervisor:
         from aiohttp import web
 
         @web.middleware
-        async def guard(
+        async def require_token(
             request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
         ) -> web.StreamResponse:
             authorization = request.headers.get("Authorization", "")
@@ -125,15 +125,18 @@ class Supervisor:
             except MeshlabError as error:
                 raise web.HTTPBadRequest(text=str(error)) from None
 
-        return guard
+        return require_token
 
     async def _handle_status(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
         programs = await asyncio.to_thread(binaries.list_available)
         documents = [program.as_document() for program in programs]
-        running = {"programs": documents, "components": await asyncio.to_thread(self._describe_components)}
-        return web.json_response({**self.cluster.status(), "faults": self.faults.status(), **running})
+        program_status = {
+            "programs": documents,
+            "components": await asyncio.to_thread(self._describe_components),
+        }
+        return web.json_response({**self.cluster.status(), "faults": self.faults.status(), **program_status})
 
     async def _handle_fault(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web

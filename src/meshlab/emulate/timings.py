@@ -33,7 +33,9 @@ class KubeSpanTimings:
 
     def scaled(self, factor: float) -> KubeSpanTimings:
         """Return a copy with every duration multiplied by `factor`."""
-        return KubeSpanTimings(**{part.name: getattr(self, part.name) * factor for part in fields(self)})
+        return KubeSpanTimings(
+            **{duration.name: getattr(self, duration.name) * factor for duration in fields(self)}
+        )
 
 
 @dataclass(frozen=True)

@@ -187,9 +187,11 @@ class AwsCloud:
         """
         self._instances.impaired_zones.add(zone)
         self.faults.exhaust_capacity(zone)
-        alive = ("pending", "running", "stopping", "stopped")
+        active_states = ("pending", "running", "stopping", "stopped")
         return [
-            i.id for i in self._instances.all() if i.zone == zone and self._instances.state(i.id) in alive
+            instance.id
+            for instance in self._instances.all()
+            if instance.zone == zone and self._instances.state(instance.id) in active_states
         ]
 
     def restore_zone(self, zone: str) -> None:
@@ -295,14 +297,18 @@ class AwsCloud:
         key = self._stale_reads.make_key(call)
         if api_faults.disabled or not key:
             return await self._read(call)
-        stale = self._stale_reads.get_stale(key)
-        changes = self._stale_reads.changes
+        stale_result = self._stale_reads.get_stale(key)
+        change_count = self._stale_reads.changes
         reply = await self._read(call)
-        current = None if wire.parse_error(call, reply) else wire.parse_reply(call, reply)
-        if stale is not None and stale != current and api_faults.should_inject("aws", ApiFault.OUTDATED):
-            return wire.serialize_result(call, stale)
-        if current is not None and self._visibility.is_settled():
-            self._stale_reads.store(key, current, changes)
+        current_result = None if wire.parse_error(call, reply) else wire.parse_reply(call, reply)
+        if (
+            stale_result is not None
+            and stale_result != current_result
+            and api_faults.should_inject("aws", ApiFault.OUTDATED)
+        ):
+            return wire.serialize_result(call, stale_result)
+        if current_result is not None and self._visibility.is_settled():
+            self._stale_reads.store(key, current_result, change_count)
         return reply
 
     async def _read(self, call: AwsRequest) -> AwsResponse:
@@ -367,8 +373,8 @@ class AwsCloud:
         if call.operation == "CreateHostedZone":
             self._context.caller_references.add(call.params["CallerReference"])
         if call.service == "iam" and call.operation in ("CreateInstanceProfile", "AddRoleToInstanceProfile"):
-            known_from = self._context.clock() + self.settings.timings.profile_lag_s
-            self._context.profile_visible_at[call.params["InstanceProfileName"]] = known_from
+            visible_at = self._context.clock() + self.settings.timings.profile_lag_s
+            self._context.profile_visible_at[call.params["InstanceProfileName"]] = visible_at
 
     async def _find_launch_error(self, instance: EmulatedInstance) -> str:
         """Return the error code if the instance's KMS key is unusable or forbidden, else an empty string.
@@ -398,8 +404,8 @@ class AwsCloud:
         return wire.serialize_result(call, self.caller.simulate(call.params))
 
     async def _list_keys(self, call: AwsRequest) -> AwsResponse:
-        listed = wire.parse_reply(call, await self._backend.send(call))
-        return wire.serialize_result(call, keys.append_managed_key(listed, self.settings.region))
+        result = wire.parse_reply(call, await self._backend.send(call))
+        return wire.serialize_result(call, keys.append_managed_key(result, self.settings.region))
 
     async def _run_instances(self, call: AwsRequest) -> AwsResponse:
         return await launch.launch(call, self._context)

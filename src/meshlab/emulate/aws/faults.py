@@ -119,10 +119,10 @@ class AwsFaultInjector:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
         if random_fault:
             self._response_faults[call.request_id] = random_fault
-        for scheduled in self._before:
-            if scheduled.consume_if_matching(call):
-                assert scheduled.fault is not None
-                raise scheduled.fault if scheduled.fault.code else _build_throttling_error(call)
+        for scheduled_fault in self._before:
+            if scheduled_fault.consume_if_matching(call):
+                assert scheduled_fault.fault is not None
+                raise scheduled_fault.fault if scheduled_fault.fault.code else _build_throttling_error(call)
         if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
             resource_suffix = f" on resource: arn:aws:ec2:{call.region}:{ACCOUNT}:instance/*"
             raise build_access_denied_error(
@@ -132,11 +132,11 @@ class AwsFaultInjector:
     def inject_after_call(self, call: AwsRequest) -> None:
         """Raise any fault that replaces the reply to an executed call."""
         self.inject_random_response_fault(call)
-        for scheduled in self._after:
-            if scheduled.consume_if_matching(call):
-                if scheduled.fault is None:
+        for scheduled_fault in self._after:
+            if scheduled_fault.consume_if_matching(call):
+                if scheduled_fault.fault is None:
                     raise LostReply(call.operation)
-                raise scheduled.fault
+                raise scheduled_fault.fault
 
     def inject_random_response_fault(self, call: AwsRequest) -> None:
         """Raise the random fault drawn for this call's response, if any. It also replaces error responses."""

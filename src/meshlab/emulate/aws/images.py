@@ -31,13 +31,19 @@ def image_id(name: str) -> str:
 
 def build_catalog_json(region: str, versions: Sequence[str]) -> str:
     """Return moto's AMI file, covering all known Talos releases and the additional `versions`."""
-    released = [f"{minor}.{patch}" for minor, last in LATEST_PATCHES.items() for patch in range(last + 1)]
+    released_versions = [
+        f"{minor}.{patch}" for minor, last_patch in LATEST_PATCHES.items() for patch in range(last_patch + 1)
+    ]
     rows = [
         _build_image_record(
-            talos_image_name(version, region, arch), TALOS_OWNER, "/dev/xvda", machine, f"Talos {version}"
+            talos_image_name(version, region, arch),
+            TALOS_OWNER,
+            "/dev/xvda",
+            aws_architecture,
+            f"Talos {version}",
         )
-        for version in dict.fromkeys([*released, *versions])
-        for arch, machine in ARCHITECTURES.items()
+        for version in dict.fromkeys([*released_versions, *versions])
+        for arch, aws_architecture in ARCHITECTURES.items()
     ]
     rows.append(
         _build_image_record(

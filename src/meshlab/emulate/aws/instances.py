@@ -305,7 +305,7 @@ class InstanceManager:
 
     def _begin_transition(self, instance_id: str, state: str) -> dict[str, Any]:
         record = self._records[instance_id]
-        before = record.state
+        previous_state = record.state
         if record.task is not None:
             record.task.cancel()
             record.task = None
@@ -314,7 +314,7 @@ class InstanceManager:
         self._set_state(record, state)
         return {
             "InstanceId": instance_id,
-            "PreviousState": {"Code": STATE_CODES[before], "Name": before},
+            "PreviousState": {"Code": STATE_CODES[previous_state], "Name": previous_state},
             "CurrentState": {"Code": STATE_CODES[state], "Name": state},
         }
 
@@ -365,12 +365,12 @@ class InstanceManager:
 
     async def _become_terminated(self, record: _InstanceRecord) -> None:
         """Terminate the instance in moto, first disassociating its Elastic IP, which moto would leave attached."""
-        ask = self._backend.call
-        addresses = await ask("ec2", "DescribeAddresses")
+        call_moto = self._backend.call
+        addresses = await call_moto("ec2", "DescribeAddresses")
         for address in addresses.get("Addresses", []):
             if address.get("InstanceId") == record.instance.id and address.get("AssociationId"):
-                await ask("ec2", "DisassociateAddress", AssociationId=address["AssociationId"])
-        await ask("ec2", "TerminateInstances", InstanceIds=[record.instance.id])
+                await call_moto("ec2", "DisassociateAddress", AssociationId=address["AssociationId"])
+        await call_moto("ec2", "TerminateInstances", InstanceIds=[record.instance.id])
         self._set_state(record, "terminated")
         await self._run_callback(self._hooks.on_terminated, record.instance)
 

@@ -1,4 +1,7 @@
-"""RunInstances and DescribeInstances, including launch templates and the settings that moto ignores."""
+"""The emulator's EC2 RunInstances and DescribeInstances operations.
+
+They add launch templates and other settings that moto, the underlying AWS mocking library, ignores.
+"""
 
 from __future__ import annotations
 
@@ -34,19 +37,21 @@ async def merge_template(call: AwsRequest, context: RuleContext) -> None:
         response = await context.backend.call(
             "ec2", "DescribeLaunchTemplateVersions", Versions=[version], **template_ref
         )
-        data = response["LaunchTemplateVersions"][0]["LaunchTemplateData"]
+        template_data = response["LaunchTemplateVersions"][0]["LaunchTemplateData"]
     except (AwsFault, IndexError):
         raise AwsFault(
             "InvalidLaunchTemplateId.NotFound",
             f"The specified launch template, with {' '.join(template_ref.values())} version {version}, does not "
             "exist.",
         ) from None
-    merged = copy.deepcopy(data)
-    merged.update({k: v for k, v in call.params.items() if k != "TagSpecifications"})
-    tags = _merge_tags(data.get("TagSpecifications") or [], call.params.get("TagSpecifications") or [])
+    merged_params = copy.deepcopy(template_data)
+    merged_params.update({k: v for k, v in call.params.items() if k != "TagSpecifications"})
+    tags = _merge_tags(
+        template_data.get("TagSpecifications") or [], call.params.get("TagSpecifications") or []
+    )
     if tags:
-        merged["TagSpecifications"] = tags
-    call.params = merged
+        merged_params["TagSpecifications"] = tags
+    call.params = merged_params
     call.amended = True
 
 
@@ -76,17 +81,17 @@ def _default_interface_to_delete_on_termination(call: AwsRequest) -> None:
     groups = get_security_group_ids(call.params)
     if subnet is None or get_primary_interface(call.params).get("NetworkInterfaceId"):
         return
-    primary = {**get_primary_interface(call.params), "DeviceIndex": 0, "SubnetId": subnet}
-    primary.pop("Groups", None)
-    primary.setdefault("DeleteOnTermination", True)
+    primary_interface = {**get_primary_interface(call.params), "DeviceIndex": 0, "SubnetId": subnet}
+    primary_interface.pop("Groups", None)
+    primary_interface.setdefault("DeleteOnTermination", True)
     if address:
-        primary["PrivateIpAddress"] = address
-    others = [i for i in call.params.get("NetworkInterfaces") or [] if i.get("DeviceIndex", 0) != 0]
-    call.params["NetworkInterfaces"] = [primary, *others]
+        primary_interface["PrivateIpAddress"] = address
+    other_interfaces = [i for i in call.params.get("NetworkInterfaces") or [] if i.get("DeviceIndex", 0) != 0]
+    call.params["NetworkInterfaces"] = [primary_interface, *other_interfaces]
     if groups:
         call.params["SecurityGroupIds"] = groups
-    for moved in ("SubnetId", "PrivateIpAddress"):
-        call.params.pop(moved, None)
+    for parameter in ("SubnetId", "PrivateIpAddress"):
+        call.params.pop(parameter, None)
     call.amended = True
 
 
@@ -100,10 +105,10 @@ async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
     result = wire.parse_reply(call, reply)
     call_moto = context.backend.call
     instance_type = call.params.get("InstanceType", "m1.small")
-    described = await call_moto("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
-    vcpus = int(described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"])
+    type_response = await call_moto("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    vcpus = int(type_response["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"])
     profile = call.params.get("IamInstanceProfile") or {}
-    keys = [
+    kms_key_ids = [
         mapping.get("Ebs", {}).get("KmsKeyId") for mapping in call.params.get("BlockDeviceMappings") or []
     ]
     for row in result["Instances"]:
@@ -128,7 +133,7 @@ async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
             subnet=row.get("SubnetId", ""),
             vcpus=vcpus,
             talos=parse_talos_version(images[0]["Name"]),
-            disk_key=next(filter(None, keys), None),
+            disk_key=next(filter(None, kms_key_ids), None),
             profile=profile.get("Name") or str(profile.get("Arn", "")).rpartition("/")[2] or None,
         )
         context.instances.register(instance)

@@ -139,12 +139,12 @@ class RequestLog:
         end = _to_unix_seconds(params.get("EndTime"))
         if start is not None and end is not None and start > end:
             raise AwsFault("InvalidTimeRangeException", "The start time is after the end time.")
-        horizon = time.time() - lag_s
+        visible_until = time.time() - lag_s
         rows = []
         for entry in (logged for logged in reversed(self._entries) if logged.region == region):
             event_time = int(entry.time)
             if (
-                entry.time > horizon
+                entry.time > visible_until
                 or (start is not None and event_time < start)
                 or (end is not None and event_time > end)
             ):
@@ -155,11 +155,11 @@ class RequestLog:
                 for attribute in attributes
             ):
                 rows.append(row)
-        size = min(int(params.get("MaxResults") or _MAX_PAGE_SIZE), _MAX_PAGE_SIZE)
+        page_size = min(int(params.get("MaxResults") or _MAX_PAGE_SIZE), _MAX_PAGE_SIZE)
         offset = int(params.get("NextToken") or 0)
-        result: dict[str, Any] = {"Events": rows[offset : offset + size]}
-        if offset + size < len(rows):
-            result["NextToken"] = str(offset + size)
+        result: dict[str, Any] = {"Events": rows[offset : offset + page_size]}
+        if offset + page_size < len(rows):
+            result["NextToken"] = str(offset + page_size)
         return result
 
 
@@ -174,7 +174,7 @@ def _matches_attribute(entry: RequestLogEntry, row: Mapping[str, Any], key: str,
         return value in entry.resources
     if key == "ResourceType":
         return any(r["ResourceType"] == value for r in row["Resources"])
-    field_of = {
+    fields_by_attribute = {
         "EventId": "EventId",
         "EventName": "EventName",
         "ReadOnly": "ReadOnly",
@@ -182,9 +182,9 @@ def _matches_attribute(entry: RequestLogEntry, row: Mapping[str, Any], key: str,
         "EventSource": "EventSource",
         "AccessKeyId": "AccessKeyId",
     }
-    if key not in field_of:
+    if key not in fields_by_attribute:
         raise AwsFault("InvalidLookupAttributesException", f"Unknown lookup attribute {key}.")
-    return bool(row[field_of[key]] == value)
+    return bool(row[fields_by_attribute[key]] == value)
 
 
 _RESOURCE_TYPES = {
@@ -207,7 +207,7 @@ def _build_cloudtrail_event(entry: RequestLogEntry) -> dict[str, Any]:
     event_time = datetime.fromtimestamp(int(entry.time), UTC)
     failed = entry.code not in ("ok", "lost-reply")
     event_id = str(uuid.uuid5(uuid.NAMESPACE_OID, entry.request_id))
-    created = (
+    response_elements = (
         {"resources": list(entry.resources)} if entry.mutating and not failed and entry.resources else None
     )
     identity = {"type": "IAMUser", "accessKeyId": entry.access_key, "userName": "meshlab"}
@@ -223,7 +223,7 @@ def _build_cloudtrail_event(entry: RequestLogEntry) -> dict[str, Any]:
         "sourceIPAddress": "127.0.0.1",
         "userAgent": entry.user_agent,
         "requestParameters": entry.params or None,
-        "responseElements": created,
+        "responseElements": response_elements,
         **({"errorCode": entry.code, "errorMessage": entry.message} if failed else {}),
         "requestID": entry.request_id,
         "eventID": event_id,

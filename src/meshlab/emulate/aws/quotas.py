@@ -1,4 +1,4 @@
-"""Service quotas of EC2 and VPC, as the settings define them."""
+"""The AWS emulator's Service Quotas API, which reports the EC2 and VPC limits in `AwsSettings`."""
 
 from __future__ import annotations
 

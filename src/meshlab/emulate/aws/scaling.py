@@ -56,11 +56,12 @@ class _ScalingGroup:
     deleted_at: float | None = None
 
     def configure(self, changes: dict[str, Any]) -> None:
-        new = self.settings | changes
+        new_settings = self.settings | changes
         _require(
-            new["MinSize"] <= new["DesiredCapacity"] <= new["MaxSize"], "Desired capacity is out of bounds."
+            new_settings["MinSize"] <= new_settings["DesiredCapacity"] <= new_settings["MaxSize"],
+            "Desired capacity is out of bounds.",
         )
-        self.settings = new
+        self.settings = new_settings
 
     def resize(self, delta: int) -> None:
         self.configure({"DesiredCapacity": self.settings["DesiredCapacity"] + delta})
@@ -95,29 +96,29 @@ class ScalingGroups:
         """Replace stopped or terminated members and converge on the desired capacity, unless that is suspended."""
         instances = self._context.instances
         for name, group in self._groups.items():
-            desired = group.settings["DesiredCapacity"]
-            retained = group.members
+            desired_capacity = group.settings["DesiredCapacity"]
+            retained_members = group.members
             if group.suspended.isdisjoint({"HealthCheck", "ReplaceUnhealthy", "Terminate"}):
-                retained = [
+                retained_members = [
                     instance_id
-                    for instance_id in retained
+                    for instance_id in retained_members
                     if instances.state(instance_id) in ("pending", "running")
                 ]
             if "Terminate" not in group.suspended and not group.settings.get(
                 "NewInstancesProtectedFromScaleIn"
             ):
-                retained = retained[:desired]
+                retained_members = retained_members[:desired_capacity]
             # Neither a suspended Terminate nor scale-in protection covers a Pending member.
-            retained = retained[:desired] + [
+            retained_members = retained_members[:desired_capacity] + [
                 instance_id
-                for instance_id in retained[desired:]
+                for instance_id in retained_members[desired_capacity:]
                 if self._get_lifecycle_state(group, instance_id) != "Pending"
             ]
             await self._terminate(
-                [instance_id for instance_id in group.members if instance_id not in retained]
+                [instance_id for instance_id in group.members if instance_id not in retained_members]
             )
-            group.members = retained
-            for _ in range(0 if "Launch" in group.suspended else desired - len(retained)):
+            group.members = retained_members
+            for _ in range(0 if "Launch" in group.suspended else desired_capacity - len(retained_members)):
                 call = build_launch_call(group.settings, self._context.settings.region)
                 await launch.merge_template(call, self._context)
                 result = wire.parse_reply(call, await launch.launch(call, self._context))
@@ -186,8 +187,8 @@ class ScalingGroups:
 
     async def _add(self, name: str, ids: list[str]) -> None:
         self._groups[name].members += ids
-        ready = self._context.clock() + self._context.settings.timings.pending_s
-        self._groups[name].in_service_at |= dict.fromkeys(ids, ready)
+        in_service_at = self._context.clock() + self._context.settings.timings.pending_s
+        self._groups[name].in_service_at |= dict.fromkeys(ids, in_service_at)
         await self._context.backend.call(
             "ec2", "CreateTags", Resources=ids, Tags=[{"Key": GROUP_TAG, "Value": name}]
         )
@@ -195,19 +196,19 @@ class ScalingGroups:
     async def _terminate(self, ids: list[str]) -> None:
         """Termination protection does not apply to Auto Scaling."""
         for instance_id in ids:
-            unprotected = {"InstanceId": instance_id, "DisableApiTermination": {"Value": False}}
-            await self._context.backend.call("ec2", "ModifyInstanceAttribute", **unprotected)
+            unprotect_params = {"InstanceId": instance_id, "DisableApiTermination": {"Value": False}}
+            await self._context.backend.call("ec2", "ModifyInstanceAttribute", **unprotect_params)
         self._context.instances.terminate(ids)
 
     def _describe(self, params: dict[str, Any]) -> list[dict[str, Any]]:
         rows = []
         for name, group in self._groups.items():
             tags = {f"tag:{tag['Key']}": tag.get("Value") for tag in group.settings.get("Tags", ())}
-            selected = all(
+            matches_filters = all(
                 tags.get(condition["Name"]) in condition["Values"]
                 for condition in params.get("Filters") or ()
             )
-            if selected and name in (params.get("AutoScalingGroupNames") or [name]):
+            if matches_filters and name in (params.get("AutoScalingGroupNames") or [name]):
                 members = [
                     {
                         "InstanceId": instance_id,
@@ -215,6 +216,8 @@ class ScalingGroups:
                     }
                     for instance_id in group.members
                 ]
-                suspended = [{"ProcessName": process} for process in sorted(group.suspended)]
-                rows.append(group.settings | {"Instances": members, "SuspendedProcesses": suspended})
+                suspended_processes = [{"ProcessName": process} for process in sorted(group.suspended)]
+                rows.append(
+                    group.settings | {"Instances": members, "SuspendedProcesses": suspended_processes}
+                )
         return rows

@@ -53,6 +53,9 @@ INSTANT = AwsTimings(0.0, 0.0, 0.0, 0.0, (0.0, 0.0), 0.0, 0.0, 0.0)
 class AwsSettings:
     """The account's configuration and quotas.
 
+    `standard_vcpus`, `addresses` (Elastic IPs), `vpcs`, `gateways` (internet gateways) and `rules_per_group`
+    (security group rules) are service quotas.
+
     Parameters
     ----------
     zone_ids

@@ -97,12 +97,16 @@ def check(call: AwsRequest, query: str, credentials: AwsCredentials, now: dateti
         raise UNSIGNED.to_fault(call)
     if not hmac.compare_digest(authorization["key"].encode(), credentials.access_key.encode()):
         raise UNKNOWN_KEY.to_fault(call)
-    signed = authorization["headers"].split(";")
+    signed_headers = authorization["headers"].split(";")
     required_headers = {"host", *(name for name in headers if name.startswith("x-amz-"))}
-    if not required_headers <= set(signed) or not authorization["scope"].startswith(f"{timestamp[:8]}/"):
+    if not required_headers <= set(signed_headers) or not authorization["scope"].startswith(
+        f"{timestamp[:8]}/"
+    ):
         raise WRONG_SIGNATURE.to_fault(call)
-    canonical = _build_canonical_request(call, query, headers, signed)
-    expected = _compute_signature(credentials.secret_key, timestamp, authorization["scope"], canonical)
+    canonical_request = _build_canonical_request(call, query, headers, signed_headers)
+    expected = _compute_signature(
+        credentials.secret_key, timestamp, authorization["scope"], canonical_request
+    )
     if not hmac.compare_digest(expected, authorization["signature"]):
         raise WRONG_SIGNATURE.to_fault(call)
     if abs(now - _parse_timestamp(timestamp, call)) > _MAX_CLOCK_SKEW:

@@ -1,4 +1,7 @@
-"""GetResources of the tagging API. EC2 results come from DescribeTags, because moto omits most resource types."""
+"""The AWS emulator's GetResources operation of the Resource Groups Tagging API.
+
+EC2 results come from DescribeTags, because moto (the underlying AWS mocking library) omits most resource types.
+"""
 
 from __future__ import annotations
 
@@ -66,11 +69,11 @@ _DESCRIBE_OPERATIONS = {
 
 async def list_existing_ids(context: RuleContext, kinds: set[str]) -> dict[str, set[str]]:
     """Return the IDs of existing resources by type. Tags cannot show this, because moto keeps them after deletion."""
-    existing = {}
+    ids_by_type = {}
     for kind in sorted(kinds & set(_DESCRIBE_OPERATIONS)):
         operation, key, id_key = _DESCRIBE_OPERATIONS[kind]
-        existing[kind] = {row.get(id_key, "") for row in await context.describe(operation, key)}
-    return existing
+        ids_by_type[kind] = {row.get(id_key, "") for row in await context.describe(operation, key)}
+    return ids_by_type
 
 
 def _matches_tag_filters(tags: Mapping[str, str], filters: list[dict[str, Any]]) -> bool:
@@ -78,7 +81,7 @@ def _matches_tag_filters(tags: Mapping[str, str], filters: list[dict[str, Any]])
 
 
 def _matches_type_filters(arn: str, types: list[str]) -> bool:
-    parts = arn.split(":", 5)
-    service = parts[2]
-    kind = parts[5].partition("/")[0]
-    return not types or any(wanted in (service, f"{service}:{kind}") for wanted in types)
+    arn_segments = arn.split(":", 5)
+    service = arn_segments[2]
+    kind = arn_segments[5].partition("/")[0]
+    return not types or any(type_filter in (service, f"{service}:{kind}") for type_filter in types)

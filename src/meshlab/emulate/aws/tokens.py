@@ -19,7 +19,7 @@ _MAX_TOKEN_LENGTH = 64
 
 @dataclass(frozen=True)
 class TokenBinding:
-    """The parameter digest and result of the first call with a token."""
+    """The parameter hash and the result of the first call with a token."""
 
     digest: str
     result: dict[str, Any]

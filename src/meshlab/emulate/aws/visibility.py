@@ -95,11 +95,11 @@ def iter_strings(value: Any) -> Iterator[str]:
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict):
-        for inner in value.values():
-            yield from iter_strings(inner)
+        for child in value.values():
+            yield from iter_strings(child)
     elif isinstance(value, list):
-        for inner in value:
-            yield from iter_strings(inner)
+        for child in value:
+            yield from iter_strings(child)
 
 
 def extract_resource_ids(value: Any) -> list[str]:
@@ -129,20 +129,20 @@ class VisibilityTracker:
 
     def record_created(self, call: AwsRequest, result: dict[str, Any]) -> None:
         """Start the read lag for the resources that a successful call created."""
-        new: list[str] = []
+        new_resources: list[str] = []
         if call.service == "ec2" and call.operation.startswith(("Create", "RunInstances", "Allocate")):
             referenced_ids = extract_resource_ids(call.params)
-            new = [
+            new_resources = [
                 candidate
                 for candidate in extract_resource_ids(result)
                 if candidate not in referenced_ids and candidate not in self._visible_at
             ]
-        for kind in _RESOURCE_TYPES:
-            if call.operation in kind.creates and not call.params.get("Overwrite"):
-                new = kind.extract_names(
+        for resource_type in _RESOURCE_TYPES:
+            if call.operation in resource_type.creates and not call.params.get("Overwrite"):
+                new_resources = resource_type.extract_names(
                     result.get("KeyMetadata") or result.get("HostedZone") or call.params
                 )[-1:]
-        for name in new:
+        for name in new_resources:
             self._visible_at[name] = self._clock() + self._random.uniform(*self._lag_s)
 
     def is_hidden(self, object_id: str) -> bool:
@@ -161,11 +161,15 @@ class VisibilityTracker:
                 code, message = NOT_FOUND[object_id.partition("-")[0]]
                 code = {"route53": "InvalidVPCId", "autoscaling": "ValidationError"}.get(call.service, code)
                 raise AwsFault(code, message.format(object_id))
-        for kind in (candidate for candidate in _RESOURCE_TYPES if candidate.service == call.service):
+        for resource_type in (
+            candidate for candidate in _RESOURCE_TYPES if candidate.service == call.service
+        ):
             # A create is checked against the real state, so its own name (the last) is never "not found".
-            for name in kind.extract_names(params)[: -1 if call.operation in kind.creates else None]:
+            for name in resource_type.extract_names(params)[
+                : -1 if call.operation in resource_type.creates else None
+            ]:
                 if self.is_hidden(name):
-                    raise AwsFault(kind.code, f"{name} not found", kind.status)
+                    raise AwsFault(resource_type.code, f"{name} not found", resource_type.status)
 
     def is_list_operation(self, operation: str) -> bool:
         """Return whether the operation's results can include hidden resources."""
@@ -175,14 +179,16 @@ class VisibilityTracker:
         """Remove hidden resources from a result in place. Return whether any were removed."""
         key, id_key = _LIST_RESULT_KEYS[operation]
         rows = result.get(key, [])
-        kind = next((candidate for candidate in _RESOURCE_TYPES if id_key in candidate.fields), None)
-        visible = [
+        resource_type = next((candidate for candidate in _RESOURCE_TYPES if id_key in candidate.fields), None)
+        visible_rows = [
             row
             for row in rows
-            if not self.is_hidden(kind.extract_names(row)[-1] if kind else row.get(id_key, ""))
+            if not self.is_hidden(
+                resource_type.extract_names(row)[-1] if resource_type else row.get(id_key, "")
+            )
         ]
-        result[key] = visible
-        return len(visible) < len(rows)
+        result[key] = visible_rows
+        return len(visible_rows) < len(rows)
 
 
 MAX_STALENESS_S = 2.0

@@ -1,7 +1,7 @@
 """Parsing and serialization for the AWS wire protocols: ec2, query, json and rest-xml.
 
-Names, nesting and types come from botocore's service models, through moto's parsers and serializers. Only the
-services in `_BY_SIGNING_NAME` are available.
+Names, nesting and types come from botocore's service models, through the parsers and serializers of moto, the
+AWS mocking library. Only the services in `_SERVICES_BY_SIGNING_NAME` are available.
 """
 
 from __future__ import annotations
@@ -138,9 +138,11 @@ def parse_envelope(method: str, path: str, headers: Mapping[str, str], body: byt
     access_key, region, signing_name = parse_credential_scope(headers.get("Authorization", ""))
     service = _BY_SIGNING_NAME.get(signing_name)
     if service is None:
-        known = ", ".join(sorted(_BY_SIGNING_NAME))
+        known_services = ", ".join(sorted(_BY_SIGNING_NAME))
         raise AwsFault(
-            "OptInRequired", f"You are not subscribed to the service {signing_name}. There are: {known}", 403
+            "OptInRequired",
+            f"You are not subscribed to the service {signing_name}. There are: {known_services}",
+            403,
         )
     return AwsRequest(service, "", region, access_key, {}, method, path, dict(headers), body)
 
@@ -203,21 +205,33 @@ def build_request(service: str, operation: str, params: Mapping[str, Any], regio
     from botocore.serialize import create_serializer
 
     model = service_model(service)
-    wire = create_serializer(protocol(service)).serialize_to_request(
+    serialized_request = create_serializer(protocol(service)).serialize_to_request(
         dict(params), model.operation_model(operation)
     )
-    body = wire["body"]
-    raw = urlencode(body).encode() if isinstance(body, dict) else body
-    raw = raw.encode() if isinstance(raw, str) else raw
-    headers = {key: str(value) for key, value in wire["headers"].items()}
+    body = serialized_request["body"]
+    body_bytes = urlencode(body).encode() if isinstance(body, dict) else body
+    body_bytes = body_bytes.encode() if isinstance(body_bytes, str) else body_bytes
+    headers = {key: str(value) for key, value in serialized_request["headers"].items()}
     headers["Authorization"] = (
         f"AWS4-HMAC-SHA256 Credential=meshlab/20260101/{region}/{_SIGNING_NAME[service]}/aws4_request, "
         "SignedHeaders=host, Signature=0"
     )
     if protocol(service) != "rest-xml":
         headers.setdefault("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
-    path = wire["url_path"] + (f"?{urlencode(wire['query_string'])}" if wire["query_string"] else "")
-    return AwsRequest(service, operation, region, "meshlab", dict(params), wire["method"], path, headers, raw)
+    path = serialized_request["url_path"] + (
+        f"?{urlencode(serialized_request['query_string'])}" if serialized_request["query_string"] else ""
+    )
+    return AwsRequest(
+        service,
+        operation,
+        region,
+        "meshlab",
+        dict(params),
+        serialized_request["method"],
+        path,
+        headers,
+        body_bytes,
+    )
 
 
 def parse_reply(call: AwsRequest, reply: AwsResponse) -> dict[str, Any]:
@@ -255,26 +269,31 @@ def serialize_result(call: AwsRequest, result: Mapping[str, Any]) -> AwsResponse
 
     serializer = get_serializer_class(call.service, protocol(call.service))
     model = service_model(call.service).operation_model(call.operation)
-    written = serializer(model, context=SerializationContext(call.request_id)).serialize(dict(result))
-    body = written["body"]
-    raw = body.encode() if isinstance(body, str) else body
-    headers = {**{k: str(v) for k, v in written["headers"].items()}, "x-amzn-requestid": call.request_id}
-    return AwsResponse(int(written["status_code"]), headers, raw, dict(result))
+    serialized_response = serializer(model, context=SerializationContext(call.request_id)).serialize(
+        dict(result)
+    )
+    body = serialized_response["body"]
+    body_bytes = body.encode() if isinstance(body, str) else body
+    headers = {
+        **{k: str(v) for k, v in serialized_response["headers"].items()},
+        "x-amzn-requestid": call.request_id,
+    }
+    return AwsResponse(int(serialized_response["status_code"]), headers, body_bytes, dict(result))
 
 
 def serialize_error(call: AwsRequest | None, fault: AwsFault) -> AwsResponse:
     """Serialize an error in the call's wire protocol."""
     request_id = call.request_id if call else str(uuid.uuid4())
     headers = {"x-amzn-requestid": request_id}
-    kind = protocol(call.service) if call else "query"
-    if kind == "json":
+    wire_protocol = protocol(call.service) if call else "query"
+    if wire_protocol == "json":
         headers["Content-Type"] = "application/x-amz-json-1.1"
         headers["x-amzn-errortype"] = fault.code
         body = json.dumps({"__type": fault.code, "message": fault.message})
         return AwsResponse(fault.status, headers, body.encode())
     headers["Content-Type"] = "text/xml"
     error = f"<Code>{escape(fault.code)}</Code><Message>{escape(fault.message)}</Message>"
-    if kind == "ec2":
+    if wire_protocol == "ec2":
         body = (
             f"<Response><Errors><Error>{error}</Error></Errors><RequestID>{request_id}</RequestID></Response>"
         )
@@ -287,11 +306,11 @@ def serialize_error(call: AwsRequest | None, fault: AwsFault) -> AwsResponse:
 
 def set_request_id(call: AwsRequest, reply: AwsResponse) -> AwsResponse:
     """Return the reply with the call's request ID in place of moto's constant one."""
-    tagged = rb"<\1>" + call.request_id.encode() + rb"</\1>"
+    replacement = rb"<\1>" + call.request_id.encode() + rb"</\1>"
     headers = {
         key: value
         for key, value in reply.headers.items()
         if key.lower() in ("content-type", "x-amzn-errortype", "x-amzn-query-error", "location")
     }
     headers["x-amzn-requestid"] = call.request_id
-    return AwsResponse(reply.status, headers, _REQUEST_ID_PATTERN.sub(tagged, reply.body), reply.result)
+    return AwsResponse(reply.status, headers, _REQUEST_ID_PATTERN.sub(replacement, reply.body), reply.result)

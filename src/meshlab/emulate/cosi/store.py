@@ -1,4 +1,8 @@
-"""An in-memory COSI state: typed, versioned resources with lossless watches."""
+"""An in-memory store of typed, versioned resources, with watches that never drop a change.
+
+It implements COSI (Common Operating System Interface), the resource model behind ``talosctl get`` and the Omni
+API. Each emulated Talos machine and the emulated Omni has one.
+"""
 
 from __future__ import annotations
 
@@ -97,10 +101,12 @@ class ResourceStore:
         old = self.get(kind, id, target_namespace)
         proto = spec.SerializeToString(deterministic=True)
         if old is not None:
-            same = old.spec.proto_spec == proto
-            same = same and (labels is None or dict(old.metadata.labels) == dict(labels))
-            same = same and (annotations is None or dict(old.metadata.annotations) == dict(annotations))
-            if same:
+            is_unchanged = old.spec.proto_spec == proto
+            is_unchanged = is_unchanged and (labels is None or dict(old.metadata.labels) == dict(labels))
+            is_unchanged = is_unchanged and (
+                annotations is None or dict(old.metadata.annotations) == dict(annotations)
+            )
+            if is_unchanged:
                 return old
         new = pb.Resource()
         metadata = new.metadata
@@ -211,8 +217,8 @@ def _render_talos_yaml(kind: ResourceType, spec: Any) -> str:
         return render_literal_block(spec.yaml_marshalled.decode())
     if kind.name == STATIC_POD_STATUS.name:
         return yaml_text.dump(MessageToDict(spec.pod_status))
-    snake = kind.module == "talos_block" and kind.message in ("DiskSpec", "DiscoveredVolumeSpec")
-    return render_spec_yaml(spec, keep_names=snake)
+    uses_snake_case = kind.module == "talos_block" and kind.message in ("DiskSpec", "DiscoveredVolumeSpec")
+    return render_spec_yaml(spec, keep_names=uses_snake_case)
 
 
 def build_definition(kind: ResourceType) -> Any:
@@ -222,12 +228,12 @@ def build_definition(kind: ResourceType) -> Any:
     if plural.endswith(("uses", "sses", "ches")):
         singular = plural.removesuffix("es")
     initials = "".join(letter for letter in plural if letter.isupper()).lower()
-    parts = kind.name.lower().split(".")
-    dotted = [".".join(parts[:count]) for count in range(2, len(parts))]
+    name_segments = kind.name.lower().split(".")
+    dotted_aliases = [".".join(name_segments[:count]) for count in range(2, len(name_segments))]
     derived_aliases = [
         plural.lower(),
         singular.lower(),
-        *dotted,
+        *dotted_aliases,
         *([initials, initials + "s"] if len(initials) > 1 else []),
     ]
     return meta_pb.ResourceDefinitionSpec(
@@ -274,7 +280,7 @@ def _matches_term(labels: Mapping[str, str], term: Any) -> bool:
     operation = pb.LabelTerm.Operation.Name(term.op)
     value = labels.get(term.key) if term.key in labels else None
     operands = list(term.value)
-    first = operands[0] if operands else ""
+    first_operand = operands[0] if operands else ""
     if operation in ("EXISTS", "NOT_EXISTS"):
         result = (value is not None) == (operation == "EXISTS")
     elif value is None:
@@ -282,10 +288,10 @@ def _matches_term(labels: Mapping[str, str], term: Any) -> bool:
     elif operation in ("EQUAL", "IN"):
         result = value in operands
     elif operation in ("LT", "LTE"):
-        result = value < first or (operation == "LTE" and value == first)
+        result = value < first_operand or (operation == "LTE" and value == first_operand)
     else:
         try:
-            left, right = float(value), float(first)
+            left, right = float(value), float(first_operand)
         except ValueError:
             return False
         result = left < right or (operation == "LTE_NUMERIC" and left == right)
@@ -298,13 +304,19 @@ async def watch_events(store: ResourceStore, request: Any) -> AsyncIterator[Any]
     watched_id = request.id if request.HasField("id") else None
     with store.watch(request.namespace, request.type) as queue:
         yield pb.WatchResponse()
-        existing = store.list(request.namespace, request.type)
+        resources = store.list(request.namespace, request.type)
         if watched_id is not None:
-            watched = next((resource for resource in existing if resource.metadata.id == watched_id), None)
-            destroyed = _build_reply("DESTROYED", _build_tombstone(request, watched_id))
-            yield _build_reply("CREATED", store.ensure_yaml(watched)) if watched is not None else destroyed
+            watched_resource = next(
+                (resource for resource in resources if resource.metadata.id == watched_id), None
+            )
+            destroyed_reply = _build_reply("DESTROYED", _build_tombstone(request, watched_id))
+            yield (
+                _build_reply("CREATED", store.ensure_yaml(watched_resource))
+                if watched_resource is not None
+                else destroyed_reply
+            )
         elif options.bootstrap_contents:
-            for resource in existing:
+            for resource in resources:
                 if matches(resource, options):
                     yield _build_reply("CREATED", store.ensure_yaml(resource))
             if request.api_version >= 1:

@@ -133,15 +133,17 @@ class EtcdClient:
     ) -> dict[str, Any]:
         import aiohttp
 
-        limit = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
+        timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
         try:
             async with self._get_session().post(
-                self.base_url + path, json=body, timeout=limit, headers=headers
+                self.base_url + path, json=body, timeout=timeout, headers=headers
             ) as response:
                 text = await response.text()
                 status = response.status
         except TimeoutError as error:
-            raise EtcdUnavailable(f"{self.base_url}: no answer to {path} within {limit.total:g} s") from error
+            raise EtcdUnavailable(
+                f"{self.base_url}: no answer to {path} within {timeout.total:g} s"
+            ) from error
         except (aiohttp.ClientError, OSError) as error:
             raise EtcdUnavailable(f"{self.base_url}: {error}") from error
         return self._parse_response(status, text, path)
@@ -165,10 +167,10 @@ class EtcdClient:
         """Yield the results of a streaming call. Raise `EtcdUnavailable` after ``idle_s`` seconds without data."""
         import aiohttp
 
-        limit = aiohttp.ClientTimeout(total=None, sock_connect=self._timeout_s, sock_read=idle_s)
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=self._timeout_s, sock_read=idle_s)
         try:  # a member that loses its leader ends the stream
             async with self._get_session().post(
-                self.base_url + path, json=body, timeout=limit, headers=REQUIRE_LEADER_HEADERS
+                self.base_url + path, json=body, timeout=timeout, headers=REQUIRE_LEADER_HEADERS
             ) as response:
                 if response.status != 200:
                     self._parse_response(response.status, await response.text(), path)
@@ -386,9 +388,9 @@ class EtcdClient:
         """Return whether the member reports that it has a leader and can commit."""
         import aiohttp
 
-        limit = aiohttp.ClientTimeout(total=self._timeout_s)
+        timeout = aiohttp.ClientTimeout(total=self._timeout_s)
         try:
-            async with self._get_session().get(self.base_url + "/health", timeout=limit) as response:
+            async with self._get_session().get(self.base_url + "/health", timeout=timeout) as response:
                 return bool(json.loads(await response.text()).get("health") == "true")
         except (TimeoutError, aiohttp.ClientError, OSError, ValueError):
             return False
@@ -405,16 +407,16 @@ class EtcdClient:
 
 async def _iter_lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
     """Yield lines of any length. Snapshot chunks exceed aiohttp's line limit."""
-    parts: list[bytes] = []
+    line_fragments: list[bytes] = []
     async for chunk in content.iter_any():
-        *terminated, rest = chunk.split(b"\n")
-        for piece in terminated:
-            parts.append(piece)
-            line = b"".join(parts)
-            parts = []
+        *line_endings, rest = chunk.split(b"\n")
+        for fragment in line_endings:
+            line_fragments.append(fragment)
+            line = b"".join(line_fragments)
+            line_fragments = []
             if line.strip():
                 yield line
         if rest:
-            parts.append(rest)
-    if parts:
-        yield b"".join(parts)
+            line_fragments.append(rest)
+    if line_fragments:
+        yield b"".join(line_fragments)

@@ -1,4 +1,4 @@
-"""Run an etcd member as a real process with TLS, routing its traffic through the emulated network.
+"""Run an etcd member as a real process with TLS, routing its traffic through the emulated network (the fabric).
 
 The process listens on internal ports of 127.0.0.1. The fabric relays etcd's standard ports at the machine's
 loopback address to them. etcd advertises that loopback address, so peers connect through the fabric.
@@ -155,15 +155,15 @@ class EtcdMember:
         """
         if initial_cluster.get(self.name) != self.peer_url:
             raise ValueError(f"initial cluster of etcd {self.name} must include {self.name}={self.peer_url}")
-        client, peer, self._metrics = self._allocate_listen_addresses()
+        client_address, peer_address, self._metrics = self._allocate_listen_addresses()
         self.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
-        argv = self._build_argv(initial_cluster, state, token, client, peer)
+        argv = self._build_argv(initial_cluster, state, token, client_address, peer_address)
         self._child = await self._processes.spawn(
             self.process_name, argv, env={"GOMAXPROCS": "2"}, log=self.log, machine=self.name
         )
         if self._fabric is not None:
-            await self._fabric.expose(self.name, CLIENT_PORT, client)
-            await self._fabric.expose(self.name, PEER_PORT, peer)
+            await self._fabric.expose(self.name, CLIENT_PORT, client_address)
+            await self._fabric.expose(self.name, PEER_PORT, peer_address)
         await self.set_metrics_exposed(True)
 
     async def set_metrics_exposed(self, exposed: bool) -> None:
@@ -191,8 +191,8 @@ class EtcdMember:
         peer: tuple[str, int],
     ) -> list[str]:
         program = binaries.find("etcd")
-        renamed = binaries.version(program) >= (3, 6, 0)  # experimental flags were renamed in 3.6
-        progress = "watch-progress-notify-interval"
+        has_stable_flags = binaries.version(program) >= (3, 6, 0)  # experimental flags were renamed in 3.6
+        progress_flag = "watch-progress-notify-interval"
         flags = {
             "name": self.name,
             "data-dir": str(self.data_dir),
@@ -204,7 +204,7 @@ class EtcdMember:
             "initial-cluster-state": state,
             "initial-cluster-token": token,
             "listen-metrics-urls": f"http://{self._metrics[0]}:{self._metrics[1]}",
-            progress if renamed else f"experimental-{progress}": self.progress_interval,
+            progress_flag if has_stable_flags else f"experimental-{progress_flag}": self.progress_interval,
             "client-cert-auth": "true",
             "trusted-ca-file": str(self.client_tls.ca),
             "cert-file": str(self.client_tls.cert),

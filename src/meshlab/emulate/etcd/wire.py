@@ -189,10 +189,10 @@ def b64(data: bytes) -> str:
 
 
 def encode_key_range(key: bytes, range_end: bytes | None) -> dict[str, Any]:
-    span = {"key": b64(key)}
+    key_range = {"key": b64(key)}
     if range_end is not None:
-        span["range_end"] = b64(range_end)
-    return span
+        key_range["range_end"] = b64(range_end)
+    return key_range
 
 
 def encode_put(key: bytes, value: bytes, lease: int) -> dict[str, Any]:

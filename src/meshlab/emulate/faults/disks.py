@@ -1,4 +1,6 @@
-"""Data disk failure: the machine keeps running, but its pods lose their local volumes."""
+"""Inject a data disk failure into the emulated cluster: the machine keeps running, but its pods lose their
+local volumes.
+"""
 
 from __future__ import annotations
 

@@ -192,7 +192,7 @@ async def add_dead_voter(cluster: EmulatedCluster, request: FaultRequest) -> Inj
     """Add a voting member that never starts."""
     machine = _require_etcd_machine(cluster, request)
     try:
-        added = await machine.etcd.client().member_add([UNREACHABLE_PEER_URL], learner=False)
+        new_member = await machine.etcd.client().member_add([UNREACHABLE_PEER_URL], learner=False)
     except (EtcdUnavailable, EtcdError) as error:
         raise MeshlabError(f"could not add an etcd voter: {error}") from None
 
@@ -200,8 +200,8 @@ async def add_dead_voter(cluster: EmulatedCluster, request: FaultRequest) -> Inj
         while True:
             with suppress(EtcdUnavailable, EtcdError):
                 client = _get_any_client(cluster)
-                if any(member.id == added.id for member in await client.member_list()):
-                    await client.member_remove(added.id)
+                if any(member.id == new_member.id for member in await client.member_list()):
+                    await client.member_remove(new_member.id)
                 return
             await asyncio.sleep(RETRY_INTERVAL_S)
 

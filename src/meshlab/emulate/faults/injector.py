@@ -1,4 +1,7 @@
-"""Dispatch fault requests, track active faults and heal them.
+"""Inject faults into the emulated cluster, track the active ones and heal them.
+
+Requests come from ``meshlab emulate`` commands through the supervisor's control API. The tables below map each
+fault name to its handler.
 
 Power and link faults can overlap, so their combined effect is computed here.
 """
@@ -127,9 +130,11 @@ class ClusterFaultInjector:
                 return self._inject_link_fault(fault, request)
             case "heal":
                 return await self._heal(request.get("component"))
-            case other:
-                known = ", ".join(("fail", "pause", "throttle", *COMPONENT_FAULTS, *LINK_FAULTS, "heal"))
-                raise MeshlabError(f"unknown fault {other!r}; available: {known}")
+            case unknown_fault:
+                known_faults = ", ".join(
+                    ("fail", "pause", "throttle", *COMPONENT_FAULTS, *LINK_FAULTS, "heal")
+                )
+                raise MeshlabError(f"unknown fault {unknown_fault!r}; available: {known_faults}")
 
     async def _run_handler(self, handler: FaultHandler, request: FaultRequest) -> str:
         fault = request["fault"]
@@ -157,33 +162,41 @@ class ClusterFaultInjector:
         if isinstance(component, Discovery):
             self.cluster.discovery.stop()
             return self._record_outage(name, f"{name} is unreachable")
-        affected = [m.name for m in self.cluster.topology.machines_in(name)]
-        if not affected:
+        affected_machines = [m.name for m in self.cluster.topology.machines_in(name)]
+        if not affected_machines:
             raise MeshlabError(
                 f"cannot fail {name}, a {component.kind}; name a machine, zone, site, process, omni or discovery"
             )
         description = self._record_outage(
-            name, f"{name} lost power" + (f": {', '.join(affected)}" if affected != [name] else "")
+            name,
+            f"{name} lost power"
+            + (f": {', '.join(affected_machines)}" if affected_machines != [name] else ""),
         )
-        for machine in affected:
+        for machine in affected_machines:
             await machines.set_power(self.cluster, machine, on=False)
         return description
 
     def _inject_link_fault(self, fault: str, request: FaultRequest) -> str:
-        a = require_name(request, "a")
-        b = require_name(request, "b")
+        source = require_name(request, "a")
+        target = require_name(request, "b")
         direction = str(request.get("direction", "both"))
         if direction not in ("both", "forward"):
             raise MeshlabError(f"direction must be both or forward, got {direction!r}")
-        if not self._list_machine_pairs(a, b, direction):
-            raise MeshlabError(f"{a} and {b} must cover at least two different machines")
+        if not self._list_machine_pairs(source, target, direction):
+            raise MeshlabError(f"{source} and {target} must cover at least two different machines")
         latency = _validate_latency(request.get("latency", 0.0))
         loss = _validate_loss(request.get("loss", 0.0))
-        endpoints = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
-        slower = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
-        effect = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)
+        endpoints = f"between {source} and {target}" if direction == "both" else f"from {source} to {target}"
+        degradation = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
+        effect = {"partition": "cut", "narrow": "losing large packets"}.get(fault, degradation)
         entry = ActiveFault(
-            fault, (a, b), f"the link {endpoints} is {effect}", time.time(), direction, latency, loss
+            fault,
+            (source, target),
+            f"the link {endpoints} is {effect}",
+            time.time(),
+            direction,
+            latency,
+            loss,
         )
         self._apply_links([*self.active, entry])
         self.active.append(entry)
@@ -191,28 +204,32 @@ class ClusterFaultInjector:
         return entry.text
 
     def _list_machine_pairs(self, a: str, b: str, direction: str) -> set[tuple[str, str]]:
-        forward = {
-            (x.name, y.name)
-            for x in self.cluster.topology.machines_in(a)
-            for y in self.cluster.topology.machines_in(b)
-            if x.name != y.name
+        forward_pairs = {
+            (sender.name, receiver.name)
+            for sender in self.cluster.topology.machines_in(a)
+            for receiver in self.cluster.topology.machines_in(b)
+            if sender.name != receiver.name
         }
-        return forward | ({(y, x) for x, y in forward} if direction == "both" else set())
+        return forward_pairs | (
+            {(receiver, sender) for sender, receiver in forward_pairs} if direction == "both" else set()
+        )
 
     def _apply_links(self, active: list[ActiveFault]) -> None:
         """Recompute every directed link's policy from the spec and the active faults."""
-        changes: dict[tuple[str, str], LinkPolicy] = {}
-        for a in self.cluster.topology.machines:
-            for b in self.cluster.topology.machines:
-                if a.name != b.name:
-                    changes[a.name, b.name] = self.cluster.base_policy(a.name, b.name)
+        policies: dict[tuple[str, str], LinkPolicy] = {}
+        for sender in self.cluster.topology.machines:
+            for receiver in self.cluster.topology.machines:
+                if sender.name != receiver.name:
+                    policies[sender.name, receiver.name] = self.cluster.base_policy(
+                        sender.name, receiver.name
+                    )
         for entry in active:
             if entry.fault in LINK_FAULTS:
                 for pair in self._list_machine_pairs(
                     entry.components[0], entry.components[1], entry.direction
                 ):
-                    policy = changes[pair]
-                    changes[pair] = replace(
+                    policy = policies[pair]
+                    policies[pair] = replace(
                         policy,
                         cut=policy.cut or entry.fault == "partition",
                         largest_bytes=BLACK_HOLE_MAX_BYTES
@@ -221,33 +238,35 @@ class ClusterFaultInjector:
                         delay_s=policy.delay_s + entry.latency,
                         loss=1 - (1 - policy.loss) * (1 - entry.loss),
                     )
-        hanging = {entry.components[0] for entry in active if entry.fault == "pause" and not entry.machine}
+        paused_machines = {
+            entry.components[0] for entry in active if entry.fault == "pause" and not entry.machine
+        }
         for machine in self.cluster.topology.machines:
-            changes[OUTSIDE, machine.name] = changes[machine.name, OUTSIDE] = LinkPolicy()
-        for (source, target), policy in changes.items():
-            policy = replace(policy, cut=True) if hanging & {source, target} else policy
+            policies[OUTSIDE, machine.name] = policies[machine.name, OUTSIDE] = LinkPolicy()
+        for (source, target), policy in policies.items():
+            policy = replace(policy, cut=True) if paused_machines & {source, target} else policy
             if self.cluster.fabric.link(source, target) != policy:
                 self.cluster.fabric.set_link(source, target, policy)
 
     async def _heal(self, name: str | None) -> str:
         if name is not None:
             self.cluster.topology[name]
-        healed = [
+        healed_faults = [
             active_fault for active_fault in self.active if name is None or name in active_fault.components
         ]
-        self.active = [active_fault for active_fault in self.active if active_fault not in healed]
+        self.active = [active_fault for active_fault in self.active if active_fault not in healed_faults]
         self._apply_links(self.active)
         outages = [
             active_fault
             for active_fault in self.active
             if active_fault.fault == "fail" and not active_fault.machine
         ]
-        still_off = {
+        machines_still_off = {
             m.name
             for active_fault in outages
             for m in self._list_affected_machines(active_fault.components[0])
         }
-        for entry in healed:
+        for entry in healed_faults:
             if entry in self._undo:
                 undo_task = asyncio.ensure_future(self._undo.pop(entry)())
                 self._undo_tasks[entry.fault, entry.components] = undo_task
@@ -255,10 +274,10 @@ class ClusterFaultInjector:
                 if finished:
                     undo_task.result()
             elif entry.fault == "fail":
-                await self._restore_component(entry.components[0], still_off)
+                await self._restore_component(entry.components[0], machines_still_off)
         descriptions = [
-            active_fault.text for active_fault in healed
-        ] + await self._power_on_shut_down_machines(name, still_off)
+            active_fault.text for active_fault in healed_faults
+        ] + await self._power_on_shut_down_machines(name, machines_still_off)
         description = "healed: " + ("; ".join(descriptions) or "no active faults")
         self._log_ground_truth(ActiveFault("heal", (name,) if name else (), description, time.time()))
         return description
@@ -266,8 +285,10 @@ class ClusterFaultInjector:
     async def _power_on_shut_down_machines(self, name: str | None, still_off: set[str]) -> list[str]:
         """Power on machines that shut themselves down, for example after `talosctl shutdown`."""
         descriptions = []
-        affected = self.cluster.topology.machines if name is None else self._list_affected_machines(name)
-        for machine_spec in affected:
+        affected_machines = (
+            self.cluster.topology.machines if name is None else self._list_affected_machines(name)
+        )
+        for machine_spec in affected_machines:
             machine = self.cluster.site.machines.get(machine_spec.name)
             if machine is None or machine.powered or machine_spec.name in still_off:
                 continue

@@ -70,21 +70,21 @@ async def kill_process(cluster: EmulatedCluster, request: FaultRequest) -> Injec
 async def kill_component(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Keep killing a component's processes on all machines."""
     name = require_name(request, "component")
-    injected = []
+    injected_faults = []
     errors = []
     for machine in cluster.topology.machines:
         if check_process(name, machine.name, cluster.topology) is None:
             try:
-                injected.append(await kill_process(cluster, {**request, "machine": machine.name}))
+                injected_faults.append(await kill_process(cluster, {**request, "machine": machine.name}))
             except MeshlabError as error:
                 errors.append(str(error))
-    if not injected:
+    if not injected_faults:
         raise MeshlabError("; ".join(errors) or f"{name} has no process to kill")
 
     async def undo() -> None:
-        await asyncio.gather(*(fault.undo() for fault in injected if fault.undo))
+        await asyncio.gather(*(fault.undo() for fault in injected_faults if fault.undo))
 
-    machine_names = ", ".join(fault.components[1] for fault in injected)
+    machine_names = ", ".join(fault.components[1] for fault in injected_faults)
     return InjectedFault((name,), f"{name} was killed on {machine_names} and is crash-looping", undo)
 
 
@@ -99,10 +99,10 @@ async def throttle_process(cluster: EmulatedCluster, request: FaultRequest) -> I
         await send_signal(cluster, [child], signal.SIGCONT)
 
     text = f"{format_process_name(*key)} is CPU-throttled"
-    throttling = asyncio.create_task(repeat_forever(throttle_one_period, CPU_QUOTA_S), name=text)
+    throttle_task = asyncio.create_task(repeat_forever(throttle_one_period, CPU_QUOTA_S), name=text)
 
     async def undo() -> None:
-        await cancel_and_wait(throttling)
+        await cancel_and_wait(throttle_task)
         await send_signal(cluster, [child], signal.SIGCONT)
 
     return InjectedFault(key, text, undo)
@@ -160,10 +160,10 @@ async def fill_etcd_disk(cluster: EmulatedCluster, request: FaultRequest) -> Inj
         with contextlib.suppress(MeshlabError):  # strace is still attached, or etcd is not running.
             await _attach_strace(cluster, name, INJECT_ENOSPC)
 
-    tracing = asyncio.create_task(repeat_forever(reattach), name=f"full disk of {name}")
+    reattach_task = asyncio.create_task(repeat_forever(reattach), name=f"full disk of {name}")
 
     async def undo() -> None:
-        await cancel_and_wait(tracing)
+        await cancel_and_wait(reattach_task)
         await _detach_strace(cluster, name)
 
     return InjectedFault((name,), f"the etcd disk on {name} is full", undo)
@@ -180,9 +180,9 @@ async def _attach_strace(cluster: EmulatedCluster, name: str, injection: str) ->
     syscalls = "fsync,fdatasync"
     log = cluster.state / f"disk-{name}.log"
     argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={syscalls}", f"--inject={syscalls}:{injection}"]
-    started = await cluster.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)
+    strace_process = await cluster.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)
     with contextlib.suppress(TimeoutError):
-        if await asyncio.wait_for(started.wait(), STRACE_ATTACH_WAIT_S):
+        if await asyncio.wait_for(strace_process.wait(), STRACE_ATTACH_WAIT_S):
             raise MeshlabError(
                 f"strace cannot attach to etcd on this system: {log.read_text().strip()[-200:]}"
             )
@@ -247,8 +247,10 @@ def get_component_process(cluster: EmulatedCluster, component: str, machine: str
 
 def _runs_in_supervisor(cluster: EmulatedCluster, component: str, machine: str) -> bool:
     spec = cluster.topology[component]
-    serves = isinstance(spec, Service) and spec.role == "api" and machine in cluster.hooks.api_servers()
-    return serves and cluster.processes.get(f"kube-apiserver-{machine}") is None
+    is_api_server = (
+        isinstance(spec, Service) and spec.role == "api" and machine in cluster.hooks.api_servers()
+    )
+    return is_api_server and cluster.processes.get(f"kube-apiserver-{machine}") is None
 
 
 async def _kill_kubelet(cluster: EmulatedCluster, machine: Any) -> None:

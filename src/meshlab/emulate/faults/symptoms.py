@@ -80,11 +80,13 @@ async def _emit_log(cluster: EmulatedCluster, name: str, template: InjectedLog) 
         case "events":
             await _record_events(cluster, machine, template)
         case program:
-            others = [spec.name for spec in cluster.topology.machines if spec.name != name]
-            pod, log = _find_container_log(cluster, program, [name, *others] if template.anywhere else [name])
+            other_machines = [spec.name for spec in cluster.topology.machines if spec.name != name]
+            pod, log = _find_container_log(
+                cluster, program, [name, *other_machines] if template.anywhere else [name]
+            )
             peer = pod
             if template.by_peer:
-                peer, log = _find_container_log(cluster, program, others)
+                peer, log = _find_container_log(cluster, program, other_machines)
             _append(log, render_lines(pod=pod, peer=peer))
 
 

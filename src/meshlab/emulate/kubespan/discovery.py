@@ -1,4 +1,5 @@
-"""The Talos discovery service, through which the machines of a cluster find each other.
+"""The emulated Talos discovery service, through which the machines of a cluster find each other. Talos calls a
+machine's entry an affiliate.
 
 The real service (siderolabs/discovery-service v1.1.0) stores encrypted records; this one stores them in plain
 form. It reproduces TTL expiry and outages, during which all reads and writes fail.

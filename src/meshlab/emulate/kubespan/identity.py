@@ -1,4 +1,6 @@
-"""KubeSpan addresses and keys.
+"""The IPv6 addresses and WireGuard keys of machines in KubeSpan, the Talos mesh network.
+
+Each cluster derives a unique local address (ULA) prefix from its ID.
 
 Source: Talos, pkg/machinery/resources/network/ula.go and adapters/kubespan/identity.go.
 """

@@ -1,4 +1,8 @@
-"""The state machine of a KubeSpan peer, as pure functions. Source: Talos, adapters/kubespan/peer_status.go."""
+"""The state machine of one WireGuard tunnel in KubeSpan, the Talos mesh network.
+
+These pure functions decide whether a peer is up and which of its endpoints to try next. Source: Talos,
+adapters/kubespan/peer_status.go.
+"""
 
 from __future__ import annotations
 
@@ -35,17 +39,17 @@ class PeerTunnel:
 def recalculate_state(peer: PeerTunnel, now: float, timings: KubeSpanTimings) -> PeerTunnel:
     """Return the peer with its state derived from the last handshake and endpoint change."""
     if peer.endpoint_changed_at is None:
-        since_change = float("inf")
+        endpoint_age_s = float("inf")
     else:
-        since_change = now - peer.endpoint_changed_at
-    since_handshake = float("inf") if peer.handshake_at is None else now - peer.handshake_at
-    fresh = since_handshake < since_change  # the handshake is newer than the endpoint
-    if since_change > timings.peer_down_s:
-        state: State = "up" if since_handshake < timings.peer_down_s else "down"
-    elif since_change < timings.endpoint_timeout_s:
-        state = "up" if fresh else "unknown"
+        endpoint_age_s = now - peer.endpoint_changed_at
+    handshake_age_s = float("inf") if peer.handshake_at is None else now - peer.handshake_at
+    has_new_handshake = handshake_age_s < endpoint_age_s  # the handshake is newer than the endpoint
+    if endpoint_age_s > timings.peer_down_s:
+        state: State = "up" if handshake_age_s < timings.peer_down_s else "down"
+    elif endpoint_age_s < timings.endpoint_timeout_s:
+        state = "up" if has_new_handshake else "unknown"
     else:
-        state = "up" if fresh else "down"
+        state = "up" if has_new_handshake else "down"
     if state == "down" and not peer.last_used_endpoint:
         state = "unknown"
     return replace(peer, state=state)

@@ -1,5 +1,8 @@
 """The KubeSpan controller of an emulated machine: peer discovery, handshakes and tunnel status.
 
+KubeSpan is the WireGuard mesh of Talos. An affiliate is a machine's record in the discovery service, and the
+underlay is the network that carries the tunnels.
+
 No traffic is encrypted. A handshake succeeds if both machines know each other, the current endpoint leads to
 the peer, and the underlay works in both directions. States, endpoint rotation and timing follow Talos
 (:mod:`meshlab.emulate.kubespan.peer`).
@@ -102,7 +105,9 @@ class MeshNode:
     async def _run(self) -> None:
         stop_listening = self._discovery.listen(self._cluster_id, self._changed.set)
         kubespan = self._timings.kubespan
-        step = min(kubespan.handshake_retry_s, kubespan.tick_s, kubespan.endpoint_timeout_s / 3) / 2
+        poll_interval_s = (
+            min(kubespan.handshake_retry_s, kubespan.tick_s, kubespan.endpoint_timeout_s / 3) / 2
+        )
         next_tick = next_refresh = 0.0
         try:
             while True:
@@ -116,7 +121,7 @@ class MeshNode:
                     self._reconcile_peers(now)
                 self._attempt_due_handshakes(now)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(step):
+                    async with asyncio.timeout(poll_interval_s):
                         await self._changed.wait()
         finally:
             stop_listening()
@@ -147,9 +152,11 @@ class MeshNode:
         )
         if self.identity is None:
             return
-        others = self._get_remote_affiliates()
-        self.peers = {key: self.peers.get(key, PeerTunnel()) for key in others}
-        self._store.replace(types.KUBESPAN_PEER_SPEC, {key: build_peer_spec(a) for key, a in others.items()})
+        remote_affiliates = self._get_remote_affiliates()
+        self.peers = {key: self.peers.get(key, PeerTunnel()) for key in remote_affiliates}
+        self._store.replace(
+            types.KUBESPAN_PEER_SPEC, {key: build_peer_spec(a) for key, a in remote_affiliates.items()}
+        )
 
     def _get_remote_affiliates(self) -> dict[str, Affiliate]:
         local_id = self.affiliate.node_id
@@ -166,9 +173,9 @@ class MeshNode:
             if key not in self.peers:
                 continue
             peer = recalculate_state(self.peers[key], now, self._timings.kubespan)
-            chosen = next_endpoint(peer, affiliate.endpoints)
-            if chosen is not None:
-                peer = with_endpoint(peer, chosen, now)
+            new_endpoint = next_endpoint(peer, affiliate.endpoints)
+            if new_endpoint is not None:
+                peer = with_endpoint(peer, new_endpoint, now)
                 self._last_attempt_at.pop(key, None)
             self.peers[key] = peer
             statuses[key] = build_peer_status(peer, affiliate.nodename, now)
@@ -178,11 +185,11 @@ class MeshNode:
         kubespan = self._timings.kubespan
         for key, peer in list(self.peers.items()):
             last_handshake = float("-inf") if peer.handshake_at is None else peer.handshake_at
-            due = now - last_handshake >= kubespan.rekey_s or (
+            is_due = now - last_handshake >= kubespan.rekey_s or (
                 peer.endpoint_changed_at is not None and last_handshake < peer.endpoint_changed_at
             )
             last_attempt = self._last_attempt_at.get(key, float("-inf"))
-            if not peer.endpoint or not due or now - last_attempt < kubespan.handshake_retry_s:
+            if not peer.endpoint or not is_due or now - last_attempt < kubespan.handshake_retry_s:
                 continue
             self._last_attempt_at[key] = now
             self._handshake(key, peer)
@@ -250,14 +257,19 @@ def build_member_spec(affiliate: Affiliate) -> Any:
 
 def build_peer_spec(affiliate: Affiliate) -> Any:
     """Build the ``PeerSpecSpec`` message, with the peer's allowed IPs and candidate endpoints."""
-    excluded = [ipaddress.ip_network(net) for net in affiliate.excluded_networks]
+    excluded_networks = [ipaddress.ip_network(net) for net in affiliate.excluded_networks]
     addresses = [ipaddress.ip_address(address) for address in affiliate.addresses]
-    routed = [a for a in addresses if not any(a.version == net.version and a in net for net in excluded)]
+    routed_addresses = [
+        a for a in addresses if not any(a.version == net.version and a in net for net in excluded_networks)
+    ]
     kubespan_address = ipaddress.ip_address(affiliate.kubespan_address)
-    allowed = [f"{address}/{address.max_prefixlen}" for address in dict.fromkeys([*routed, kubespan_address])]
+    allowed_ips = [
+        f"{address}/{address.max_prefixlen}"
+        for address in dict.fromkeys([*routed_addresses, kubespan_address])
+    ]
     return kubespan_pb.PeerSpecSpec(
         address=ip_message(affiliate.kubespan_address),
-        allowed_ips=[prefix_message(net) for net in [*allowed, *affiliate.additional_addresses]],
+        allowed_ips=[prefix_message(net) for net in [*allowed_ips, *affiliate.additional_addresses]],
         endpoints=[endpoint_message(endpoint) for endpoint in affiliate.endpoints],
         label=affiliate.nodename,
     )

@@ -16,7 +16,7 @@ _NETWORKS = tuple(ipaddress.IPv4Network(cidr) for cidr in RANGES)
 
 
 def find_private_range(address: str) -> str | None:
-    """Return the entry of `RANGES` that contains an address or CIDR block, or None."""
+    """Return the entry of `PRIVATE_RANGES` that contains an address or CIDR block, or None."""
     try:
         block = ipaddress.IPv4Network(address, strict=False)
     except ValueError:
@@ -30,7 +30,7 @@ def loopback(address: str) -> str:
     Raises
     ------
     ValueError
-        The address is not in one of `RANGES`.
+        The address is not in one of `PRIVATE_RANGES`.
 
     Examples
     --------

@@ -1,4 +1,6 @@
-"""Random API faults: a small fraction of user calls is throttled, fails or loses its reply.
+"""Random faults in the emulated AWS, Talos, Kubernetes and Vault APIs, which test the retry logic of clients.
+
+A small fraction of user calls is throttled, fails or loses its reply.
 
 Conditional faults apply only to some calls, such as stale reads after a change and interrupted watches.
 

@@ -162,9 +162,9 @@ class Fabric:
         This covers current and future ports. With None, the machine is unreachable from outside.
         """
         self._require_machine(machine)
-        before = self._public_addresses.get(machine)
-        if before is not None and before != public_address:
-            self._release_address(before)
+        previous_address = self._public_addresses.get(machine)
+        if previous_address is not None and previous_address != public_address:
+            self._release_address(previous_address)
         self._public_addresses[machine] = public_address
         if public_address is not None:
             self._machines_by_host[public_address] = machine
@@ -214,11 +214,11 @@ class Fabric:
         if entry.listener is not None or self._closed:
             return
 
-        def carry(accepted: socket.socket, peer: tuple[str, int]) -> Coroutine[Any, Any, None]:
+        def serve_connection(accepted: socket.socket, peer: tuple[str, int]) -> Coroutine[Any, Any, None]:
             return self._create_relay(entry.machine, host, port).serve(accepted, peer)
 
         try:
-            entry.listener = Listener(host, port, carry)
+            entry.listener = Listener(host, port, serve_connection)
         except OSError as error:
             entry.target = None
             raise PortTaken(
@@ -265,7 +265,7 @@ class Fabric:
 
         pid: int | None = None
 
-        def locate(client: tuple[str, int], server: tuple[str, int]) -> str:
+        def identify_source(client: tuple[str, int], server: tuple[str, int]) -> str:
             nonlocal pid
             if client[0] in self._machines_by_host:
                 return self._machines_by_host[client[0]]
@@ -281,7 +281,7 @@ class Fabric:
             machine,
             host,
             port,
-            locate=locate,
+            locate=identify_source,
             links=lambda source, target: self._route(ConnectionAttempt(source, pid, target, host, port)),
             dial=dial,
             on_start=start,

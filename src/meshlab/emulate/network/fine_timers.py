@@ -86,8 +86,8 @@ class FineTimers:
         if not self._heap or self._heap[0][0] == self._armed_for:
             return
         self._armed_for = self._heap[0][0]
-        seconds, rest = divmod(max(self._armed_for, 1e-9), 1.0)
-        spec = _ITimerSpec((0, 0), (int(seconds), min(max(1, int(rest * 1e9)), 999_999_999)))
+        seconds, fraction = divmod(max(self._armed_for, 1e-9), 1.0)
+        spec = _ITimerSpec((0, 0), (int(seconds), min(max(1, int(fraction * 1e9)), 999_999_999)))
         self._settime(self._descriptor, _ABSOLUTE, ctypes.byref(spec), None)
 
     def _run(self) -> None:

@@ -104,7 +104,7 @@ class DirectedLink:
 
     def change(self, policy: LinkPolicy | None = None, *, down: bool | None = None) -> None:
         """Update the policy or power state, and notify the pipes if deliverability changed."""
-        before = self.passable, self.policy.largest_bytes
+        previous_state = self.passable, self.policy.largest_bytes
         self.policy = self.policy if policy is None else policy
         self._down = self._down if down is None else down
         self.unimpaired = self.policy.neutral and not self._down
@@ -112,7 +112,7 @@ class DirectedLink:
             self._cut_at = math.inf
         elif math.isinf(self._cut_at):
             self._cut_at = time.monotonic()
-        if (self.passable, self.policy.largest_bytes) != before:
+        if (self.passable, self.policy.largest_bytes) != previous_state:
             for pipe in list(self.pipes):
                 pipe.on_link_changed()
 
@@ -130,13 +130,13 @@ class DirectedLink:
             return 0.0
         segments = -(-size // SEGMENT_BYTES)
         lost = self._random.random() < 1 - (1 - loss) ** segments
-        stall = 0.0
+        stall_s = 0.0
         timeout = RTO_MIN_S + round_trip_s
         while lost:
-            stall += timeout
+            stall_s += timeout
             timeout = min(2 * timeout, RTO_MAX_S)
             lost = self._random.random() < loss
-        return stall
+        return stall_s
 
     def sample_loss(self) -> bool:
         """Draw whether a single packet, such as a SYN, is lost."""
@@ -211,10 +211,10 @@ class Pipe:
         self._output = output
         self._on_stream_end = on_stream_end
         now = self._loop.time()
-        for item in self._chunks:
-            item.first_sent_at = item.departed_at = now
-            item.due_at = max(now + self.link.sample_delay_s(), self._last_due)
-            self._last_due = item.due_at
+        for chunk in self._chunks:
+            chunk.first_sent_at = chunk.departed_at = now
+            chunk.due_at = max(now + self.link.sample_delay_s(), self._last_due)
+            self._last_due = chunk.due_at
         self._arm()
 
     def feed(self, data: bytes) -> None:
@@ -261,12 +261,12 @@ class Pipe:
         self._throttle()
 
     def _throttle(self) -> None:
-        full = self._blocked or self._buffered > (
+        should_pause = self._blocked or self._buffered > (
             _LOW_WATERMARK_BYTES if self._paused else _HIGH_WATERMARK_BYTES
         )
-        if full != self._paused:
-            self._paused = full
-            self._pause(full)
+        if should_pause != self._paused:
+            self._paused = should_pause
+            self._pause(should_pause)
 
     def on_link_changed(self) -> None:
         """Reschedule delivery. After a partition heals, held data arrives with the next TCP retransmission."""
@@ -275,9 +275,9 @@ class Pipe:
             retransmit_at = next_retransmission(
                 self._chunks[0].first_sent_at, now, RTO_MIN_S + self._round_trip_s()
             )
-            for item in self._chunks:
-                item.departed_at = max(item.departed_at, retransmit_at - self.link.policy.delay_s)
-                item.due_at = max(item.due_at, retransmit_at)
+            for chunk in self._chunks:
+                chunk.departed_at = max(chunk.departed_at, retransmit_at - self.link.policy.delay_s)
+                chunk.due_at = max(chunk.due_at, retransmit_at)
             self._last_due = max(self._last_due, retransmit_at)
         self._arm()
 
@@ -288,12 +288,12 @@ class Pipe:
             self._timer = None
         if self._closed or not self._chunks or self._output is None:
             return
-        first = self._chunks[0]
+        next_chunk = self._chunks[0]
         now = self._loop.time()
-        if not self._can_deliver(first):
-            self._timer = call_at(self._loop, first.first_sent_at + TCP_TIMEOUT_S, self._expire)
-        elif first.due_at > now:
-            self._timer = call_at(self._loop, first.due_at, self._deliver)
+        if not self._can_deliver(next_chunk):
+            self._timer = call_at(self._loop, next_chunk.first_sent_at + TCP_TIMEOUT_S, self._expire)
+        elif next_chunk.due_at > now:
+            self._timer = call_at(self._loop, next_chunk.due_at, self._deliver)
         else:
             self._deliver()
 
@@ -306,16 +306,16 @@ class Pipe:
     def _deliver(self) -> None:
         self._timer = None
         output = self._output
-        horizon = self._loop.time() + get_tolerance_s()
-        while self._chunks and self._chunks[0].due_at <= horizon:
+        due_by = self._loop.time() + get_tolerance_s()
+        while self._chunks and self._chunks[0].due_at <= due_by:
             if output is None or self._closed or not self._can_deliver(self._chunks[0]):
                 break
-            item = self._chunks.popleft()
-            if isinstance(item.content, bytes):
-                self._buffered -= len(item.content)
-                self._write(output, item.content)
+            chunk = self._chunks.popleft()
+            if isinstance(chunk.content, bytes):
+                self._buffered -= len(chunk.content)
+                self._write(output, chunk.content)
             elif self._on_stream_end is not None:
-                self._on_stream_end(item.content)
+                self._on_stream_end(chunk.content)
         self._throttle()
         if self._chunks:
             self._arm()
@@ -344,8 +344,8 @@ def next_retransmission(first_s: float, now_s: float, timeout_s: float) -> float
     Retransmissions come ``timeout_s`` after the first sending; each gap is twice the one before, up to 120 s.
     """
     retransmit_at = first_s + timeout_s
-    gap = timeout_s
+    interval_s = timeout_s
     while retransmit_at <= now_s:
-        gap = min(2 * gap, RTO_MAX_S)
-        retransmit_at += gap
+        interval_s = min(2 * interval_s, RTO_MAX_S)
+        retransmit_at += interval_s
     return retransmit_at

@@ -25,21 +25,21 @@ def free_port(host: str = "127.0.0.1") -> int:
         if not _available_ports:
             _reserve_block()
         port = _available_ports.pop()
-        bound = _try_bind(host, port)
-        if bound is not None:
-            bound.close()
+        probe = _try_bind(host, port)
+        if probe is not None:
+            probe.close()
             return port
 
 
 def _reserve_block() -> None:
     """Reserve the next free block by binding its first port for the lifetime of this process."""
-    starts = _PORTS[::_BLOCK_SIZE]
-    offset = os.getpid() % len(starts)
-    for first in (*starts[offset:], *starts[:offset]):
-        reservation = _try_bind("127.0.0.1", first)
+    block_starts = _PORTS[::_BLOCK_SIZE]
+    offset = os.getpid() % len(block_starts)
+    for first_port in (*block_starts[offset:], *block_starts[:offset]):
+        reservation = _try_bind("127.0.0.1", first_port)
         if reservation is not None:
             atexit.register(reservation.close)
-            _available_ports.extend(range(first + 1, min(first + _BLOCK_SIZE, _PORTS.stop)))
+            _available_ports.extend(range(first_port + 1, min(first_port + _BLOCK_SIZE, _PORTS.stop)))
             return
     raise OSError(errno.EADDRINUSE, f"no free port from {_PORTS.start} to {_PORTS.stop - 1}")
 

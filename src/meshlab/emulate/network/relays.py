@@ -1,4 +1,8 @@
-"""A relayed TCP connection: two sockets joined by one pipe per direction."""
+"""One TCP connection in the emulated network.
+
+A relay accepts the client's connection and opens a second one to the real server. The two sockets are joined by
+one `Pipe` per direction, which applies the link's latency, loss and partitions.
+"""
 
 from __future__ import annotations
 
@@ -177,9 +181,9 @@ class Relay:
         if route is None:
             self.client.reset()
             return
-        (host, port), local = route
+        (host, port), source_address = route
         try:
-            server = await attach_protocol(await connect_from(host, port, local), self.server)
+            server = await attach_protocol(await connect_from(host, port, source_address), self.server)
         except OSError:
             self.client.reset()
             return
@@ -192,7 +196,7 @@ class Relay:
         self.forward.connect(server, self._make_stream_end_handler(self.server, self.client))
 
     async def _emulate_handshake(self, forward: DirectedLink, reverse: DirectedLink) -> bool:
-        for gap_s in (*SYN_RETRIES_S, None):
+        for retry_delay_s in (*SYN_RETRIES_S, None):
             if (
                 forward.passable
                 and reverse.passable
@@ -203,9 +207,9 @@ class Relay:
                 if round_trip_s:
                     await asyncio.sleep(round_trip_s)
                 return True
-            if gap_s is not None:
+            if retry_delay_s is not None:
                 self._awaiting_syn_retry = True
-                await asyncio.sleep(gap_s)
+                await asyncio.sleep(retry_delay_s)
                 self._awaiting_syn_retry = False
         return False
 

@@ -33,10 +33,10 @@ class _SameUserSocket(socket.socket):
 
     def accept(self) -> tuple[socket.socket, Any]:
         while True:
-            accepted, peer = super().accept()
-            if opened_by_this_user(peer[:2], accepted.getsockname()[:2]):
-                return accepted, peer
-            reset(accepted)
+            connection, peer = super().accept()
+            if opened_by_this_user(peer[:2], connection.getsockname()[:2]):
+                return connection, peer
+            reset(connection)
             _log_refusal_once(self.getsockname()[:2])
 
 
@@ -107,7 +107,7 @@ def create_client_socket(info: tuple[Any, ...]) -> socket.socket:
 
 
 async def connect_from(host: str, port: int, local: str | None) -> socket.socket:
-    """Connect from the source address `local`. Raise `OSError` if the connection fails."""
+    """Connect from a source address. Raise `OSError` if the connection fails."""
     with contextlib.ExitStack() as cleanup:
         sock = cleanup.enter_context(
             create_client_socket((socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP))

@@ -1,4 +1,4 @@
-"""Proxying of WebSocket connections."""
+"""Proxy WebSocket connections, which the emulated API server and Omni need for ``kubectl exec`` and port forwarding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""An Omni emulator covering the resources, calls and machine lifecycle that meshlab uses.
+"""An emulator of Omni, Sidero's management service for Talos clusters. It covers the resources, calls and
+machine lifecycle that meshlab uses.
 
 Start with `service`, which assembles the APIs and controllers. `clusters` reconciles cluster resources.
 

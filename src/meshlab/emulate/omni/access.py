@@ -1,4 +1,4 @@
-"""The role that each call to Omni needs.
+"""Role-based authorization in the Omni emulator: the minimum role that each API call requires.
 
 Source: siderolabs/omni v1.10.4, ``runtime/omni/state_access.go``, ``runtime/omni/virtual/state.go``,
 ``grpc/management.go``, ``grpc/serviceaccount.go`` and ``grpc/router/talos_backend.go``. No access policies.
@@ -42,26 +42,34 @@ def authorize(role: str, path: str, request: Any, metadata: Mapping[str, list[st
     """Raise a ``PERMISSION_DENIED`` fault unless the role may make the call."""
     _, service, method = path.split("/")
     if service == "management.ManagementService":
-        needed = (
+        required_role = (
             role
             if (method, role) == ("ReadAuditLog", "Auditor")
             else _MANAGEMENT_METHOD_ROLES.get(method, "Admin")
         )
     elif service != "cosi.resource.State" or metadata.get("runtime") == ["Talos"]:
-        reads = talos_roles.may_call(path, frozenset({talos_roles.READER})) and method != "BlockDeviceWipe"
-        needed = "Reader" if reads and (metadata.get("cluster") or metadata.get("context")) else "Operator"
+        is_read_only = (
+            talos_roles.may_call(path, frozenset({talos_roles.READER})) and method != "BlockDeviceWipe"
+        )
+        required_role = (
+            "Reader" if is_read_only and (metadata.get("cluster") or metadata.get("context")) else "Operator"
+        )
     elif method in ("Get", "List", "Watch"):
-        needed = "None" if request.type in _TYPES_READABLE_BY_ANY_ROLE else "Reader"
+        required_role = "None" if request.type in _TYPES_READABLE_BY_ANY_ROLE else "Reader"
     else:
-        needed = "Operator"
-    if not _includes(role, needed):
+        required_role = "Operator"
+    if not _includes(role, required_role):
         raise TalosRpcError("PERMISSION_DENIED", f'unauthorized: insufficient role: "{role}"')
 
 
 def build_permissions(role: str) -> Any:
     """Return the ``Permissions`` spec that a caller with this role sees."""
-    granted = {name: _includes(role, needed) for needed, names in _PERMISSIONS.items() for name in names}
-    return types.PERMISSIONS.spec_class(**granted, can_read_audit_log=role in ("Auditor", "Admin"))
+    permissions = {
+        name: _includes(role, required_role)
+        for required_role, names in _PERMISSIONS.items()
+        for name in names
+    }
+    return types.PERMISSIONS.spec_class(**permissions, can_read_audit_log=role in ("Auditor", "Admin"))
 
 
 def _includes(role: str, other: str) -> bool:

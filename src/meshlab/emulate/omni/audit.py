@@ -1,4 +1,4 @@
-"""Omni's audit log: who changed what, and when (v1.10.4 ``internal/backend/runtime/omni/audit``)."""
+"""The emulated Omni's audit log of resource changes. Source: Omni v1.10.4, ``internal/backend/runtime/omni/audit``."""
 
 from __future__ import annotations
 

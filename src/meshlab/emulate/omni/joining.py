@@ -1,4 +1,8 @@
-"""Client and server of SideroLink provisioning, through which machines join Omni."""
+"""Register emulated machines with the emulated Omni.
+
+SideroLink is the WireGuard tunnel between a Talos machine and Omni. This module has both the client and the
+server of the provisioning call that sets it up.
+"""
 
 from __future__ import annotations
 

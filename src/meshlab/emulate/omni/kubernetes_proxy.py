@@ -242,8 +242,8 @@ class KubernetesProxy:
 
     def _get_ssl_context(self, cluster: str, backend: KubernetesBackend) -> ssl.SSLContext:
         """Return a TLS context with Omni's admin client certificate for the cluster."""
-        trusted = backend.bundle.get_trusted_cas("kubernetes")
-        cache_key = f"{cluster} {trusted}"
+        trusted_cas = backend.bundle.get_trusted_cas("kubernetes")
+        cache_key = f"{cluster} {trusted_cas}"
         if cache_key not in self._contexts:
             pair = pki.issue(
                 backend.bundle.kubernetes,
@@ -252,7 +252,7 @@ class KubernetesProxy:
                 organizations=("system:masters",),
             )
             self._contexts[cache_key] = create_client_context(
-                trusted.encode(),
+                trusted_cas.encode(),
                 ClientKeyPair(pair.certificate.encode(), pair.key.reveal_bytes()),
             )
         return self._contexts[cache_key]

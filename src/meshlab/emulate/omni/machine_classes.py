@@ -1,4 +1,7 @@
-"""Allocate free machines to machine sets by label (v1.10.4 controllers/omni/machine_set_node.go).
+"""Allocate free machines to machine sets in the Omni emulator.
+
+A machine set is a group of a cluster's nodes. It can take its machines from a machine class, which selects them
+by label. Source: Omni v1.10.4, controllers/omni/machine_set_node.go.
 
 Only the selector terms ``key``, ``!key``, ``key = value`` and ``key != value`` are supported.
 """
@@ -66,7 +69,7 @@ def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
         return []
     nodes = store.list("default", types.MACHINE_SET_NODE.name)
     members = [node for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) == id]
-    free = [
+    free_machine_ids = [
         resource.metadata.id
         for resource in store.list("default", types.MACHINE_STATUS.name)
         if {f"{types.PREFIX}available", f"{types.PREFIX}connected"} <= set(resource.metadata.labels)
@@ -77,9 +80,11 @@ def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
         )
     ]
     target_count = (
-        len(members) + len(free) if allocation.allocation_type == UNLIMITED else allocation.machine_count
+        len(members) + len(free_machine_ids)
+        if allocation.allocation_type == UNLIMITED
+        else allocation.machine_count
     )
-    for uuid in free[: max(0, target_count - len(members))]:
+    for uuid in free_machine_ids[: max(0, target_count - len(members))]:
         node_labels = labels | {types.LABEL_MACHINE_SET: id, types.LABEL_BY_CLASS: ""}
         store.put(types.MACHINE_SET_NODE, uuid, types.MACHINE_SET_NODE.spec_class(), labels=node_labels)
         store.add_finalizer(types.MACHINE_SET_NODE, uuid, FINALIZER)

@@ -1,4 +1,8 @@
-"""Omni's registry of joined machines and their status resources."""
+"""The emulated Omni's registry of joined machines and their status resources.
+
+A machine first authenticates with a shared join token, and afterwards with a unique token of its own. A Link
+resource represents its SideroLink tunnel to Omni.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +68,9 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         self.persistent: set[str] = set()
         """Machines that have connected since Talos was installed, so that their unique token is on disk."""
         self.schematics: dict[str, tuple[str, ...]] = {}
-        """The kernel arguments built into a machine's image, if it booted with others typed at the boot menu."""
+        """The kernel arguments built into each machine's image, by UUID. A machine is listed only if it booted
+        with different arguments, entered at the boot menu.
+        """
         self.leaving: dict[str, str] = {}
         """The former cluster of each machine that is waiting to be reset."""
 
@@ -81,8 +87,10 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
     def clusters(self) -> dict[str, str]:
         """The cluster name of each allocated machine, by UUID."""
         nodes = self._store.list("default", types.MACHINE_SET_NODE.name)
-        allocated = {node.metadata.id: node.metadata.labels.get(types.LABEL_CLUSTER, "") for node in nodes}
-        return allocated | self.leaving
+        clusters_by_uuid = {
+            node.metadata.id: node.metadata.labels.get(types.LABEL_CLUSTER, "") for node in nodes
+        }
+        return clusters_by_uuid | self.leaving
 
     def is_connected(self, uuid: str) -> bool:
         """Return whether Omni reports a machine as connected, which lasts for a while after it was last seen.

@@ -101,15 +101,17 @@ class Omni:
         catalog = specs.TalosExtensionsSpec(
             items=[{"name": f"siderolabs/{name}"} for name in sorted(EXTENSIONS)]
         )
-        for version, compatible in iter_supported_versions():
-            version_spec = specs.TalosVersionSpec(version=version, compatible_kubernetes_versions=compatible)
+        for version, kubernetes_versions in iter_supported_versions():
+            version_spec = specs.TalosVersionSpec(
+                version=version, compatible_kubernetes_versions=kubernetes_versions
+            )
             self.store.put(types.TALOS_VERSION, version, version_spec)
             self.store.put(types.TALOS_EXTENSIONS, version, catalog)
         # A new account has no bucket. Omni still accepts a backup interval but takes no backups (s3store.go).
-        unconfigured = specs.EtcdBackupStoreStatusSpec(
+        backup_store_status = specs.EtcdBackupStoreStatusSpec(
             configuration_name="s3", configuration_error="not initialized"
         )
-        self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, unconfigured)
+        self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, backup_store_status)
 
     def set_version(self, version: str) -> None:
         """Behave as another release: from 1.11, the install disk is a resource. omnictl must match the API version."""
@@ -185,19 +187,19 @@ class Omni:
                 await self._reconcile()
                 self.problem = ""
             except Exception as error:  # retried in the next iteration
-                before, self.problem = self.problem, f"{type(error).__name__}: {error}"
-                if self.problem != before:
+                previous_problem, self.problem = self.problem, f"{type(error).__name__}: {error}"
+                if self.problem != previous_problem:
                     _LOG.exception("the emulated Omni failed to reconcile")
             await asyncio.sleep(self.site.timings.omni_poll_s)
 
     async def _reconcile(self) -> None:
         self.machines.refresh()
-        desired = set(self.store.specs(types.CLUSTER))
-        for name in set(self._clusters) - desired:
+        desired_clusters = set(self.store.specs(types.CLUSTER))
+        for name in set(self._clusters) - desired_clusters:
             await self._clusters.pop(name).stop()
             for kind in CLUSTER_RESOURCE_TYPES:
                 self.store.remove(kind, name)
-        for name in sorted(desired):
+        for name in sorted(desired_clusters):
             if name not in self._clusters:
                 self._clusters[name] = OmniCluster(
                     name, self.store, self.machines, self.nodes(self.kubernetes, name)

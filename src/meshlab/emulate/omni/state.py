@@ -1,4 +1,7 @@
-"""Omni's COSI state API. Only user-managed resource types are writable (v1.10.4 runtime/omni/state_access.go)."""
+"""The emulated Omni's resource API, which implements the COSI State service that ``omnictl get`` and ``apply`` call.
+
+Only user-managed resource types are writable. Source: Omni v1.10.4, runtime/omni/state_access.go.
+"""
 
 from __future__ import annotations
 
@@ -115,26 +118,26 @@ class StateService:
                 "ALREADY_EXISTS", f"resource {metadata.type}({metadata.id}) already exists"
             )
         validate_resource(self._store, kind, request.resource)
-        created = self._put(kind, request.resource)
+        created_resource = self._put(kind, request.resource)
         if kind.name in FINALIZED_TYPES:
             self._store.add_finalizer(kind, metadata.id, FINALIZER)
         self._log.record_write("create", identity, request.resource)
-        return cosi.CreateResponse(resource=self._store.ensure_yaml(created))
+        return cosi.CreateResponse(resource=self._store.ensure_yaml(created_resource))
 
     async def Update(self, request: Any, context: Any, identity: str) -> Any:
         metadata = request.new_resource.metadata
         kind = self._require_type(metadata.type, UPDATABLE_TYPES)
-        current = self._store.get(kind, metadata.id, metadata.namespace)
-        if current is None:
+        stored_resource = self._store.get(kind, metadata.id, metadata.namespace)
+        if stored_resource is None:
             raise ResourceConflictError("NOT_FOUND", f"resource {metadata.type}({metadata.id}) doesn't exist")
-        if metadata.version != current.metadata.version:
+        if metadata.version != stored_resource.metadata.version:
             raise ResourceConflictError(
                 "FAILED_PRECONDITION", f"resource {metadata.type}({metadata.id}): version conflict"
             )
         validate_resource(self._store, kind, request.new_resource)
-        changed = self._put(kind, request.new_resource)
+        updated_resource = self._put(kind, request.new_resource)
         self._log.record_write("update", identity, request.new_resource)
-        return cosi.UpdateResponse(resource=self._store.ensure_yaml(changed))
+        return cosi.UpdateResponse(resource=self._store.ensure_yaml(updated_resource))
 
     def _put(self, kind: Any, resource: Any) -> Any:
         metadata = resource.metadata
@@ -149,19 +152,19 @@ class StateService:
 
     async def Teardown(self, request: Any, context: Any, identity: str) -> Any:
         kind = self._require_type(request.type, DESTROYABLE_TYPES)
-        current = self._store.get(kind, request.id, request.namespace)
-        if current is not None and current.metadata.phase == "running":
-            require_unlocked(self._store, kind, current.metadata)
+        stored_resource = self._store.get(kind, request.id, request.namespace)
+        if stored_resource is not None and stored_resource.metadata.phase == "running":
+            require_unlocked(self._store, kind, stored_resource.metadata)
             self._log.record("teardown", identity, kind.name, request.id)
         return cosi.TeardownResponse(destroy_ready=self._store.teardown(kind, request.id, request.namespace))
 
     async def Destroy(self, request: Any, context: Any, identity: str) -> Any:
         kind = self._require_type(request.type, DESTROYABLE_TYPES)
-        current = self._store.get(kind, request.id, request.namespace)
-        if current is None:
+        stored_resource = self._store.get(kind, request.id, request.namespace)
+        if stored_resource is None:
             raise ResourceConflictError("NOT_FOUND", f"resource {request.type}({request.id}) doesn't exist")
-        if current.metadata.finalizers:
-            finalizers = " ".join(current.metadata.finalizers)
+        if stored_resource.metadata.finalizers:
+            finalizers = " ".join(stored_resource.metadata.finalizers)
             raise ResourceConflictError(
                 "FAILED_PRECONDITION",
                 f"resource {request.type}({request.id}) has pending finalizers [{finalizers}]",

@@ -65,12 +65,12 @@ def _check_cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Itera
     """Like Omni (commit b1ea5df2), accept config patches and an update that removes the lock."""
     if kind is types.CLUSTER:
         cluster = metadata.id
-        refused = types.CLUSTER_LOCKED in metadata.annotations
+        is_subject_to_lock = types.CLUSTER_LOCKED in metadata.annotations
     else:
-        new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
+        is_new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
         cluster = metadata.labels.get(types.LABEL_CLUSTER, "")
-        refused = new_set or kind is types.MACHINE_SET_NODE
-    if refused and _is_locked(store, cluster):
+        is_subject_to_lock = is_new_set or kind is types.MACHINE_SET_NODE
+    if is_subject_to_lock and _is_locked(store, cluster):
         yield f'writing "{metadata.id}" is not allowed: the cluster "{cluster}" is locked'
 
 
@@ -89,10 +89,8 @@ def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
 def require_unused(store: ResourceStore, kind: Any, id: str) -> None:
     """Raise `TalosRpcError` if the resource is a machine class that a machine set still uses."""
     sets = store.specs(types.MACHINE_SET) if kind is types.MACHINE_CLASS else {}
-    if users := [name for name, spec in sets.items() if spec.machine_allocation.name == id]:
-        message = (
-            f"can not delete the machine class as it is still in use by machine sets: {', '.join(users)}"
-        )
+    if dependent_sets := [name for name, spec in sets.items() if spec.machine_allocation.name == id]:
+        message = f"can not delete the machine class as it is still in use by machine sets: {', '.join(dependent_sets)}"
         raise TalosRpcError("INVALID_ARGUMENT", f"failed to validate: {message}")
 
 
@@ -120,17 +118,17 @@ def _check_cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[s
         and not 3600 <= spec.backup_configuration.interval.seconds <= 86400
     ):
         yield "backup interval must be greater than 1h0m0s and less than 24h0m0s"
-    current = store.spec(types.CLUSTER, metadata.id)
-    if current is None:
+    current_spec = store.spec(types.CLUSTER, metadata.id)
+    if current_spec is None:
         return
-    if parse_version(spec.talos_version)[:2] < parse_version(current.talos_version)[:2]:
-        yield f'downgrading from version "{current.talos_version}" to "{spec.talos_version}" is not supported'
+    if parse_version(spec.talos_version)[:2] < parse_version(current_spec.talos_version)[:2]:
+        yield f'downgrading from version "{current_spec.talos_version}" to "{spec.talos_version}" is not supported'
     upgrade = store.spec(types.KUBERNETES_UPGRADE_STATUS, metadata.id)
     is_revert = upgrade is not None and upgrade.last_upgrade_version == spec.kubernetes_version
-    if not is_revert and not is_supported_upgrade(current.kubernetes_version, spec.kubernetes_version):
+    if not is_revert and not is_supported_upgrade(current_spec.kubernetes_version, spec.kubernetes_version):
         yield (
             f'kubernetes version is not supported for upgrade to "{spec.kubernetes_version}" from'
-            f' "{current.kubernetes_version}"'
+            f' "{current_spec.kubernetes_version}"'
         )
 
 
@@ -166,10 +164,10 @@ def _check_machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterat
     if types.LABEL_CONTROL_PLANE in metadata.labels and parallelism > 1:
         yield "the emulated Omni only updates control-plane nodes one at a time"
     class_name = spec.machine_allocation.name
-    current = store.spec(types.MACHINE_SET, metadata.id)
+    current_spec = store.spec(types.MACHINE_SET, metadata.id)
     if class_name and store.get(types.MACHINE_CLASS, class_name) is None:
         yield f'machine class with name "{class_name}" doesn\'t exist'
-    if current is not None and bool(current.machine_allocation.name) != bool(class_name):
+    if current_spec is not None and bool(current_spec.machine_allocation.name) != bool(class_name):
         yield "machine set may not change between manual and machine class based node management"
 
 
@@ -202,12 +200,12 @@ def _check_config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Itera
                     "installation"
                 )
             continue
-        forbidden = (
+        forbidden_fields = (
             (*FORBIDDEN_PATCH_FIELDS, "machine.install.disk")
             if has_install_disks(store)
             else FORBIDDEN_PATCH_FIELDS
         )
-        for field in forbidden:
+        for field in forbidden_fields:
             if _get_path(document, field) is not None:
                 yield f'overriding "{field}" is not allowed in the config patch'
 

@@ -22,6 +22,6 @@ def is_supported_upgrade(before: str, after: str) -> bool:
 
     (siderolabs/go-kubernetes v0.2.41 ``kubernetes/upgrade/path.go``)
     """
-    current = parse_version(before)[:2]
-    target = parse_version(after)[:2]
-    return target in (current, (current[0], current[1] + 1))
+    current_minor = parse_version(before)[:2]
+    target_minor = parse_version(after)[:2]
+    return target_minor in (current_minor, (current_minor[0], current_minor[1] + 1))

@@ -26,7 +26,11 @@ class ImageContents:
 
 @dataclass(frozen=True)
 class ProgramOption:
-    """An option or subcommand. ``names`` lists its spellings; ``value`` is ``yes``, ``may`` or empty for no value."""
+    """An option or subcommand of a program. ``names`` lists its spellings.
+
+    ``value`` is ``yes`` if the option requires a value, ``may`` if the value is optional, and empty if it takes
+    none.
+    """
 
     names: tuple[str, ...]
     value: str
@@ -102,10 +106,10 @@ def parse_command(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
     """Return a container's program and its option values by canonical name. Both are empty for an unknown image."""
     image = find_image(str(container.get("image", "")))
     argv = _build_argv(container, image) if image else []
-    program, *rest = argv or [""]
+    program, *remaining_args = argv or [""]
     program = PurePosixPath(program).name
     values = dict[str, str]()
-    _parse_arguments(program, rest, values)
+    _parse_arguments(program, remaining_args, values)
     return program, values
 
 
@@ -135,23 +139,36 @@ def _parse_arguments(program: str, argv: Sequence[str], values: dict[str, str]) 
         return None
     messages = _USAGE_ERROR_FORMATS[program]
     options_by_name = {name: option for option in options for name in option.names}
-    rest = list(argv)
-    while rest:
-        argument = rest.pop(0)
+    remaining_args = list(argv)
+    while remaining_args:
+        argument = remaining_args.pop(0)
         name, _, value = argument.partition("=") if argument.startswith("-") else (argument, "", "")
         option = options_by_name.get(name)
         if option is None:
             return StartupFailure(messages.status, messages.unknown.format(name))
-        has_value = bool(value) or "=" in argument or bool(rest and not rest[0].startswith("--"))
+        has_value = (
+            bool(value) or "=" in argument or bool(remaining_args and not remaining_args[0].startswith("--"))
+        )
         if option.value == "yes" and not has_value:
             return StartupFailure(messages.status, messages.no_value.format(name))
         if option.value == "yes" and "=" not in argument:
-            value = rest.pop(0)
-        if option.value == "may" and "=" not in argument and rest and not rest[0].startswith("-"):
-            value = rest.pop(0)
+            value = remaining_args.pop(0)
+        if (
+            option.value == "may"
+            and "=" not in argument
+            and remaining_args
+            and not remaining_args[0].startswith("-")
+        ):
+            value = remaining_args.pop(0)
         values[option.names[0]] = value
-    missing = [option.names[0] for option in options if option.required and option.names[0] not in values]
-    return StartupFailure(messages.status, messages.missing.format(missing[0])) if missing else None
+    missing_options = [
+        option.names[0] for option in options if option.required and option.names[0] not in values
+    ]
+    return (
+        StartupFailure(messages.status, messages.missing.format(missing_options[0]))
+        if missing_options
+        else None
+    )
 
 
 @cache
@@ -165,11 +182,11 @@ def _load_images() -> dict[str, ImageContents]:
 
 @cache
 def _load_options() -> dict[str, list[ProgramOption]]:
-    by_program: dict[str, list[ProgramOption]] = {}
+    options_by_program: dict[str, list[ProgramOption]] = {}
     for row in _read_rows("programs.csv"):
         option = ProgramOption(tuple(row["option"].split()), row["value"], row["required"] == "yes")
-        by_program.setdefault(row["program"], []).append(option)
-    return by_program
+        options_by_program.setdefault(row["program"], []).append(option)
+    return options_by_program
 
 
 def _read_rows(name: str) -> Iterable[TableRow]:

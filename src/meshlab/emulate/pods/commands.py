@@ -31,7 +31,8 @@ def run_init_container(
     localise: Callable[[str], str],
     log: Path,
 ) -> None:
-    """Emulate an init container's copy command. `localise` rewrites pod names in the file to loopback addresses.
+    """Emulate an init container's copy command. `rewrite_addresses` replaces pod names in the file with
+    loopback addresses.
 
     Raise `ValueError` if the copy fails and the script has no ``|| true``.
     """
@@ -43,15 +44,15 @@ def run_init_container(
     if match is None or command[:2] != ["sh", "-c"]:
         log.write_text(f"the emulator does not support the command {script or ' '.join(command)}\n")
         return
-    mounted = resolve_mounts(container, folders, variables)
-    source = resolve_host_path(match[1], mounted)
-    target = resolve_host_path(match[2], mounted)
+    mounts = resolve_mounts(container, folders, variables)
+    source = resolve_host_path(match[1], mounts)
+    target = resolve_host_path(match[2], mounts)
     if (
         source
         and target
         and source.is_file()
         and target.parent.is_dir()
-        and are_inside_volumes((source, target), mounted)
+        and are_inside_volumes((source, target), mounts)
     ):
         target.write_text(localise(source.read_text()))
         return

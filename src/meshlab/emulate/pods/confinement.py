@@ -18,7 +18,7 @@ from meshlab.emulate.pods.vault import expand
 
 @dataclass(frozen=True)
 class _ServerOptions:
-    """A chain client's default RPC port, and the names of its data directory and RPC options."""
+    """A blockchain client's default RPC port, and the names of its data directory and RPC options."""
 
     data_option: str
     default_port: int
@@ -82,7 +82,7 @@ def check_seccomp(pod: Spec, container: Spec) -> StartupFailure | None:
 
 
 def require_data_volume(container: Spec) -> None:
-    """Raise `ValueError` if a chain node's data directory is not on a writable volume."""
+    """Raise `ValueError` if a blockchain node's data directory is not on a writable volume."""
     program, options = parse_command(container)
     if program not in _SERVERS:
         return

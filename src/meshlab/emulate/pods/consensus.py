@@ -1,4 +1,8 @@
-"""Pair an Ethereum execution client with the consensus client in its pod that has the same JWT secret."""
+"""Pair the emulated Ethereum execution and consensus clients of a pod.
+
+A real execution client follows the blockchain only while a consensus client drives it through the Engine API.
+Both must have the same JWT secret.
+"""
 
 from __future__ import annotations
 

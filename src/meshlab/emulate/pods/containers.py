@@ -1,4 +1,8 @@
-"""Run one container as a local process, with probes and restart back-off."""
+"""Run one container of an emulated pod as a local process, with probes and restart back-off.
+
+A Vault container runs a real server, and a blockchain container runs an emulated node. Any other container is a
+placeholder without a process.
+"""
 
 from __future__ import annotations
 
@@ -184,14 +188,14 @@ class Container:
     async def _supervise(self) -> None:
         wait_s = 0.0
         while True:
-            began = time.monotonic()
+            started_at = time.monotonic()
             code = await self._run_once()
             self.running = False
             if code is not None and not self._should_restart(code):
                 self.exit_code = code
                 self.message = f"exited with status {code}"
                 return
-            if time.monotonic() - began > self._backoff.reset_s:
+            if time.monotonic() - started_at > self._backoff.reset_s:
                 wait_s = 0.0
             if wait_s:
                 reason = (
@@ -240,18 +244,17 @@ class Container:
             self.message = f"{kind}: {error}"
             return None
         readiness = self._spec.get("readinessProbe")
-        self._readiness = (
-            ProbeTracker(ProbeTiming.from_spec(readiness)) if readiness else None
-        )  # before it counts as running
+        # Set this before the container counts as running, or it would briefly appear ready.
+        self._readiness = ProbeTracker(ProbeTiming.from_spec(readiness)) if readiness else None
         self._past_startup = False
         self.running = True
         self.started_at = time.time()
         self.message = ""
-        probing = asyncio.create_task(self._run_probes(), name=f"{self.process_name} probes")
+        probe_task = asyncio.create_task(self._run_probes(), name=f"{self.process_name} probes")
         try:
             code = await child.wait()
         finally:
-            await cancel_and_wait(probing)
+            await cancel_and_wait(probe_task)
         await self._processes.kill(self._keeper_name)
         self.message = f"killed by signal {-code}" if code < 0 else f"exited with status {code}"
         return code
@@ -308,8 +311,8 @@ class Container:
             return commands.run_vault_status(
                 self._launched.argv[0], self._launched.env | {"VAULT_ADDR": address}
             )
-        mounted = resolve_mounts(self._spec, self._context.folders, self._context.variables)
-        return commands.run(command, mounted, lambda number: self._processes.send(self.process_name, number))
+        mounts = resolve_mounts(self._spec, self._context.folders, self._context.variables)
+        return commands.run(command, mounts, lambda number: self._processes.send(self.process_name, number))
 
     async def is_vault_active(self) -> bool:
         """Return whether the container's Vault server is the active node."""
@@ -329,34 +332,34 @@ class Container:
 
     def prepare_mounts(self) -> list[tuple[str, Path]]:
         """Return (mount path, host path) pairs. Like the kubelet, create missing directories."""
-        mounted = resolve_mounts(self._spec, self._context.folders, self._context.variables)
-        for _, host_path in mounted:
+        mounts = resolve_mounts(self._spec, self._context.folders, self._context.variables)
+        for _, host_path in mounts:
             if not host_path.exists():
                 host_path.mkdir(parents=True)
-        return mounted
+        return mounts
 
     def _build_vault_launch_spec(self, env: dict[str, str]) -> _LaunchSpec:
         context = self._context
         openbao = is_openbao(self.image)
         server = binaries.select_vault_name(openbao=openbao)
-        mounted = self.prepare_mounts()
-        source = self._find_vault_config(mounted)
+        mounts = self.prepare_mounts()
+        source = self._find_vault_config(mounts)
         config = build_local_config(
-            rewrite_mount_paths(source.read_text(), mounted),
+            rewrite_mount_paths(source.read_text(), mounts),
             pod_name=context.pod_name,
             namespace=context.namespace,
             environment=context.variables,
             address_of=context.address_of,
             allocate_port=free_port,
         )
-        vault_limits.validate_config(config.text, [context.scratch, *(folder for _, folder in mounted)])
+        vault_limits.validate_config(config.text, [context.scratch, *(folder for _, folder in mounts)])
         config_path = context.scratch / "config.hcl"
         private_file.write(
             config_path, config.text + (VAULT_COMPATIBILITY_CONFIG if server == "bao" and not openbao else "")
         )
         for name, value in vault_limits.filter_environment(context.variables).items():
             env[name] = localise(
-                rewrite_mount_paths(value, mounted),
+                rewrite_mount_paths(value, mounts),
                 pod_name=context.pod_name,
                 namespace=context.namespace,
                 address_of=context.address_of,
@@ -366,7 +369,7 @@ class Container:
         if context.proxy:
             env["HTTPS_PROXY"] = f"http://{self.account}@127.0.0.1:{context.proxy}"
         argv = [str(binaries.find(server)), "server", f"-config={config_path}"]
-        folder = prepare_working_directory(self._spec, mounted, context.scratch)
+        folder = prepare_working_directory(self._spec, mounts, context.scratch)
         return _LaunchSpec(
             argv, env, {mapping.port: mapping.internal_port for mapping in config.ports}, folder
         )

@@ -1,4 +1,5 @@
-"""Interpret exec probe commands without running any program from the pod.
+"""Interpret the exec probes (command-based health checks) of emulated pods, without running any program from
+the pod.
 
 The interpreter supports ``sh -c`` scripts of pipelines joined by ``&&``, using ``curl``, ``geth attach
 --exec``, ``grep`` and ``jq -e`` with a comparison. Anything else fails with an explanation, so the emulator
@@ -87,11 +88,11 @@ async def _run(program: str, words: Sequence[str], text: str, send: HttpSender) 
 async def _run_curl(words: Sequence[str], send: HttpSender) -> str:
     body = ""
     url = ""
-    rest = list(words)
-    while rest:
-        word = rest.pop(0)
-        if word in ("-d", "-H", "-m") and rest:
-            value = rest.pop(0)
+    remaining_args = list(words)
+    while remaining_args:
+        word = remaining_args.pop(0)
+        if word in ("-d", "-H", "-m") and remaining_args:
+            value = remaining_args.pop(0)
             body = value if word == "-d" else body
         elif re.fullmatch(r"-[sfS]+", word) is None:
             url = word

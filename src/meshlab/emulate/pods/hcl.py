@@ -1,4 +1,7 @@
-"""A strict HCL parser that rejects ambiguous syntax."""
+"""A strict parser for HCL, the configuration language of Vault.
+
+`vault_limits` uses it to check a pod's configuration against an allowlist, so ambiguous syntax is rejected.
+"""
 
 from __future__ import annotations
 
@@ -48,9 +51,11 @@ def parse_settings(text: str) -> Iterator[HclSetting]:
 def _tokenize(text: str) -> list[_HclToken]:
     tokens = []
     offset = 0
-    invalid = _INVALID_CHARACTER_PATTERN.search(text)
-    if invalid is not None:
-        raise ValueError(f"line {_get_line_number(text, invalid.start())}: invalid character {invalid[0]!r}")
+    invalid_character = _INVALID_CHARACTER_PATTERN.search(text)
+    if invalid_character is not None:
+        raise ValueError(
+            f"line {_get_line_number(text, invalid_character.start())}: invalid character {invalid_character[0]!r}"
+        )
     while offset < len(text):
         match = _TOKEN_PATTERN.match(text, offset)
         if match is None or match.lastgroup is None:
@@ -83,16 +88,16 @@ class _HclParser:
     def parse_body(self, blocks: tuple[tuple[str, ...], ...], end: str | None) -> Iterator[HclSetting]:
         """Yield the settings up to the `end` token, or to the end of the input."""
         while self._position < len(self._tokens) and not (end is not None and self._next_is(end)):
-            first = self._consume()
-            name = _parse_name(first)
+            name_token = self._consume()
+            name = _parse_name(name_token)
             labels = []
             while not self._next_is("=", "{"):
                 labels.append(_parse_name(self._consume()))
             if self._next_is("="):
                 self._consume()
-                yield from self._parse_value(blocks, (name, *labels), first.line)
+                yield from self._parse_value(blocks, (name, *labels), name_token.line)
             else:
-                yield from self._parse_block(blocks, (name, *labels), first.line)
+                yield from self._parse_block(blocks, (name, *labels), name_token.line)
         if end is not None:
             self._consume()
 

@@ -83,10 +83,10 @@ class PodAddresses:
     def get_address(self, key: str) -> str:
         """Return the address for "namespace/name", assigning one on first use."""
         if key not in self._assigned:
-            taken = set(self._assigned.values())
+            used_addresses = set(self._assigned.values())
             start = int.from_bytes(hashlib.sha256((self._salt + key).encode()).digest()[:4], "big")
             self._assigned[key] = next(
-                address for address in self._list_candidates(start) if address not in taken
+                address for address in self._list_candidates(start) if address not in used_addresses
             )
         return self._assigned[key]
 
@@ -156,15 +156,15 @@ def resolve_mounts(
 
     ``subPathExpr`` is expanded with `variables`. Raise `ValueError` if a subPath escapes its volume.
     """
-    mounted = []
+    mounts = []
     for mount in container.get("volumeMounts", []):
         folder = folders.get(mount["name"])
         if folder is not None:
             sub_path = mount.get("subPath") or expand(mount.get("subPathExpr", ""), variables)
-            mounted.append(
+            mounts.append(
                 (mount["mountPath"].rstrip("/"), safe_join(folder, sub_path) if sub_path else folder)
             )
-    return sorted(mounted, key=lambda pair: len(pair[0]), reverse=True)
+    return sorted(mounts, key=lambda pair: len(pair[0]), reverse=True)
 
 
 def prepare_working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch: Path) -> Path:
@@ -192,12 +192,12 @@ def rewrite_mount_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
 
 def resolve_host_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
     """Return the host path for a container path, or None if it is outside all mounted volumes."""
-    pure = PurePosixPath(path)
-    if ".." in pure.parts:
+    container_path = PurePosixPath(path)
+    if ".." in container_path.parts:
         return None
     for mount_path, folder in mounted:
-        if pure == PurePosixPath(mount_path) or PurePosixPath(mount_path) in pure.parents:
-            return folder / pure.relative_to(mount_path)
+        if container_path == PurePosixPath(mount_path) or PurePosixPath(mount_path) in container_path.parents:
+            return folder / container_path.relative_to(mount_path)
     return None
 
 

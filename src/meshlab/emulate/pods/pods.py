@@ -1,4 +1,8 @@
-"""The pod runtime of the emulated kubelets: local processes exposed through the network fabric."""
+"""The pod runtime of the emulated kubelets.
+
+Containers run as local processes. The fabric, which is the emulated network, exposes their ports at the pod's
+address. A pod key is ``namespace/name``.
+"""
 
 from __future__ import annotations
 

@@ -57,23 +57,20 @@ async def run_probe(probe: Spec, target: ProbeTarget) -> str:
     """Run a probe once. Return the failure reason, or an empty string on success."""
     timeout_s = ProbeTiming.from_spec(probe).timeout_s
     if "httpGet" in probe:
-        get = probe["httpGet"]
-        port = target.internal_ports.get(_resolve_port(get.get("port", 80), target.named_ports))
-        https = get.get("scheme", "HTTP").upper() == "HTTPS"
-        return await _probe_http(port, str(get.get("path", "/")), https, timeout_s)
+        http_get = probe["httpGet"]
+        port = target.internal_ports.get(_resolve_port(http_get.get("port", 80), target.named_ports))
+        https = http_get.get("scheme", "HTTP").upper() == "HTTPS"
+        return await _probe_http(port, str(http_get.get("path", "/")), https, timeout_s)
     if "tcpSocket" in probe:
         port = target.internal_ports.get(_resolve_port(probe["tcpSocket"].get("port", 0), target.named_ports))
         return (
             "" if port is not None and await _can_connect(port, timeout_s) else "dial tcp: connection refused"
         )
     if target.kind is ContainerKind.VAULT:
-        return (
-            await _probe_http(
-                target.internal_ports[min(target.internal_ports)], _VAULT_HEALTH_PATH, True, timeout_s
-            )
-            if target.internal_ports
-            else ""
-        )
+        if not target.internal_ports:
+            return ""
+        api_port = target.internal_ports[min(target.internal_ports)]
+        return await _probe_http(api_port, _VAULT_HEALTH_PATH, True, timeout_s)
     return await _probe_exec(probe.get("exec", {}).get("command", []), target, timeout_s)
 
 
@@ -169,7 +166,7 @@ class ProbeTracker:
         """Record a result and return whether a threshold has been reached."""
         self._streak = self._streak + 1 if succeeded == self._last_result else 1
         self._last_result = succeeded
-        decided = self._streak >= (self.timing.successes if succeeded else self.timing.failures)
-        if decided:
+        reached_threshold = self._streak >= (self.timing.successes if succeeded else self.timing.failures)
+        if reached_threshold:
             self.passing = succeeded
-        return decided
+        return reached_threshold

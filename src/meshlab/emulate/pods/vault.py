@@ -140,8 +140,8 @@ def _rebind(
     ports.append(PortMapping(port, internal_port))
     line = f'{key} = "127.0.0.1:{internal_port}"'
     if match is None:
-        opened = block.index("{") + 1
-        return f"{block[:opened]}\n  {line}{block[opened:]}", port
+        body_start = block.index("{") + 1
+        return f"{block[:body_start]}\n  {line}{block[body_start:]}", port
     start = block.index(key, match.start(1) + len(match[1]))
     return block[:start] + line + block[match.end() :], port
 
@@ -153,8 +153,8 @@ def _pin_tls_server_names(text: str, names: re.Pattern[str]) -> str:
         leader = re.search(r'leader_api_addr\s*=\s*"https://([^":/]+)', block)
         if leader is None or "leader_tls_servername" in block or names.fullmatch(leader[1]) is None:
             return block
-        opened = block.index("{") + 1
-        return f'{block[:opened]}\n    leader_tls_servername = "{leader[1]}"{block[opened:]}'
+        body_start = block.index("{") + 1
+        return f'{block[:body_start]}\n    leader_tls_servername = "{leader[1]}"{block[body_start:]}'
 
     return _edit_blocks(text, "retry_join", pin_name)
 
@@ -179,7 +179,7 @@ _TOKEN_PATTERN = re.compile(r'"(?:\\.|[^"\\])*"|#[^\n]*|//[^\n]*|/\*.*?\*/|[{}]'
 
 
 def _find_block_end(text: str, opened: int) -> int:
-    """Return the end offset of the block that opens at ``opened``, ignoring braces in strings and comments."""
+    """Return the end offset of the block that opens at ``brace_offset``, ignoring braces in strings and comments."""
     depth = 0
     for token in _TOKEN_PATTERN.finditer(text, opened):
         depth += {"{": 1, "}": -1}.get(token[0], 0)

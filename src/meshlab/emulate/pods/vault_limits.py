@@ -72,8 +72,8 @@ def validate_config(text: str, folders: Iterable[Path]) -> None:
     roots = [folder.resolve() for folder in folders]
     for setting in parse_settings(text):
         block_path = tuple(_get_block_key(block) for block in setting.blocks)
-        allowed = _ALLOWED_SETTINGS.get(block_path)
-        if allowed is None or (setting.name and setting.name not in allowed):
+        allowed_names = _ALLOWED_SETTINGS.get(block_path)
+        if allowed_names is None or (setting.name and setting.name not in allowed_names):
             full_name = ": ".join([*block_path, *([setting.name] if setting.name else [])])
             raise ValueError(
                 f"the emulator does not allow the Vault setting {full_name} (line {setting.line} of the rendered "
@@ -98,8 +98,8 @@ def _check_path(setting: HclSetting, value: str, roots: list[Path]) -> None:
         return
     match = _LOCAL_PATH_PATTERN.search(value)
     path = Path(match[1]).resolve() if match else None
-    outside = path is not None and not any(path.is_relative_to(root) for root in roots)
-    if outside or ".." in value.split("/"):
+    is_outside_volumes = path is not None and not any(path.is_relative_to(root) for root in roots)
+    if is_outside_volumes or ".." in value.split("/"):
         raise ValueError(
             f"line {setting.line} of the rendered Vault configuration: {setting.name} points to {value}, which is "
             "outside the container's volumes"

@@ -81,8 +81,8 @@ class ContainerLog:
                     lines.append(
                         (_format_timestamp(written_at) if options.timestamps else b"") + line + b"\n"
                     )
-        first = 0 if options.tail is None or after is not None else max(0, len(lines) - options.tail)
-        return b"".join(lines[first:]), offset
+        start_index = 0 if options.tail is None or after is not None else max(0, len(lines) - options.tail)
+        return b"".join(lines[start_index:]), offset
 
     def _size(self) -> int:
         return self._path.stat().st_size if self._path.exists() else 0

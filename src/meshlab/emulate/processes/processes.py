@@ -309,17 +309,17 @@ def find_orphans(state_dir: Path) -> list[OrphanProcess]:
     for entry in sorted((state_dir / _REGISTRY_DIR).glob("*.json")):
         try:
             record = json.loads(entry.read_text())
-            pid, started = int(record["pid"]), record["started"]
+            pid, started_at = int(record["pid"]), record["started"]
             name, machine = str(record["name"]), record["machine"]
         except (OSError, ValueError, KeyError, TypeError):
             continue
         actual_start = _read_start_time(pid)
         if (
-            started is not None
+            started_at is not None
             and actual_start is not None
-            and abs(actual_start - started) <= _START_TOLERANCE_S
+            and abs(actual_start - started_at) <= _START_TOLERANCE_S
         ):
-            orphans.append(OrphanProcess(name, pid, started, machine))
+            orphans.append(OrphanProcess(name, pid, started_at, machine))
     return orphans
 
 
@@ -341,8 +341,8 @@ def _wait_for_exit(pids: Sequence[int], deadline_s: float = 10.0) -> None:
     for pid in pids:
         with contextlib.suppress(psutil.Error):
             processes.append(psutil.Process(pid))
-    _, alive = psutil.wait_procs(processes, timeout=deadline_s)
-    zombies = {p.pid for p in alive if _read_start_time(p.pid) is None}
-    stuck = sorted(p.pid for p in alive if p.pid not in zombies)
+    _, survivors = psutil.wait_procs(processes, timeout=deadline_s)
+    zombies = {p.pid for p in survivors if _read_start_time(p.pid) is None}
+    stuck = sorted(p.pid for p in survivors if p.pid not in zombies)
     if stuck:
         raise RuntimeError(f"processes {stuck} did not exit within {deadline_s:g} s of SIGKILL")

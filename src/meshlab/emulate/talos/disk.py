@@ -1,4 +1,8 @@
-"""Persistent state of an emulated machine: its partitions and boot image."""
+"""The persistent state of an emulated Talos machine: its partitions and boot image.
+
+An image has a Talos version and a schematic ID, by which the Talos Image Factory identifies a set of system
+extensions.
+"""
 
 from __future__ import annotations
 

@@ -59,11 +59,7 @@ class TalosApiProtocol(Protocol):
 
 
 class CertificateDefect(NamedTuple):
-    """Defects to inject into an etcd certificate.
-
-    ``ahead`` is the issuer's clock skew. ``misnamed`` issues the certificate for the wrong address. ``foreign``
-    signs it with an untrusted CA.
-    """
+    """Defects to inject into an etcd certificate."""
 
     ahead: timedelta = timedelta(0)
     misnamed: bool = False
@@ -349,8 +345,8 @@ class Site:
     def _list_routable_endpoints(self, source: MachineProtocol, target: MachineProtocol) -> list[str]:
         sender = source.hardware
         receiver = target.hardware
-        announced = target.config.extra_announced_endpoints if target.config is not None else []
-        endpoints = list(announced)
+        announced_endpoints = target.config.extra_announced_endpoints if target.config is not None else []
+        endpoints = list(announced_endpoints)
         if receiver.external_address is not None:
             endpoints.append(mesh_endpoint(receiver.external_address))
         if sender.location == receiver.location or receiver.external_address is None:

@@ -1,4 +1,8 @@
-"""The Talos etcd service: bootstrap, joining as a learner, promotion and leaving."""
+"""The etcd service of an emulated Talos control-plane node.
+
+It bootstraps a cluster, or joins one as a learner (a non-voting member) and is then promoted. It also handles
+leaving the cluster.
+"""
 
 from __future__ import annotations
 
@@ -143,8 +147,8 @@ class EtcdService:
 
     async def _restore(self) -> None:
         name = self._machine.name
-        skip = self._skip_hash_check
-        await restore(self.snapshot, self.data_dir, name, self.peer_url, skip_hash_check=skip)
+        skip_hash_check = self._skip_hash_check
+        await restore(self.snapshot, self.data_dir, name, self.peer_url, skip_hash_check=skip_hash_check)
         self.snapshot.unlink()
 
     async def _launch(self, *, bootstrap: bool) -> None:
@@ -160,22 +164,22 @@ class EtcdService:
         """
         machine = self._machine
         site = self._machine.site
-        discovered = {
+        discovered_hostnames = {
             spec.hostname for spec in machine.store.specs(types.MEMBER).values() if spec.machine_type == 2
         }
         peers = []
-        for other in sorted(site.machines.values(), key=lambda other: other.name):
+        for peer in sorted(site.machines.values(), key=lambda peer: peer.name):
             if (
-                other is machine
-                or other.hostname not in discovered
-                or other.etcd is None
-                or not other.etcd.running
-                or not other.etcd.voting.is_set()
+                peer is machine
+                or peer.hostname not in discovered_hostnames
+                or peer.etcd is None
+                or not peer.etcd.running
+                or not peer.etcd.voting.is_set()
             ):
                 continue
-            client = site.hooks.get_etcd_client(other) if site.can_connect(machine.name, other.name) else None
+            client = site.hooks.get_etcd_client(peer) if site.can_connect(machine.name, peer.name) else None
             if client is not None:
-                peers.append((other, client))
+                peers.append((peer, client))
         return peers
 
     async def _join(self) -> bool:
@@ -195,11 +199,11 @@ class EtcdService:
         for member in members:
             if member.name == self._machine.name or self.peer_url in member.peer_urls:
                 await client.member_remove(member.id)  # stale entry for this machine
-        added = await client.member_add([self.peer_url], learner=True)
+        new_member = await client.member_add([self.peer_url], learner=True)
         members = await client.member_list()
         peer_urls = {}
         for member in members:
-            if member.peer_urls and (member.name or member.id == added.id):
+            if member.peer_urls and (member.name or member.id == new_member.id):
                 # The new member has no name until it starts.
                 peer_urls[member.name or self._machine.name] = member.peer_urls[0]
         self.initial_cluster = peer_urls

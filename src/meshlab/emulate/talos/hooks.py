@@ -37,7 +37,7 @@ from meshlab.emulate.kubernetes.system_manifests import (
     build_static_pods,
     create_missing_objects,
 )
-from meshlab.emulate.kubernetes.upstream import server as real
+from meshlab.emulate.kubernetes.upstream import server as upstream_server
 from meshlab.emulate.kubernetes.upstream.managers import (
     MANAGER,
     SCHEDULER,
@@ -115,13 +115,12 @@ class ClusterHooks:
         self._networks: dict[str, PodNetwork] = {}
         self._node_controllers: dict[str, NodeApplyController] = {}
         self._node_certificates: dict[str, CertificateAndKey] = {}
-        self._real_api_server = (
-            real.find_api_server_binary()
-        )  # chosen once: real and emulated servers use different etcd formats
+        # Choose once, because real and emulated servers store objects in etcd in different formats.
+        self._real_api_server = upstream_server.find_api_server_binary()
         self._real_managers = find_manager_binaries(self._real_api_server)
-        self.api_server = real.describe_program(self._real_api_server)
-        self.controller_manager = real.describe_program(self._real_managers.get(MANAGER))
-        self.scheduler = real.describe_program(self._real_managers.get(SCHEDULER))
+        self.api_server = upstream_server.describe_program(self._real_api_server)
+        self.controller_manager = upstream_server.describe_program(self._real_managers.get(MANAGER))
+        self.scheduler = upstream_server.describe_program(self._real_managers.get(SCHEDULER))
         self.site: Site | None = None
 
     # --- etcd
@@ -254,11 +253,11 @@ class ClusterHooks:
         )
 
     async def stop_control_plane(self, machine: MachineProtocol) -> None:
-        plane = self._control_planes.pop(machine.name, None)
+        control_plane = self._control_planes.pop(machine.name, None)
         self._static_pods.pop(machine.name, None)
         await cancel_and_wait(self._manifest_tasks.pop(machine.name, None))
-        if plane is not None:
-            await (plane.stop() if machine.powered else plane.kill())
+        if control_plane is not None:
+            await (control_plane.stop() if machine.powered else control_plane.kill())
 
     async def list_objects(
         self, machine: MachineProtocol, plural: str, namespace: str = ""
@@ -330,7 +329,7 @@ class ClusterHooks:
             "kubernetes.default.svc",
             "localhost",
         ]
-        serving = machine_pki.issue_kubernetes_certificate(
+        serving_certificate = machine_pki.issue_kubernetes_certificate(
             machine, "kube-apiserver", [], "server", names=tuple(names)
         )
         kubelet = machine_pki.issue_kubernetes_certificate(
@@ -339,8 +338,8 @@ class ClusterHooks:
         signing_key = config.pem_secret("cluster.serviceAccount.key")
         assert signing_key is not None
         return ServingTls(
-            certificate=serving.certificate.encode(),
-            key=serving.key.reveal().encode(),
+            certificate=serving_certificate.certificate.encode(),
+            key=serving_certificate.key.reveal().encode(),
             client_ca=self._get_ca_bundle(machine),
             service_account_key=signing_key.reveal().encode(),
             kubelet_certificate=kubelet.certificate.encode(),
@@ -410,9 +409,9 @@ class ClusterHooks:
         """Return the machine's pod network, creating it if needed. It survives kubelet restarts."""
         if machine.name not in self._networks:
             folder = to_host_path(machine, "/etc/cni/net.d")
-            admin = partial(self.create_admin_client, machine)
+            create_admin_client = partial(self.create_admin_client, machine)
             network = PodNetwork(
-                machine.name, self._pods, folder, admin, partial(machine.set_node_ready, True)
+                machine.name, self._pods, folder, create_admin_client, partial(machine.set_node_ready, True)
             )
             self._networks[machine.name] = network
             self._fabric.filters[machine.name] = network.admits
@@ -481,8 +480,8 @@ class ClusterHooks:
         return True
 
     async def stop_kubelet(self, machine: MachineProtocol) -> None:
-        if (in_cluster := self._in_cluster.pop(machine.name, None)) is not None:
-            await in_cluster.close()
+        if (proxy := self._in_cluster.pop(machine.name, None)) is not None:
+            await proxy.close()
         if (network := self._networks.pop(machine.name, None)) is not None:
             del self._fabric.filters[machine.name]
             await network.close()

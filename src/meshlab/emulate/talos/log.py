@@ -1,4 +1,7 @@
-"""A machine's event log, service table and kernel log."""
+"""The event log, service table and kernel log of an emulated Talos machine.
+
+They back ``talosctl events``, ``talosctl services`` and ``talosctl dmesg``.
+"""
 
 from __future__ import annotations
 

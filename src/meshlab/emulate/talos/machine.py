@@ -21,7 +21,7 @@ from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos import pki as machine_pki
-from meshlab.emulate.talos import status_resources as machine_facts
+from meshlab.emulate.talos import status_resources
 from meshlab.emulate.talos.api.server import TalosApi
 from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
 from meshlab.emulate.talos.disk import Disk
@@ -117,8 +117,12 @@ class Machine:
     @property
     def hostname(self) -> str:
         """The configured hostname, else the one from Omni, else a stable name derived from the UUID."""
-        configured = self.config.hostname if self.config is not None else None
-        return configured or self.omni_hostname or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
+        configured_hostname = self.config.hostname if self.config is not None else None
+        return (
+            configured_hostname
+            or self.omni_hostname
+            or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
+        )
 
     @property
     def restarting(self) -> bool:
@@ -203,14 +207,14 @@ class Machine:
         if self.stage == "maintenance":
             self.request(LifecycleRequest("configured"))
         elif self.stage in ("booting", "running"):
-            machine_facts.publish(self)
+            status_resources.publish(self)
             self.site.hooks.sync_node(self)
             self._spawn(self._install_api_certificate())
             if previous is not None:
                 self._spawn(self._restart_changed_components(previous, view))
-            if previous is None or machine_facts.get_mesh_settings(
+            if previous is None or status_resources.get_mesh_settings(
                 previous
-            ) != machine_facts.get_mesh_settings(view):
+            ) != status_resources.get_mesh_settings(view):
                 self._spawn(self._join_mesh())  # other changes must not interrupt the tunnels
 
     def try_config(self, text: str, seconds: float) -> None:
@@ -237,11 +241,11 @@ class Machine:
         if self.disk.installed:
             (self.disk.state / "config.yaml").touch(mode=0o600)
             (self.disk.state / "config.yaml").write_text(text)
-        machine_facts.publish_config(self.store, PERSISTENT_CONFIG, text)
+        status_resources.publish_config(self.store, PERSISTENT_CONFIG, text)
 
     def _activate(self, view: ConfigView, text: str) -> None:
         self.config, self.config_text = view, Secret(text, name="machine configuration")
-        machine_facts.publish_config(self.store, ACTIVE_CONFIG, text)
+        status_resources.publish_config(self.store, ACTIVE_CONFIG, text)
 
     # --- lifecycle
 
@@ -266,7 +270,7 @@ class Machine:
         self.kernel.log_controller("network.ResolverSpecController", "setting resolvers")
         self._load_config()
         await self.api.start()
-        machine_facts.publish(self)
+        status_resources.publish(self)
         if link is not None:
             self._spawn(self._join_omni(link))
         request = (
@@ -375,7 +379,7 @@ class Machine:
     async def _start_services(self) -> None:
         config = self.config
         assert config is not None
-        machine_facts.publish(self)  # the hostname may have changed since maintenance mode
+        status_resources.publish(self)  # the hostname may have changed since maintenance mode
         self._set_stage("booting")
         self._emit_sequence_event("boot", "START")
         for name in ("machined", "containerd", "udevd", "syslogd", "auditd", "cri"):
@@ -419,18 +423,18 @@ class Machine:
         if config.kubespan.get("enabled"):
             key_file = self.disk.state / "kubespan-identity.yaml"
             identity = KubeSpanIdentity.load_or_create(key_file, config.cluster_id, self.hardware.mac)
-            machine_facts.publish_kubespan(self.store, config, identity)
+            status_resources.publish_kubespan(self.store, config, identity)
         self.mesh = MeshNode(
             self.name,
             config.cluster_id,
-            machine_facts.build_affiliate(self, config, identity),
+            status_resources.build_affiliate(self, config, identity),
             identity,
             store=self.store,
             discovery=self.site.discovery,
             underlay=self.site,
             timings=self.site.timings,
         )
-        machine_facts.publish_addresses(self.store, self.hardware, identity)
+        status_resources.publish_addresses(self.store, self.hardware, identity)
         self.mesh.start()
 
     async def _start_kubelet(self) -> None:
@@ -470,7 +474,7 @@ class Machine:
             ):
                 # The old pods stay ready until the kubelet notices the change.
                 await asyncio.sleep(self.site.timings.boot_s)
-                machine_facts.withdraw_control_plane_pods(self)
+                status_resources.withdraw_control_plane_pods(self)
                 await self.site.hooks.stop_control_plane(self)
                 await self._start_control_plane(self.etcd)
 
@@ -558,37 +562,39 @@ class Machine:
 
     def set_control_plane_ready(self, *, ready: bool) -> None:
         """Record static pod readiness, which machine readiness depends on (``staticPodsCheck``)."""
-        machine_facts.publish_control_plane_pods(self, ready=ready)
+        status_resources.publish_control_plane_pods(self, ready=ready)
         self._update_status()
 
     def _update_status(self, *, force_event: bool = False) -> None:
-        unmet = machine_facts.list_unmet_service_conditions(self)
+        unmet_conditions = status_resources.list_unmet_service_conditions(self)
         if (
             self.stage == "booting"
             and self.config is not None
             and self.boot_id
-            and not unmet
+            and not unmet_conditions
             and self.services.get("apid")
         ):
             self.stage = "running"
             self._emit_sequence_event("boot", "STOP")
             force_event = True
             self._stage_changed.set()
-        unmet += machine_facts.list_unmet_pod_conditions(self)
+        unmet_conditions += status_resources.list_unmet_pod_conditions(self)
         if self.config is not None and not self._node_ready:
-            unmet.append(("nodeReady", f'node "{self.hostname}" is not ready'))
-        ready = self.stage in ("running", "booting", "maintenance") and not unmet
+            unmet_conditions.append(("nodeReady", f'node "{self.hostname}" is not ready'))
+        ready = self.stage in ("running", "booting", "maintenance") and not unmet_conditions
         if (
-            machine_facts.publish_status(self.store, self.stage, STAGE_NUMBERS[self.stage], ready, unmet)
+            status_resources.publish_status(
+                self.store, self.stage, STAGE_NUMBERS[self.stage], ready, unmet_conditions
+            )
             or force_event
         ):
             self.ready = ready and self.stage != "maintenance"
             status = {
                 "ready": ready,
-                "unmet_conditions": [{"name": name, "reason": reason} for name, reason in unmet],
+                "unmet_conditions": [{"name": name, "reason": reason} for name, reason in unmet_conditions],
             }
             self.events.publish(pb.MachineStatusEvent(stage=STAGE_NUMBERS[self.stage], status=status))
-        machine_facts.publish_services(self.store, self.services)
+        status_resources.publish_services(self.store, self.services)
 
     def _emit_sequence_event(self, name: str, action: str, actor_id: str = "") -> None:
         self.events.publish(pb.SequenceEvent(sequence=name, action=action), actor_id)

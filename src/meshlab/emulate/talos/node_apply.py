@@ -105,9 +105,11 @@ def _merge_owned(
     current: Mapping[str, T], owned: set[str], desired: Mapping[str, T]
 ) -> tuple[dict[str, T], set[str]]:
     """Return the merged entries and the keys that Talos now owns. Conflicting values set by others are preserved."""
-    now_owned = {key for key, value in desired.items() if key in owned or current.get(key, value) == value}
-    retained = {key: value for key, value in current.items() if key in desired or key not in owned}
-    return retained | {key: desired[key] for key in now_owned}, now_owned
+    new_owned_keys = {
+        key for key, value in desired.items() if key in owned or current.get(key, value) == value
+    }
+    retained_entries = {key: value for key, value in current.items() if key in desired or key not in owned}
+    return retained_entries | {key: desired[key] for key in new_owned_keys}, new_owned_keys
 
 
 def _build_taint(key: str, value: str, effect: str) -> Object:
@@ -159,9 +161,9 @@ class NodeApplyController:
             self._changed.clear()
             try:
                 node = await self._client.get(NODES, "", self._name, timeout_s=10.0)
-                desired = apply_node_spec(node, self._spec)
-                if desired != node:
-                    await self._client.update(NODES, desired, timeout_s=10.0)
+                desired_node = apply_node_spec(node, self._spec)
+                if desired_node != node:
+                    await self._client.update(NODES, desired_node, timeout_s=10.0)
                 failures = 0
                 delay_s = _POLL_INTERVAL_S
             except KubeError as error:

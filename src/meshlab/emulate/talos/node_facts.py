@@ -26,13 +26,13 @@ def build_node_facts(machine: MachineProtocol, cores: int) -> NodeFacts:
     hardware = machine.hardware
     labels = {"node.kubernetes.io/instance-type": hardware.instance_type} if hardware.instance_type else {}
     has_control_plane_taint = CONTROL_PLANE in NodeSpec.from_config(config).taints and config.is_control_plane
-    registered = config.at("machine.kubelet.extraConfig.registerWithTaints") or []
+    configured_taints = config.at("machine.kubelet.extraConfig.registerWithTaints") or []
     taints = [
         (f"{taint['key']}={taint.get('value', '')}".removesuffix("="), taint["effect"])
-        for taint in registered
+        for taint in configured_taints
     ]
     reserved_cores, reserved_memory = get_system_overhead(config.is_control_plane)
-    disk = max((disk.size for disk in hardware.disks), default=100 * 10**9)
+    disk_size_bytes = max((disk_size_bytes.size for disk_size_bytes in hardware.disks), default=100 * 10**9)
     return NodeFacts(
         machine.hostname,
         hardware.address,
@@ -41,7 +41,7 @@ def build_node_facts(machine: MachineProtocol, cores: int) -> NodeFacts:
         capacity={
             "cpu": str(cores),
             "memory": f"{hardware.memory_bytes // 1024}Ki",
-            "ephemeral-storage": f"{disk // 1024}Ki",
+            "ephemeral-storage": f"{disk_size_bytes // 1024}Ki",
             "pods": "110",
         },
         allocatable={

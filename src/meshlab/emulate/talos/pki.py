@@ -1,4 +1,7 @@
-"""Issue a machine's certificates from the CAs in its configuration."""
+"""Issue the Talos API, etcd and Kubernetes certificates of an emulated machine from the CAs in its configuration.
+
+Workers have no CA keys. They get their Talos API certificate from trustd, a service on control-plane nodes.
+"""
 
 from __future__ import annotations
 
@@ -28,8 +31,8 @@ YEAR = timedelta(days=365)
 
 def list_certificate_addresses(machine: MachineProtocol) -> list[str]:
     """Return the IP SANs for a machine: its cluster, loopback and platform addresses."""
-    internal = [machine.hardware.address, loopback(machine.hardware.address)]
-    return internal + machine.hardware.platform_addresses
+    internal_addresses = [machine.hardware.address, loopback(machine.hardware.address)]
+    return internal_addresses + machine.hardware.platform_addresses
 
 
 def split_sans(entries: list[str]) -> tuple[list[str], list[str]]:
@@ -110,18 +113,18 @@ def write_etcd_tls(machine: MachineProtocol, directory: Path) -> TlsFiles:
     Raise `ValueError` unless the machine is a configured control-plane node.
     """
     ca = _require_ca(machine, "cluster.etcd.ca")
-    ahead, misnamed, foreign = (
+    issuer_clock_skew, wrong_address, untrusted_ca = (
         machine.etcd.certificate_defect if machine.etcd is not None else CertificateDefect()
     )
     pair = pki.issue(
-        pki.create_ca("ecdsa", organization="etcd") if foreign else ca,
+        pki.create_ca("ecdsa", organization="etcd") if untrusted_ca else ca,
         usage="both",
         organizations=["etcd"],
         common_name=machine.hostname,
-        addresses=["192.0.2.1"] if misnamed else [*list_certificate_addresses(machine), "127.0.0.1"],
+        addresses=["192.0.2.1"] if wrong_address else [*list_certificate_addresses(machine), "127.0.0.1"],
         names=[machine.hostname, "localhost"],
         lifetime=YEAR,
-        now=datetime.now(UTC) + ahead,
+        now=datetime.now(UTC) + issuer_clock_skew,
     )
     return write_files(directory, ca.certificate, pair)
 
@@ -198,10 +201,14 @@ def _require_ca(machine: MachineProtocol, path: str) -> CertificateAndKey:
 
 def find_trustd_ca(machine: MachineProtocol, config: ConfigView) -> CertificateAndKey | None:
     """Return the CA of the first reachable control-plane node whose trustd accepts this worker."""
-    for other in sorted(machine.site.list_known_control_planes(machine), key=lambda other: other.name):
-        trustd = other.services.get("trustd")
-        if trustd is None or trustd.state != "Running" or other.config is None:
+    for control_plane in sorted(
+        machine.site.list_known_control_planes(machine), key=lambda control_plane: control_plane.name
+    ):
+        trustd = control_plane.services.get("trustd")
+        if trustd is None or trustd.state != "Running" or control_plane.config is None:
             continue
-        if trustd_accepts(other.config, config) and machine.site.can_connect(machine.name, other.name):
-            return other.config.get_ca("machine.ca")
+        if trustd_accepts(control_plane.config, config) and machine.site.can_connect(
+            machine.name, control_plane.name
+        ):
+            return control_plane.config.get_ca("machine.ca")
     return None

@@ -1,4 +1,7 @@
-"""Read the SideroLink settings for joining Omni from kernel arguments or user data."""
+"""Read an emulated machine's SideroLink settings from its kernel arguments or user data.
+
+SideroLink is the tunnel through which a Talos machine joins Omni.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Publish the COSI resources that describe a machine's hardware, network, configuration and status."""
+"""Publish the resources that describe an emulated Talos machine's hardware, network, configuration and status.
+
+They go into the machine's COSI resource store, which ``talosctl get`` reads.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,7 @@ v1alpha1_pb: Any = talos_v1alpha1_pb2
 VOLUME_FAILED = 1
 VOLUME_READY = 6
 RESOLVERS = ("1.1.1.1", "8.8.8.8")
-"""The Talos default."""
+"""The default DNS resolvers of Talos."""
 REQUIRED_EVERYWHERE = ("apid", "machined", "kubelet")
 REQUIRED_ON_CONTROL_PLANES = ("etcd", "trustd")
 
@@ -152,11 +155,11 @@ def publish_disks(machine: MachineProtocol) -> None:
         machine.disk.user_partitions = [
             volume for volume in all_volumes if volume.id.startswith("u-") and volume.disk
         ]
-    discovered = {}
+    discovered_volumes = {}
     statuses = {}
     devices = {}
     for disk in (ROOT_IMAGE, *machine.hardware.disks):
-        common = {"dev_path": f"/dev/{disk.name}", **_build_size_fields(disk.size)}
+        shared_fields = {"dev_path": f"/dev/{disk.name}", **_build_size_fields(disk.size)}
         spec = block_pb.DiskSpec(
             io_size=512,
             sector_size=512,
@@ -165,11 +168,13 @@ def publish_disks(machine: MachineProtocol) -> None:
             transport=disk.transport,
             rotational=disk.rotational,
             readonly=disk.readonly,
-            **common,
+            **shared_fields,
         )
         store.put(types.DISK, disk.name, spec)
         signature = "gpt" if any(volume.disk == disk.name for volume in all_volumes) else disk.signature
-        discovered[disk.name] = block_pb.DiscoveredVolumeSpec(type="disk", name=signature, **common)
+        discovered_volumes[disk.name] = block_pb.DiscoveredVolumeSpec(
+            type="disk", name=signature, **shared_fields
+        )
         devices[disk.name] = block_pb.DeviceSpec(type="disk")
         # A new GPT replaces the MBR.
         children = [volume for volume in all_volumes if volume.disk == disk.name] or [
@@ -182,7 +187,7 @@ def publish_disks(machine: MachineProtocol) -> None:
         if volume.error:
             statuses[volume.id] = block_pb.VolumeStatusSpec(phase=VOLUME_FAILED, error_message=volume.error)
             continue
-        discovered[volume.partition.removeprefix("/dev/")] = block_pb.DiscoveredVolumeSpec(
+        discovered_volumes[volume.partition.removeprefix("/dev/")] = block_pb.DiscoveredVolumeSpec(
             type="partition",
             name={"EFI": "vfat", "BIOS": "", "META": "talosmeta"}.get(volume.id, "xfs"),
             partition_label=volume.id,
@@ -201,7 +206,7 @@ def publish_disks(machine: MachineProtocol) -> None:
                 **_build_size_fields(volume.size),
             )
     store.replace(types.BLOCK_DEVICE, devices)
-    store.replace(types.DISCOVERED_VOLUME, discovered)
+    store.replace(types.DISCOVERED_VOLUME, discovered_volumes)
     store.replace(types.VOLUME_STATUS, statuses)
     if system_disk:
         spec = block_pb.SystemDiskSpec(disk_id=system_disk, dev_path=f"/dev/{system_disk}")
@@ -215,31 +220,38 @@ def _build_size_fields(size: int) -> dict[str, Any]:
 def publish_addresses(store: ResourceStore, hardware: Hardware, identity: KubeSpanIdentity | None) -> None:
     """Publish NodeAddress resources. ``routed`` includes the mesh address; ``current`` adds the external one."""
     prefix_length = ipaddress.ip_network(hardware.network).prefixlen
-    primary = f"{hardware.address}/{prefix_length}"
-    mesh = [f"{identity.address}/128"] if identity is not None else []
-    external = [f"{address}/32" for address in hardware.platform_addresses]
+    primary_address = f"{hardware.address}/{prefix_length}"
+    mesh_addresses = [f"{identity.address}/128"] if identity is not None else []
+    external_addresses = [f"{address}/32" for address in hardware.platform_addresses]
     for name, addresses in (
-        ("default", [primary]),
-        ("current", [primary, *external, *mesh]),
-        ("routed", [primary, *mesh]),
-        ("accumulative", [primary, *external, *mesh]),
+        ("default", [primary_address]),
+        ("current", [primary_address, *external_addresses, *mesh_addresses]),
+        ("routed", [primary_address, *mesh_addresses]),
+        ("accumulative", [primary_address, *external_addresses, *mesh_addresses]),
     ):
         spec = network_pb.NodeAddressSpec(addresses=[prefix_message(address) for address in addresses])
         store.put(types.NODE_ADDRESS, name, spec)
         if name != "default":
             store.put(types.NODE_ADDRESS, f"{name}-no-k8s", spec)
     _publish_link(
-        store, 2, "eth0", primary, hardware_addr=bytes.fromhex(hardware.mac.replace(":", "")), mtu=1500
+        store,
+        2,
+        "eth0",
+        primary_address,
+        hardware_addr=bytes.fromhex(hardware.mac.replace(":", "")),
+        mtu=1500,
     )
-    for address in mesh:
+    for address in mesh_addresses:
         _publish_link(store, 3, "kubespan", address, type="LINK_NONE", kind="wireguard", mtu=1420)
 
 
 def _publish_link(
     store: ResourceStore, index: int, name: str, address: str, *, type: str = "LINK_ETHER", **fields: Any
 ) -> None:
-    up = {"operational_state": "OPER_STATE_UP", "link_state": True}
-    store.put(types.LINK_STATUS, name, network_pb.LinkStatusSpec(index=index, type=type, **up, **fields))
+    link_up_fields = {"operational_state": "OPER_STATE_UP", "link_state": True}
+    store.put(
+        types.LINK_STATUS, name, network_pb.LinkStatusSpec(index=index, type=type, **link_up_fields, **fields)
+    )
     spec = network_pb.AddressStatusSpec(address=prefix_message(address), link_index=index, link_name=name)
     store.put(types.ADDRESS_STATUS, f"{name}/{address}", spec)
 
@@ -279,16 +291,16 @@ def filter_endpoints(endpoints: Sequence[str], filters: Sequence[str]) -> list[s
     """Return the endpoints that pass the CIDR filters. A filter with a leading ``!`` excludes."""
     if not filters:
         return list(endpoints)
-    included = [ipaddress.ip_network(entry) for entry in filters if not entry.startswith("!")]
-    excluded = [ipaddress.ip_network(entry[1:]) for entry in filters if entry.startswith("!")]
-    accepted = []
+    included_networks = [ipaddress.ip_network(entry) for entry in filters if not entry.startswith("!")]
+    excluded_networks = [ipaddress.ip_network(entry[1:]) for entry in filters if entry.startswith("!")]
+    accepted_endpoints = []
     for endpoint in endpoints:
         address = ipaddress.ip_address(endpoint.rpartition(":")[0].strip("[]"))
-        if any(address in network for network in excluded):
+        if any(address in network for network in excluded_networks):
             continue
-        if not included or any(address in network for network in included):
-            accepted.append(endpoint)
-    return accepted
+        if not included_networks or any(address in network for network in included_networks):
+            accepted_endpoints.append(endpoint)
+    return accepted_endpoints
 
 
 def list_unmet_service_conditions(machine: MachineProtocol) -> list[tuple[str, str]]:
@@ -296,35 +308,35 @@ def list_unmet_service_conditions(machine: MachineProtocol) -> list[tuple[str, s
     if machine.config is None:
         return []
     names = REQUIRED_EVERYWHERE + (REQUIRED_ON_CONTROL_PLANES if machine.config.is_control_plane else ())
-    waiting = []
+    problems = []
     for name in names:
         service = machine.services.get(name)
         if service is None or service.state != "Running" or service.healthy is False:
             problem = "not healthy" if service and service.state == "Running" else "not running"
-            waiting.append(f"{name} {problem}")
+            problems.append(f"{name} {problem}")
         elif service.healthy is None:
-            waiting.append(f"{name} health unknown")
-    return [("services", ", ".join(waiting))] if waiting else []
+            problems.append(f"{name} health unknown")
+    return [("services", ", ".join(problems))] if problems else []
 
 
 def list_unmet_pod_conditions(machine: MachineProtocol) -> list[tuple[str, str]]:
     """Return the ``staticPods`` condition and its reason, or nothing if all static pods are ready."""
     pods = sorted(machine.store.specs(types.STATIC_POD_STATUS).items())
-    waiting = [f"{id} not ready" for id, pod in pods if pod.pod_status["conditions"][0]["status"] != "True"]
-    return [("staticPods", ", ".join(waiting))] if waiting else []
+    problems = [f"{id} not ready" for id, pod in pods if pod.pod_status["conditions"][0]["status"] != "True"]
+    return [("staticPods", ", ".join(problems))] if problems else []
 
 
 def publish_status(
     store: ResourceStore, stage: str, stage_number: int, ready: bool, unmet: list[tuple[str, str]]
 ) -> bool:
     """Publish MachineStatus and return whether it changed."""
-    before = store.get(types.MACHINE_STATUS, "machine")
+    old_status = store.get(types.MACHINE_STATUS, "machine")
     conditions = [{"name": name, "reason": reason} for name, reason in unmet]
     spec = runtime_pb.MachineStatusSpec(
         stage=stage_number, status={"ready": ready, "unmet_conditions": conditions}
     )
-    after = store.put(types.MACHINE_STATUS, "machine", spec)
-    return before is not after
+    new_status = store.put(types.MACHINE_STATUS, "machine", spec)
+    return old_status is not new_status
 
 
 def publish_services(store: ResourceStore, services: ServiceTable) -> None:
@@ -341,8 +353,15 @@ def publish_services(store: ResourceStore, services: ServiceTable) -> None:
 def get_mesh_settings(config: ConfigView) -> tuple[object, ...]:
     """Return the configuration values that the mesh depends on."""
     kubespan = dict(config.kubespan)
-    announced = config.extra_announced_endpoints
-    return (kubespan, config.cluster_id, config.discovery_enabled, config.role, config.hostname, announced)
+    announced_endpoints = config.extra_announced_endpoints
+    return (
+        kubespan,
+        config.cluster_id,
+        config.discovery_enabled,
+        config.role,
+        config.hostname,
+        announced_endpoints,
+    )
 
 
 def build_affiliate(

@@ -47,12 +47,12 @@ def list_volumes(machine: MachineProtocol) -> list[Volume]:
     table = _PartitionTables(machine)
     config = machine.config
     if not table.system_disk or config is None:
-        leftover = (
+        leftover_partitions = (
             [replace(volume, mounted_at="") for volume in machine.disk.user_partitions]
             if table.system_disk
             else []
         )
-        return [*table.volumes, *(volume for volume in leftover if volume not in table.volumes)]
+        return [*table.volumes, *(volume for volume in leftover_partitions if volume not in table.volumes)]
 
     def read_provisioning(kind: str) -> dict[str, Mapping[str, Any]]:
         return {
@@ -104,8 +104,8 @@ class _PartitionTables:
     def fill_up_to(self, label: str, offset: int) -> None:
         """Add a system disk partition that ends where an existing one begins: Talos never moves a partition."""
         disk = next(disk for disk in self.disks if disk.name == self.system_disk)
-        if (gap := offset - (disk.size - MIB - self._get_free_bytes(disk))) > 0:
-            self._add(disk, label, gap)
+        if (gap_bytes := offset - (disk.size - MIB - self._get_free_bytes(disk))) > 0:
+            self._add(disk, label, gap_bytes)
 
     def provision(self, label: str, path: str, provisioning: Mapping[str, Any]) -> None:
         """Mount the partition with this label, or create it on the first matching disk that has space."""
@@ -120,10 +120,13 @@ class _PartitionTables:
         ]
         usable = [disk for disk in matched if disk.name == self.system_disk or not disk.signature]
         for disk in usable:
-            free = self._get_free_bytes(disk)
-            if free >= (_parse_size(provisioning.get("minSize"), free) or 100 * MIB):
+            free_bytes = self._get_free_bytes(disk)
+            if free_bytes >= (_parse_size(provisioning.get("minSize"), free_bytes) or 100 * MIB):
                 self._add(
-                    disk, label, min(_parse_size(provisioning.get("maxSize"), free) or free, free), path
+                    disk,
+                    label,
+                    min(_parse_size(provisioning.get("maxSize"), free_bytes) or free_bytes, free_bytes),
+                    path,
                 )
                 return
         error = (

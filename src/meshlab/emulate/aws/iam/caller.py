@@ -94,20 +94,20 @@ class IamUser:
             "EvalDecision": "allowed" if allowed_by_user_policy else "implicitDeny",
         }
         if self.organisation is not None:
-            unconditional = [
+            unconditional_statements = [
                 {key: value for key, value in statement.items() if key != "Condition"}
                 for statement in self.organisation
             ]
-            allowed = allows(unconditional, request)
-            row["OrganizationsDecisionDetail"] = {"AllowedByOrganizations": allowed}
-            row |= {} if allowed else {"EvalDecision": "explicitDeny"}
+            allowed_by_scp = allows(unconditional_statements, request)
+            row["OrganizationsDecisionDetail"] = {"AllowedByOrganizations": allowed_by_scp}
+            row |= {} if allowed_by_scp else {"EvalDecision": "explicitDeny"}
         # IAM lists the missing keys of all statements, including those about other actions.
         conditions = [
             statement.get("Condition", {}) for statement in (self.policy["Statement"] if self.policy else ())
         ]
         condition_keys = {key for condition in conditions for keys in condition.values() for key in keys}
-        missing = {"MissingContextValues": sorted(condition_keys - set(request.context))}
+        missing_context = {"MissingContextValues": sorted(condition_keys - set(request.context))}
         if request.resource == "*":
-            return row | missing
-        specific = {"EvalResourceName": request.resource, "EvalResourceDecision": row["EvalDecision"]}
-        return row | {"ResourceSpecificResults": [specific | missing]}
+            return row | missing_context
+        resource_result = {"EvalResourceName": request.resource, "EvalResourceDecision": row["EvalDecision"]}
+        return row | {"ResourceSpecificResults": [resource_result | missing_context]}

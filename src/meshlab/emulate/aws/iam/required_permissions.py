@@ -195,8 +195,10 @@ async def _list_kms_permissions(call: AwsRequest, context: RuleContext) -> list[
     params = call.params
     request_tags = _build_tag_conditions("Request", params.get("Tags", []), "TagKey", "TagValue")
     if call.operation == "CreateKey":
-        tagging = [IamRequest("kms:TagResource", f"{arn_prefix}:key/*", request_tags)] if request_tags else []
-        return [IamRequest(get_iam_action(call), "*", request_tags), *tagging]
+        tag_requests = (
+            [IamRequest("kms:TagResource", f"{arn_prefix}:key/*", request_tags)] if request_tags else []
+        )
+        return [IamRequest(get_iam_action(call), "*", request_tags), *tag_requests]
     key_id = params.get("TargetKeyId") or params.get("KeyId") or params.get("AliasName")
     if not key_id or call.operation == "ListAliases":
         return _list_default_permissions(call)
@@ -227,13 +229,13 @@ def _list_iam_permissions(call: AwsRequest) -> list[IamRequest]:
     params = call.params
     if "InstanceProfileName" in params:
         resource = f"instance-profile/{params['InstanceProfileName']}"
-        tagging = "iam:TagInstanceProfile"
+        tag_action = "iam:TagInstanceProfile"
     elif "RoleName" in params:
         resource = f"role/{params['RoleName']}"
-        tagging = "iam:TagRole"
+        tag_action = "iam:TagRole"
     else:
         return _list_default_permissions(call)
-    actions = [get_iam_action(call), *([tagging] if params.get("Tags") else [])]
+    actions = [get_iam_action(call), *([tag_action] if params.get("Tags") else [])]
     requests = [IamRequest(name, f"arn:aws:iam::{ACCOUNT}:{resource}") for name in actions]
     return (
         [*requests, _build_pass_role_permission(params["RoleName"])]
@@ -245,18 +247,18 @@ def _list_iam_permissions(call: AwsRequest) -> list[IamRequest]:
 def _list_route53_permissions(call: AwsRequest) -> list[IamRequest]:
     params = call.params
     zone = str(params.get("HostedZoneId") or params.get("Id") or "").rpartition("/")[2]
-    changed = [entry["ResourceRecordSet"] for entry in params.get("ChangeBatch", {}).get("Changes", [])]
+    record_sets = [entry["ResourceRecordSet"] for entry in params.get("ChangeBatch", {}).get("Changes", [])]
     conditions = {
         f"{get_iam_action(call)}NormalizedRecordNames": [
-            entry["Name"].rstrip(".").lower() for entry in changed
+            entry["Name"].rstrip(".").lower() for entry in record_sets
         ],
-        f"{get_iam_action(call)}RecordTypes": [entry["Type"] for entry in changed],
+        f"{get_iam_action(call)}RecordTypes": [entry["Type"] for entry in record_sets],
     }
     requests = [
         IamRequest(
             get_iam_action(call),
             f"arn:aws:route53:::hostedzone/{zone}" if zone else "*",
-            conditions if changed else {},
+            conditions if record_sets else {},
         )
     ]
     if "VPC" in params:

@@ -41,14 +41,14 @@ class InstanceRoles:
 
     async def authorize(self, call: AwsRequest) -> None:
         """Raise `AwsFault` if the call comes from an instance whose role does not allow it."""
-        instance = self._find_instance_id(call)
-        if not instance:
+        instance_id = self._find_instance_id(call)
+        if not instance_id:
             return
         action = f"{call.service}:{call.operation}"
         resource = await self._resolve_resource(call)
-        if allows(await self._load_statements(instance), IamRequest(action, resource)):
+        if allows(await self._load_statements(instance_id), IamRequest(action, resource)):
             return
-        message = f"The pods of {instance} are not authorized to perform: {action} on resource: {resource}"
+        message = f"The pods of {instance_id} are not authorized to perform: {action} on resource: {resource}"
         raise AwsFault("AccessDeniedException", message, 400)
 
     def _find_instance_id(self, call: AwsRequest) -> str:

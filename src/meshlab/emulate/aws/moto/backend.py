@@ -1,4 +1,7 @@
-"""Run moto as a child process on a Unix socket in a private directory, and send calls to it."""
+"""Run moto, the AWS mocking library that stores the emulated resources, and send calls to it.
+
+moto runs as a child process and listens on a Unix socket in a private directory.
+"""
 
 from __future__ import annotations
 
@@ -83,24 +86,33 @@ class MotoBackend:
         self._dir = self._external_dir or Path(tempfile.mkdtemp(prefix="meshlab-aws-"))
         self._dir.mkdir(parents=True, exist_ok=True)
         self._processes = self._external_processes or ProcessTable(self._dir)
-        images = self._dir / "images.json"
+        catalog_file = self._dir / "images.json"
         log = self._dir / "moto.log"
-        images.write_text(build_catalog_json(self.region, self._talos_versions))
+        catalog_file.write_text(build_catalog_json(self.region, self._talos_versions))
         self._folder = SocketFolder(self._dir)
-        self.socket, ready = self._folder.path("moto"), self._folder.path("ready")
+        self.socket, ready_file = self._folder.path("moto"), self._folder.path("ready")
         environment = {k: v for k, v in os.environ.items() if not k.startswith(("AWS_", "MOTO_"))}
-        environment["MOTO_AMIS_PATH"] = str(images)
+        environment["MOTO_AMIS_PATH"] = str(catalog_file)
         environment["MOTO_IAM_LOAD_MANAGED_POLICIES"] = "false"
         environment["MOTO_DISABLE_GLOBAL_CORS"] = "true"
-        argv = [sys.executable, "-P", "-m", "meshlab.emulate.aws.moto.process", str(self.socket), str(ready)]
+        argv = [
+            sys.executable,
+            "-P",
+            "-m",
+            "meshlab.emulate.aws.moto.process",
+            str(self.socket),
+            str(ready_file),
+        ]
         child = await self._processes.spawn(self._name, argv, env=environment, log=log)
         deadline = asyncio.get_running_loop().time() + _TIMEOUT_S
-        while not ready.exists():
+        while not ready_file.exists():
             if not child.running or asyncio.get_running_loop().time() > deadline:
-                tail = log.read_text(errors="replace")[-2000:]
+                log_tail = log.read_text(errors="replace")[-2000:]
                 hint = "this machine may be too busy" if child.running else "install moto[server]"
                 await self.stop()
-                raise RuntimeError(f"the AWS emulator (moto) did not start; {hint}. Last log lines:\n{tail}")
+                raise RuntimeError(
+                    f"the AWS emulator (moto) did not start; {hint}. Last log lines:\n{log_tail}"
+                )
             await asyncio.sleep(0.02)
         self._http = aiohttp.ClientSession(
             _HOST,

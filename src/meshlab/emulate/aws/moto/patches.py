@@ -99,13 +99,13 @@ def _patch_launch_volume_performance() -> None:
         reservation = run(backend, *args, **kwargs)
         for instance in reservation.instances:
             for device, settings in requested.items():
-                created = backend.get_volume(instance.block_device_mapping[device].volume_id)
-                created.volume_type, created.iops = (
+                created_volume = backend.get_volume(instance.block_device_mapping[device].volume_id)
+                created_volume.volume_type, created_volume.iops = (
                     settings["VolumeType"],
-                    settings.get("Iops") or created.iops,
+                    settings.get("Iops") or created_volume.iops,
                 )
-                created.throughput = settings.get("Throughput") or (
-                    125 if created.volume_type == "gp3" else None
+                created_volume.throughput = settings.get("Throughput") or (
+                    125 if created_volume.volume_type == "gp3" else None
                 )
         return reservation
 

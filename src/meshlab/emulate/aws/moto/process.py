@@ -41,8 +41,8 @@ def main(socket: Path, ready: Path) -> None:
     application = DomainDispatcherApplication(_create_service_app)
     # moto rediscovers its services and operations on every request, which takes 20 % of the request time.
     application.get_backend_for_host = cache(application.get_backend_for_host)  # type: ignore[method-assign]
-    names = "method_names_from_class"
-    setattr(responses, names, cache(getattr(responses, names)))
+    function_name = "method_names_from_class"
+    setattr(responses, function_name, cache(getattr(responses, function_name)))
     # Serve sequentially: requests are short, and a thread per request would double their cost.
     server = make_server(f"unix://{socket}", 0, application, request_handler=MotoRequestHandler)
     ready.touch()

@@ -1,4 +1,8 @@
-"""The signature of validation rules and the account state that they can read."""
+"""Shared types for the AWS emulator's validation rules.
+
+A rule is an async function that inspects a request before it reaches moto, and raises the error that AWS would
+return. `RuleContext` gives it access to the account's state.
+"""
 
 from __future__ import annotations
 

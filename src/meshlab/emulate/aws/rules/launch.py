@@ -1,4 +1,8 @@
-"""Rules for launching, starting, stopping and terminating instances."""
+"""The AWS emulator's validation rules for launching, starting, stopping and terminating EC2 instances.
+
+Each ``check_`` function raises the error that AWS returns for an invalid request. `LAUNCH_RULES` lists the
+checks of each operation.
+"""
 
 from __future__ import annotations
 
@@ -117,10 +121,10 @@ async def check_type_offered_in_zone(call: AwsRequest, context: RuleContext) -> 
     """
     instance_type = call.params.get("InstanceType", "m1.small")
     filters = [{"Name": "instance-type", "Values": [instance_type]}]
-    offered = await context.backend.call(
+    offerings = await context.backend.call(
         "ec2", "DescribeInstanceTypeOfferings", LocationType="availability-zone", Filters=filters
     )
-    zones = sorted(row["Location"] for row in offered.get("InstanceTypeOfferings", []))
+    zones = sorted(row["Location"] for row in offerings.get("InstanceTypeOfferings", []))
     if not zones:
         raise AwsFault("InvalidParameterValue", f"Invalid value '{instance_type}' for InstanceType.")
     zone = await resolve_zone(call, context)
@@ -146,8 +150,8 @@ async def check_image_compatible(call: AwsRequest, context: RuleContext) -> None
             "InvalidParameterCombination",
             f"The image '{image['ImageId']}' boots by UEFI, which instance type {instance_type} does not support.",
         )
-    described = await context.backend.call("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
-    architectures = described["InstanceTypes"][0]["ProcessorInfo"]["SupportedArchitectures"]
+    type_response = await context.backend.call("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    architectures = type_response["InstanceTypes"][0]["ProcessorInfo"]["SupportedArchitectures"]
     if image["Architecture"] not in architectures:
         raise AwsFault(
             "InvalidParameterValue",
@@ -211,23 +215,26 @@ async def check_private_address_free(call: AwsRequest, context: RuleContext) -> 
     Source: VPC user guide, "Subnet sizing"; EC2 API errors, InvalidIPAddress.InUse.
     """
     subnet = await _describe_subnet(call, context)
-    requested = get_private_address(call.params)
-    if subnet is None or requested is None:
+    requested_address = get_private_address(call.params)
+    if subnet is None or requested_address is None:
         return
     network = IPv4Network(subnet["CidrBlock"])
-    address = IPv4Address(requested)
+    address = IPv4Address(requested_address)
     if address not in network:
         raise AwsFault(
-            "InvalidParameterValue", f"Address {requested} does not fall within the subnet's address range"
+            "InvalidParameterValue",
+            f"Address {requested_address} does not fall within the subnet's address range",
         )
-    reserved = {network[0], network[1], network[2], network[3], network[-1]}
-    if address in reserved:
-        raise AwsFault("InvalidParameterValue", f"Address {requested} is in subnet's reserved address range")
+    reserved_addresses = {network[0], network[1], network[2], network[3], network[-1]}
+    if address in reserved_addresses:
+        raise AwsFault(
+            "InvalidParameterValue", f"Address {requested_address} is in subnet's reserved address range"
+        )
     for interface in await context.describe(
         "DescribeNetworkInterfaces", "NetworkInterfaces", subnet_id=subnet["SubnetId"]
     ):
-        if interface.get("PrivateIpAddress") == requested:
-            raise AwsFault("InvalidIPAddress.InUse", f"Address {requested} is in use.")
+        if interface.get("PrivateIpAddress") == requested_address:
+            raise AwsFault("InvalidIPAddress.InUse", f"Address {requested_address} is in use.")
 
 
 async def check_instance_profile(call: AwsRequest, context: RuleContext) -> None:
@@ -289,8 +296,8 @@ async def check_vcpu_quota(call: AwsRequest, context: RuleContext) -> None:
     instance_type = call.params.get("InstanceType", "m1.small")
     if instance_type[0] not in _STANDARD_FAMILIES:
         return
-    described = await context.backend.call("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
-    requested_vcpus = described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"] * call.params["MaxCount"]
+    type_response = await context.backend.call("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
+    requested_vcpus = type_response["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"] * call.params["MaxCount"]
     limit = context.settings.standard_vcpus
     if context.instances.vcpus_in_use() + requested_vcpus > limit:
         raise AwsFault(

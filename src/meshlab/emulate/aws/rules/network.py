@@ -1,4 +1,8 @@
-"""Rules for VPCs, subnets, gateways, routes and addresses."""
+"""The AWS emulator's validation rules for VPCs, subnets, gateways, routes, addresses and EBS volumes.
+
+Each ``check_`` function raises the error that AWS returns for an invalid request. `NETWORK_RULES` lists the
+checks of each operation.
+"""
 
 from __future__ import annotations
 
@@ -30,10 +34,11 @@ async def check_vpc_cidr(call: AwsRequest, context: RuleContext) -> None:
         ) from None
     if not 16 <= network.prefixlen <= 28:
         raise AwsFault("InvalidVpc.Range", f"The CIDR '{block}' is invalid.")
-    for refused, reason in context.settings.refused_networks:
-        if network.overlaps(refused):
+    for reserved_network, reason in context.settings.refused_networks:
+        if network.overlaps(reserved_network):
             raise AwsFault(
-                "InvalidVpc.Range", f"The CIDR '{block}' is invalid: it overlaps {refused} ({reason})."
+                "InvalidVpc.Range",
+                f"The CIDR '{block}' is invalid: it overlaps {reserved_network} ({reason}).",
             )
 
 
@@ -90,8 +95,8 @@ async def check_security_group_unused(call: AwsRequest, context: RuleContext) ->
         return
     if await context.describe("DescribeNetworkInterfaces", "NetworkInterfaces", group_id=group):
         raise AwsFault("DependencyViolation", f"resource {group} has a dependent object")
-    for other in await context.describe("DescribeSecurityGroups", "SecurityGroups"):
-        if other["GroupId"] != group and group in _list_referenced_groups(other):
+    for other_group in await context.describe("DescribeSecurityGroups", "SecurityGroups"):
+        if other_group["GroupId"] != group and group in _list_referenced_groups(other_group):
             raise AwsFault("DependencyViolation", f"resource {group} has a dependent object")
 
 
@@ -182,8 +187,10 @@ async def check_gateway_in_same_vpc(call: AwsRequest, context: RuleContext) -> N
         return
     tables = (await context.backend.call("ec2", "DescribeRouteTables", RouteTableIds=[table]))["RouteTables"]
     response = await context.backend.call("ec2", "DescribeInternetGateways", InternetGatewayIds=[gateway])
-    attached = {a.get("VpcId") for row in response["InternetGateways"] for a in row.get("Attachments", [])}
-    if not attached & {row["VpcId"] for row in tables}:
+    attached_vpc_ids = {
+        a.get("VpcId") for row in response["InternetGateways"] for a in row.get("Attachments", [])
+    }
+    if not attached_vpc_ids & {row["VpcId"] for row in tables}:
         raise AwsFault(
             "InvalidParameterValue",
             f"route table {table} and network gateway {gateway} belong to different networks",

@@ -1,4 +1,7 @@
-"""Rules for Route 53's private zones. Source: Route 53 API reference, the errors of each call."""
+"""The AWS emulator's validation rules for Route 53 private hosted zones.
+
+Source: the errors that the Route 53 API reference lists for each call.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lease-based leader election, modelled on client-go."""
+"""Lease-based leader election for the emulated controller manager and scheduler, modelled on client-go."""
 
 from __future__ import annotations
 
@@ -112,8 +112,8 @@ class LeaderElector:
         held_by_other = record[0] not in ("", self._identity)
         if held_by_other and loop.time() < self._observed_at + float(spec.get("leaseDurationSeconds", 15)):
             return False
-        updated = await self._client.update(LEASES, self._build_lease(lease), timeout_s=timeout_s)
-        self._observed_record = (self._identity, updated["spec"]["renewTime"])
+        updated_lease = await self._client.update(LEASES, self._build_lease(lease), timeout_s=timeout_s)
+        self._observed_record = (self._identity, updated_lease["spec"]["renewTime"])
         self._observed_at = loop.time()
         return True
 

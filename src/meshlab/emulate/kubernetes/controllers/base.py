@@ -1,4 +1,6 @@
-"""The controller base class, the event recorder, and helpers for owner references and conditions."""
+"""The base class of the emulated Kubernetes controllers, their event recorder, and helpers for owner references
+and conditions.
+"""
 
 from __future__ import annotations
 
@@ -138,7 +140,7 @@ class KubeEventRecorder:
         self, subject: Object, namespace: str, name: str, event_type: str, reason: str, message: str, now: str
     ) -> Object:
         metadata = subject["metadata"]
-        involved = {
+        involved_object = {
             "apiVersion": subject["apiVersion"],
             "kind": subject["kind"],
             "name": metadata["name"],
@@ -146,7 +148,7 @@ class KubeEventRecorder:
             "resourceVersion": metadata.get("resourceVersion", ""),
         }
         if metadata.get("namespace"):
-            involved["namespace"] = metadata["namespace"]
+            involved_object["namespace"] = metadata["namespace"]
         source = {"component": self._component}
         if self._host:
             source["host"] = self._host
@@ -154,7 +156,7 @@ class KubeEventRecorder:
             "apiVersion": "v1",
             "kind": "Event",
             "metadata": {"name": name, "namespace": namespace},
-            "involvedObject": involved,
+            "involvedObject": involved_object,
             "reason": reason,
             "message": message,
             "type": event_type,

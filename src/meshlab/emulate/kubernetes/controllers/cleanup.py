@@ -55,8 +55,8 @@ class PodGarbageCollector(Controller):
             terminating = bool(pod["metadata"].get("deletionTimestamp"))
             node = self._nodes.items.get(node_name or "")
             if node_name and node is None:
-                since = self._node_missing_since.setdefault(node_name, now)
-                if now - since >= self._orphan_after_s:
+                missing_since = self._node_missing_since.setdefault(node_name, now)
+                if now - missing_since >= self._orphan_after_s:
                     await self._force_delete(pod)
             elif terminating and (not node_name or (node is not None and _is_out_of_service(node))):
                 await self._force_delete(pod)
@@ -77,9 +77,9 @@ class PodGarbageCollector(Controller):
 
 
 def _is_out_of_service(node: Object) -> bool:
-    ready = meta.find_condition(node, "Ready")
+    ready_condition = meta.find_condition(node, "Ready")
     tainted = any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints") or ())
-    return tainted and (ready is None or ready["status"] != "True")
+    return tainted and (ready_condition is None or ready_condition["status"] != "True")
 
 
 class NamespaceController(Controller):
@@ -118,19 +118,19 @@ class NamespaceController(Controller):
 
     async def _finalize(self, namespace: Object) -> None:
         name = meta.get_name(namespace)
-        remaining = 0
+        remaining_count = 0
         for resource in list_stored_resources():
             if not resource.namespaced:
                 continue
             listing = await self.client.list(resource, name)
-            remaining += len(listing["items"])
+            remaining_count += len(listing["items"])
             for item in listing["items"]:
                 if not item["metadata"].get("deletionTimestamp"):
                     options = {"propagationPolicy": "Background"}
                     await self.run_or_requeue(
                         [self.client.delete(resource, name, meta.get_name(item), options)]
                     )
-        if remaining:
+        if remaining_count:
             asyncio.get_running_loop().call_later(0.3, self.requeue)
             return
         body = {

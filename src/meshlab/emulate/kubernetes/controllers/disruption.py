@@ -41,7 +41,7 @@ class DisruptionController(Controller):
 
     def _count_expected_pods(self, pods: list[Object]) -> int:
         replicas_by_owner: dict[str, int] = {}
-        unowned = 0
+        unowned_count = 0
         for pod in pods:
             reference = meta.get_controller_ref(pod)
             informer = self._owners.get(reference["kind"]) if reference else None
@@ -49,10 +49,10 @@ class DisruptionController(Controller):
                 informer.get(meta.get_namespace(pod), reference["name"]) if informer and reference else None
             )
             if owner is None:
-                unowned += 1
+                unowned_count += 1
             else:
                 replicas_by_owner[owner["metadata"]["uid"]] = owner["spec"].get("replicas", 1)
-        return sum(replicas_by_owner.values()) + unowned
+        return sum(replicas_by_owner.values()) + unowned_count
 
     async def _sync_budget(self, budget: Object) -> None:
         spec = budget["spec"]
@@ -64,48 +64,50 @@ class DisruptionController(Controller):
             and not meta.is_finished(pod)
         ]
         if spec.get("maxUnavailable") is not None:
-            expected = self._count_expected_pods(pods)
-            desired_healthy = max(0, expected - _resolve_int_or_percent(spec["maxUnavailable"], expected))
+            expected_count = self._count_expected_pods(pods)
+            desired_healthy = max(
+                0, expected_count - _resolve_int_or_percent(spec["maxUnavailable"], expected_count)
+            )
         elif isinstance(spec.get("minAvailable"), str):
-            expected = self._count_expected_pods(pods)
-            desired_healthy = _resolve_int_or_percent(spec["minAvailable"], expected)
+            expected_count = self._count_expected_pods(pods)
+            desired_healthy = _resolve_int_or_percent(spec["minAvailable"], expected_count)
         else:
-            expected = len(pods)
+            expected_count = len(pods)
             desired_healthy = spec.get("minAvailable", 1)
         old_status = budget.get("status", {})
         active_names = {meta.get_name(pod) for pod in pods if not pod["metadata"].get("deletionTimestamp")}
-        disrupted = {
+        disrupted_pods = {
             name: evicted_at
             for name, evicted_at in (old_status.get("disruptedPods") or {}).items()
             if name in active_names and time.time() - meta.parse_time(evicted_at) < _DISRUPTED_POD_TIMEOUT_S
         }
-        healthy = sum(
+        healthy_count = sum(
             meta.is_ready(pod)
             and not pod["metadata"].get("deletionTimestamp")
-            and meta.get_name(pod) not in disrupted
+            and meta.get_name(pod) not in disrupted_pods
             for pod in pods
         )
-        allowed = max(0, healthy - desired_healthy) if expected else 0
+        disruptions_allowed = max(0, healthy_count - desired_healthy) if expected_count else 0
         conditions = [dict(condition) for condition in old_status.get("conditions") or ()]
         set_condition(
             conditions,
             {
                 "type": "DisruptionAllowed",
-                "status": "True" if allowed else "False",
-                "reason": "SufficientPods" if allowed else "InsufficientPods",
+                "status": "True" if disruptions_allowed else "False",
+                "reason": "SufficientPods" if disruptions_allowed else "InsufficientPods",
                 "message": "",
                 "observedGeneration": budget["metadata"].get("generation", 1),
             },
         )
         new_status: Object = {
-            "currentHealthy": healthy,
+            "currentHealthy": healthy_count,
             "desiredHealthy": desired_healthy,
-            "disruptionsAllowed": allowed,
-            "expectedPods": expected,
+            "disruptionsAllowed": disruptions_allowed,
+            "expectedPods": expected_count,
             "observedGeneration": budget["metadata"].get("generation", 1),
             "conditions": conditions,
         }
-        if disrupted:
-            new_status["disruptedPods"] = disrupted
+        if disrupted_pods:
+            new_status["disruptedPods"] = disrupted_pods
         if new_status != old_status:
             self._budgets.put(await self.client.update(BUDGETS, {**budget, "status": new_status}, "status"))

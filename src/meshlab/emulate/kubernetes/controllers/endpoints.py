@@ -1,4 +1,6 @@
-"""Endpoints and EndpointSlices: the addresses of the ready pods behind each service."""
+"""The emulated Kubernetes controller for Endpoints and EndpointSlices, which list the addresses of the pods
+behind each Service.
+"""
 
 from __future__ import annotations
 

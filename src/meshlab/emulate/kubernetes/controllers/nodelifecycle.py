@@ -94,16 +94,16 @@ class NodeLifecycleController(Controller):
     async def _monitor(self, node: Object, now: float) -> None:
         name = meta.get_name(node)
         lease = self._leases.get("kube-node-lease", name)
-        ready = meta.find_condition(node, "Ready")
+        ready_condition = meta.find_condition(node, "Ready")
         heartbeat = (
             (lease or {}).get("spec", {}).get("renewTime", ""),
-            (ready or {}).get("lastHeartbeatTime", ""),
+            (ready_condition or {}).get("lastHeartbeatTime", ""),
         )
-        observed = self._heartbeats.get(name)
-        if observed is None or (observed.heartbeat != heartbeat):
-            self._heartbeats[name] = observed = _ObservedHeartbeat(heartbeat, now)
-        if now - observed.observed_at <= self._times.grace_s or (
-            ready is not None and ready["status"] == "Unknown"
+        last_observation = self._heartbeats.get(name)
+        if last_observation is None or (last_observation.heartbeat != heartbeat):
+            self._heartbeats[name] = last_observation = _ObservedHeartbeat(heartbeat, now)
+        if now - last_observation.observed_at <= self._times.grace_s or (
+            ready_condition is not None and ready_condition["status"] == "Unknown"
         ):
             return
         conditions = [dict(condition) for condition in node.get("status", {}).get("conditions") or ()]
@@ -126,9 +126,9 @@ class NodeLifecycleController(Controller):
         body = {**node, "status": {**node.get("status", {}), "conditions": conditions}}
         updated_node = await self.client.update(NODES, body, "status")
         self._nodes.put(updated_node)
-        ready = meta.find_condition(updated_node, "Ready")
+        ready_condition = meta.find_condition(updated_node, "Ready")
         self._heartbeats[name] = _ObservedHeartbeat(
-            (heartbeat[0], (ready or {}).get("lastHeartbeatTime", "")), observed.observed_at
+            (heartbeat[0], (ready_condition or {}).get("lastHeartbeatTime", "")), last_observation.observed_at
         )
         await self._recorder.record(
             node, "Normal", "NodeNotReady", f"Node {name} status is now: NodeNotReady"
@@ -153,8 +153,8 @@ class NodeLifecycleController(Controller):
         counts: dict[str, tuple[int, int]] = {}
         for node in self._nodes.items.values():
             unready_count, ready_count = counts.get(self._get_zone(node), (0, 0))
-            ready = meta.find_condition(node, "Ready")
-            if ready is not None and ready["status"] == "True":
+            ready_condition = meta.find_condition(node, "Ready")
+            if ready_condition is not None and ready_condition["status"] == "True":
                 ready_count += 1
             else:
                 unready_count += 1
@@ -169,13 +169,13 @@ class NodeLifecycleController(Controller):
             and ready_count
             and unready_count / (unready_count + ready_count) >= self._times.unhealthy_zone_fraction
         ):
-            large = len(self._nodes.items) > self._times.large_cluster_size
-            return self._times.secondary_eviction_per_s if large else 0.0
+            is_large_cluster = len(self._nodes.items) > self._times.large_cluster_size
+            return self._times.secondary_eviction_per_s if is_large_cluster else 0.0
         return self._times.eviction_per_s
 
     async def _update_taints(self, node: Object, now: float, zones: dict[str, tuple[int, int]]) -> None:
-        ready = meta.find_condition(node, "Ready")
-        state = "Unknown" if ready is None else ready["status"]
+        ready_condition = meta.find_condition(node, "Ready")
+        state = "Unknown" if ready_condition is None else ready_condition["status"]
         old_taints = [dict(taint) for taint in node["spec"].get("taints") or ()]
         taints = [
             taint
@@ -221,11 +221,11 @@ class NodeLifecycleController(Controller):
                     continue
                 key = (pod["metadata"]["uid"], taint["key"])
                 active_keys.add(key)
-                since = self._tainted_since.setdefault(key, now)
+                tainted_since = self._tainted_since.setdefault(key, now)
                 toleration_s = _get_toleration_seconds(pod, taint)
                 if toleration_s is None or pod["metadata"].get("deletionTimestamp"):
                     continue
-                if now - since >= toleration_s:
+                if now - tainted_since >= toleration_s:
                     await self._delete(pod)
         self._tainted_since = {k: v for k, v in self._tainted_since.items() if k in active_keys}
 
@@ -258,14 +258,14 @@ def _get_toleration_seconds(pod: Object, taint: Object) -> float | None:
     """Return how long a pod tolerates a NoExecute taint: None if indefinitely, 0 if not at all."""
     from meshlab.emulate.kubernetes.controllers.scheduler_filters import tolerates
 
-    matching = [
+    matching_tolerations = [
         toleration for toleration in pod["spec"].get("tolerations") or () if tolerates([toleration], taint)
     ]
-    if not matching:
+    if not matching_tolerations:
         return 0.0
     limits = [
         toleration["tolerationSeconds"]
-        for toleration in matching
+        for toleration in matching_tolerations
         if toleration.get("tolerationSeconds") is not None
     ]
     return float(max(0, min(limits))) if limits else None

@@ -69,29 +69,31 @@ class ReplicaSetController(Controller):
         ]
 
     async def _sync_replica_set(self, replica_set: Object) -> None:
-        live = [
+        active_pods = [
             pod for pod in self._list_owned_pods(replica_set) if not pod["metadata"].get("deletionTimestamp")
         ]
-        desired = replica_set["spec"].get("replicas", 1)
-        for _ in range(desired - len(live)):
+        desired_replicas = replica_set["spec"].get("replicas", 1)
+        for _ in range(desired_replicas - len(active_pods)):
             pod = await self.client.create(PODS, _build_pod_from_template(replica_set, {}))
             self._pods.put(pod)
             message = f"Created pod: {meta.get_name(pod)}"
             await self._recorder.record(replica_set, "Normal", "SuccessfulCreate", message)
-        deletion_order = sorted(live, key=lambda pod: (meta.is_ready(pod), bool(pod["spec"].get("nodeName"))))
-        for pod in deletion_order[: max(0, len(live) - desired)]:
+        deletion_order = sorted(
+            active_pods, key=lambda pod: (meta.is_ready(pod), bool(pod["spec"].get("nodeName")))
+        )
+        for pod in deletion_order[: max(0, len(active_pods) - desired_replicas)]:
             await self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod))
             message = f"Deleted pod: {meta.get_name(pod)}"
             await self._recorder.record(replica_set, "Normal", "SuccessfulDelete", message)
-        live = [
+        active_pods = [
             pod for pod in self._list_owned_pods(replica_set) if not pod["metadata"].get("deletionTimestamp")
         ]
-        ready = sum(meta.is_ready(pod) for pod in live)
+        ready_count = sum(meta.is_ready(pod) for pod in active_pods)
         status = {
-            "replicas": len(live),
-            "fullyLabeledReplicas": len(live),
-            "readyReplicas": ready,
-            "availableReplicas": ready,
+            "replicas": len(active_pods),
+            "fullyLabeledReplicas": len(active_pods),
+            "readyReplicas": ready_count,
+            "availableReplicas": ready_count,
             "observedGeneration": replica_set["metadata"].get("generation", 1),
         }
         status = {k: v for k, v in status.items() if v or k == "replicas"}
@@ -121,48 +123,58 @@ class DeploymentController(Controller):
         spec = deployment["spec"]
         pod_hash = hash_pod_template(deployment["spec"]["template"])
         name = f"{meta.get_name(deployment)}-{pod_hash}"
-        owned = [
+        owned_sets = [
             replica_set for replica_set in self._sets.items.values() if is_owned_by(replica_set, deployment)
         ]
-        new_set = next((replica_set for replica_set in owned if meta.get_name(replica_set) == name), None)
+        new_set = next(
+            (replica_set for replica_set in owned_sets if meta.get_name(replica_set) == name), None
+        )
         old_sets = [
             replica_set
-            for replica_set in owned
+            for replica_set in owned_sets
             if replica_set is not new_set and replica_set["spec"].get("replicas", 0) > 0
         ]
-        desired = spec.get("replicas", 1)
+        desired_replicas = spec.get("replicas", 1)
         if new_set is None:
-            new_set = await self._create_replica_set(deployment, name, pod_hash, 0 if old_sets else desired)
-        rolling = spec["strategy"].get("rollingUpdate") or {"maxSurge": 0, "maxUnavailable": "100%"}
-        max_surge = _resolve_int_or_percent(rolling.get("maxSurge", "25%"), desired, round_up=True)
+            new_set = await self._create_replica_set(
+                deployment, name, pod_hash, 0 if old_sets else desired_replicas
+            )
+        rolling_update = spec["strategy"].get("rollingUpdate") or {"maxSurge": 0, "maxUnavailable": "100%"}
+        max_surge = _resolve_int_or_percent(
+            rolling_update.get("maxSurge", "25%"), desired_replicas, round_up=True
+        )
         max_unavailable = _resolve_int_or_percent(
-            rolling.get("maxUnavailable", "25%"), desired, round_up=False
+            rolling_update.get("maxUnavailable", "25%"), desired_replicas, round_up=False
         )
         if not max_surge and not max_unavailable:
             max_unavailable = 1
-        total = sum(replica_set["spec"].get("replicas", 0) for replica_set in [*old_sets, new_set])
-        current = new_set["spec"].get("replicas", 0)
-        if current > desired or (not old_sets and current != desired):
-            new_set = await self._scale(deployment, new_set, desired)
-        elif current < desired and total < desired + max_surge:
+        total_replicas = sum(replica_set["spec"].get("replicas", 0) for replica_set in [*old_sets, new_set])
+        new_set_replicas = new_set["spec"].get("replicas", 0)
+        if new_set_replicas > desired_replicas or (not old_sets and new_set_replicas != desired_replicas):
+            new_set = await self._scale(deployment, new_set, desired_replicas)
+        elif new_set_replicas < desired_replicas and total_replicas < desired_replicas + max_surge:
             new_set = await self._scale(
-                deployment, new_set, min(desired, current + desired + max_surge - total)
+                deployment,
+                new_set,
+                min(desired_replicas, new_set_replicas + desired_replicas + max_surge - total_replicas),
             )
-        available = sum(
+        available_replicas = sum(
             replica_set.get("status", {}).get("availableReplicas", 0) for replica_set in [*old_sets, new_set]
         )
-        spare = available - (desired - max_unavailable)
+        spare_replicas = available_replicas - (desired_replicas - max_unavailable)
         for old_set in old_sets:
-            unready = old_set["spec"]["replicas"] - old_set.get("status", {}).get("availableReplicas", 0)
-            scale_down_by = min(old_set["spec"]["replicas"], unready + max(0, spare))
+            unready_replicas = old_set["spec"]["replicas"] - old_set.get("status", {}).get(
+                "availableReplicas", 0
+            )
+            scale_down_by = min(old_set["spec"]["replicas"], unready_replicas + max(0, spare_replicas))
             if scale_down_by > 0:
-                spare -= max(0, scale_down_by - unready)
+                spare_replicas -= max(0, scale_down_by - unready_replicas)
                 await self._scale(deployment, old_set, old_set["spec"]["replicas"] - scale_down_by)
         await self._update_status(
             deployment,
             new_set,
-            [replica_set for replica_set in owned if meta.get_name(replica_set) != name],
-            desired,
+            [replica_set for replica_set in owned_sets if meta.get_name(replica_set) != name],
+            desired_replicas,
         )
 
     async def _create_replica_set(
@@ -197,23 +209,23 @@ class DeploymentController(Controller):
             },
             "spec": {"replicas": replicas, "selector": selector, "template": template},
         }
-        created = await self.client.create(REPLICA_SETS, body)
-        self._sets.put(created)
+        new_set = await self.client.create(REPLICA_SETS, body)
+        self._sets.put(new_set)
         revision_patch = {"metadata": {"annotations": {"deployment.kubernetes.io/revision": str(revision)}}}
         await self.client.patch(
             DEPLOYMENTS, meta.get_namespace(deployment), meta.get_name(deployment), revision_patch
         )
-        await self._record_scaling_event(deployment, created, 0, replicas)
-        return created
+        await self._record_scaling_event(deployment, new_set, 0, replicas)
+        return new_set
 
     async def _scale(self, deployment: Object, replica_set: Object, replicas: int) -> Object:
-        before = replica_set["spec"].get("replicas", 0)
-        if before == replicas:
+        old_replicas = replica_set["spec"].get("replicas", 0)
+        if old_replicas == replicas:
             return replica_set
         body = {**replica_set, "spec": {**replica_set["spec"], "replicas": replicas}}
         updated = await self.client.update(REPLICA_SETS, body)
         self._sets.put(updated)
-        await self._record_scaling_event(deployment, updated, before, replicas)
+        await self._record_scaling_event(deployment, updated, old_replicas, replicas)
         return updated
 
     async def _record_scaling_event(
@@ -231,14 +243,14 @@ class DeploymentController(Controller):
             return sum(replica_set.get("status", {}).get(field, 0) for replica_set in sets)
 
         all_sets = [new_set, *old_sets]
-        available = sum_status_field("availableReplicas", all_sets)
+        available_replicas = sum_status_field("availableReplicas", all_sets)
         conditions = [dict(condition) for condition in deployment.get("status", {}).get("conditions") or ()]
         rolling_update = deployment["spec"]["strategy"].get("rollingUpdate") or {}
         min_available = desired - _resolve_int_or_percent(
             rolling_update.get("maxUnavailable", 0), desired, round_up=False
         )
-        is_available = available >= min_available
-        done = (
+        is_available = available_replicas >= min_available
+        is_rolled_out = (
             sum_status_field("updatedReplicas", [new_set]) == desired
             or sum_status_field("replicas", [new_set]) == desired
         )
@@ -257,7 +269,9 @@ class DeploymentController(Controller):
             {
                 "type": "Progressing",
                 "status": "True",
-                "reason": "NewReplicaSetAvailable" if done and available >= desired else "ReplicaSetUpdated",
+                "reason": "NewReplicaSetAvailable"
+                if is_rolled_out and available_replicas >= desired
+                else "ReplicaSetUpdated",
                 "message": f'ReplicaSet "{meta.get_name(new_set)}" is progressing.',
                 "lastUpdateTime": meta.now(),
             },
@@ -267,8 +281,8 @@ class DeploymentController(Controller):
             "replicas": sum_status_field("replicas", all_sets),
             "updatedReplicas": sum_status_field("replicas", [new_set]),
             "readyReplicas": sum_status_field("readyReplicas", all_sets),
-            "availableReplicas": available,
-            "unavailableReplicas": max(0, desired - available),
+            "availableReplicas": available_replicas,
+            "unavailableReplicas": max(0, desired - available_replicas),
             "conditions": conditions,
         }
         status = {k: v for k, v in status.items() if v}
@@ -323,12 +337,12 @@ class DaemonSetController(Controller):
         return pod
 
     async def _sync_daemon_set(self, daemon_set: Object) -> None:
-        owned = [
+        owned_pods = [
             pod
             for pod in self._pods.items.values()
             if is_owned_by(pod, daemon_set) and not meta.is_finished(pod)
         ]
-        by_node = {_get_target_node(pod): pod for pod in owned}
+        pods_by_node = {_get_target_node(pod): pod for pod in owned_pods}
         eligible_nodes = []
         for node in list(self._nodes.items.values()):  # Copy: nodes can join during an await.
             pod = self._build_pod(daemon_set, meta.get_name(node))
@@ -338,31 +352,35 @@ class DaemonSetController(Controller):
             }
             if not run_filters(constraints_only, node, SchedulerSnapshot([node], [])).reasons:
                 eligible_nodes.append(meta.get_name(node))
-                if meta.get_name(node) not in by_node:
+                if meta.get_name(node) not in pods_by_node:
                     self._pods.put(await self.client.create(PODS, pod))
         revision = hash_pod_template(daemon_set["spec"]["template"])
-        for node_name, pod in by_node.items():
-            current = selectors.get_labels(pod).get("controller-revision-hash") == revision
-            rolling = daemon_set["spec"]["updateStrategy"]["type"] == "RollingUpdate"
-            stale = rolling and not current and all(meta.is_ready(pod) for pod in owned)
-            if (node_name not in eligible_nodes or stale) and not pod["metadata"].get("deletionTimestamp"):
+        for node_name, pod in pods_by_node.items():
+            is_current = selectors.get_labels(pod).get("controller-revision-hash") == revision
+            uses_rolling_update = daemon_set["spec"]["updateStrategy"]["type"] == "RollingUpdate"
+            needs_update = (
+                uses_rolling_update and not is_current and all(meta.is_ready(pod) for pod in owned_pods)
+            )
+            if (node_name not in eligible_nodes or needs_update) and not pod["metadata"].get(
+                "deletionTimestamp"
+            ):
                 await self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod))
-                if stale:
+                if needs_update:
                     break
-        scheduled = [pod for name, pod in by_node.items() if name in eligible_nodes]
-        ready = sum(meta.is_ready(pod) for pod in scheduled)
-        updated = sum(
-            selectors.get_labels(pod).get("controller-revision-hash") == revision for pod in scheduled
+        scheduled_pods = [pod for name, pod in pods_by_node.items() if name in eligible_nodes]
+        ready_count = sum(meta.is_ready(pod) for pod in scheduled_pods)
+        updated_count = sum(
+            selectors.get_labels(pod).get("controller-revision-hash") == revision for pod in scheduled_pods
         )
         status = {
-            "currentNumberScheduled": len(scheduled),
-            "numberMisscheduled": len(by_node) - len(scheduled),
+            "currentNumberScheduled": len(scheduled_pods),
+            "numberMisscheduled": len(pods_by_node) - len(scheduled_pods),
             "desiredNumberScheduled": len(eligible_nodes),
-            "numberReady": ready,
+            "numberReady": ready_count,
             "observedGeneration": daemon_set["metadata"].get("generation", 1),
-            "updatedNumberScheduled": updated,
-            "numberAvailable": ready,
-            "numberUnavailable": len(eligible_nodes) - ready,
+            "updatedNumberScheduled": updated_count,
+            "numberAvailable": ready_count,
+            "numberUnavailable": len(eligible_nodes) - ready_count,
         }
         required_fields = (
             "currentNumberScheduled",

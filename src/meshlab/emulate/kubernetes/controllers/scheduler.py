@@ -1,4 +1,7 @@
-"""The scheduler loop: bind each pending pod to the feasible node with the fewest pods."""
+"""The emulated kube-scheduler, which binds each pending pod to the feasible node with the fewest pods.
+
+As in kube-scheduler, a binding is "assumed" if it has been written but the cache does not show it yet.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,7 @@ class PodScheduler(Controller):
         self._last_failure_messages: dict[str, str] = {}
 
     async def sync(self) -> None:
-        pending = [
+        pending_pods = [
             pod
             for pod in self._pods.items.values()
             if not pod["spec"].get("nodeName")
@@ -52,7 +55,7 @@ class PodScheduler(Controller):
             and pod["metadata"]["uid"] not in self._assumed
         ]
         queue = sorted(
-            pending,
+            pending_pods,
             key=lambda pod: (
                 -pod["spec"].get("priority", 0),
                 pod["metadata"]["creationTimestamp"],
@@ -67,11 +70,11 @@ class PodScheduler(Controller):
         now = time.monotonic()
         pods = []
         for pod in self._pods.items.values():
-            assumed = self._assumed.get(pod["metadata"]["uid"])
+            assumed_binding = self._assumed.get(pod["metadata"]["uid"])
             if pod["spec"].get("nodeName"):
                 self._assumed.pop(pod["metadata"]["uid"], None)
-            elif assumed is not None and now - assumed[1] < _ASSUMED_POD_TTL_S:
-                pod = {**pod, "spec": {**pod["spec"], "nodeName": assumed[0]}}
+            elif assumed_binding is not None and now - assumed_binding[1] < _ASSUMED_POD_TTL_S:
+                pod = {**pod, "spec": {**pod["spec"], "nodeName": assumed_binding[0]}}
             pods.append(pod)
         self._assumed = {
             uid: binding for uid, binding in self._assumed.items() if now - binding[1] < _ASSUMED_POD_TTL_S
@@ -85,32 +88,34 @@ class PodScheduler(Controller):
         )
 
     async def _schedule(self, pod: Object) -> None:
-        cluster = self._take_snapshot()
-        problem = check_pod_claims(pod, cluster)
-        total = len(cluster.nodes)
+        snapshot = self._take_snapshot()
+        problem = check_pod_claims(pod, snapshot)
+        node_count = len(snapshot.nodes)
         if problem is not None:
             preemption_note = (
-                f"preemption: 0/{total} nodes are available: "
-                f"{total} Preemption is not helpful for scheduling."
+                f"preemption: 0/{node_count} nodes are available: "
+                f"{node_count} Preemption is not helpful for scheduling."
             )
             await self._mark_unschedulable(
-                pod, f"0/{total} nodes are available: {problem}. {preemption_note}"
+                pod, f"0/{node_count} nodes are available: {problem}. {preemption_note}"
             )
             return
-        fits: list[tuple[Object, NodeFilterResult]] = [
-            (node, run_filters(pod, node, cluster)) for node in cluster.nodes
+        filter_results: list[tuple[Object, NodeFilterResult]] = [
+            (node, run_filters(pod, node, snapshot)) for node in snapshot.nodes
         ]
-        feasible = [(node, result) for node, result in fits if not result.reasons]
-        if not feasible:
+        feasible_nodes = [(node, result) for node, result in filter_results if not result.reasons]
+        if not feasible_nodes:
             await self._mark_unschedulable(
                 pod,
-                format_scheduling_failure(total, [reason for _, result in fits for reason in result.reasons]),
+                format_scheduling_failure(
+                    node_count, [reason for _, result in filter_results for reason in result.reasons]
+                ),
             )
             return
-        node, chosen = min(
-            feasible, key=lambda pair: (len(cluster.list_pods_on(pair[0])), meta.get_name(pair[0]))
+        node, filter_result = min(
+            feasible_nodes, key=lambda pair: (len(snapshot.list_pods_on(pair[0])), meta.get_name(pair[0]))
         )
-        await self._bind(pod, meta.get_name(node), chosen)
+        await self._bind(pod, meta.get_name(node), filter_result)
 
     async def _bind(self, pod: Object, node: str, chosen: NodeFilterResult) -> None:
         """Bind the pod. If it has unbound claims, only reserve their volumes and bind the pod in a later pass."""

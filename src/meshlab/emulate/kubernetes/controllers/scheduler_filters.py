@@ -1,4 +1,4 @@
-"""The scheduler's node filters, as pure functions.
+"""The filters with which the emulated kube-scheduler decides whether a pod can run on a node.
 
 The ``_check_*`` functions return kube-scheduler's reasons for rejecting a node, if there are any.
 """
@@ -95,9 +95,11 @@ def _check_node_affinity(pod: Object, node: Object) -> str | None:
     if any(labels.get(k) != v for k, v in (spec.get("nodeSelector") or {}).items()):
         return "node(s) didn't match Pod's node affinity/selector"
     node_affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
-    required = node_affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
+    required_selector = node_affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
     return (
-        None if matches_node_selector(required, node) else "node(s) didn't match Pod's node affinity/selector"
+        None
+        if matches_node_selector(required_selector, node)
+        else "node(s) didn't match Pod's node affinity/selector"
     )
 
 
@@ -105,11 +107,11 @@ def compute_pod_requests(pod: Object) -> dict[str, float]:
     """Return a pod's effective requests by resource name, in cores or bytes."""
     total: defaultdict[str, float] = defaultdict(float)
     init_max: defaultdict[str, float] = defaultdict(float)
-    regular = {container["name"] for container in pod["spec"].get("containers") or ()}
+    app_container_names = {container["name"] for container in pod["spec"].get("containers") or ()}
     for container in iter_containers(pod["spec"]):
         requested = (container.get("resources") or {}).get("requests") or {}
         amounts = {resource: meta.parse_quantity(quantity) for resource, quantity in requested.items()}
-        if container["name"] in regular:
+        if container["name"] in app_container_names:
             for resource, amount in amounts.items():
                 total[resource] += amount
         else:
@@ -123,16 +125,16 @@ def compute_pod_requests(pod: Object) -> dict[str, float]:
 def _check_resources(pod: Object, node: Object, cluster: SchedulerSnapshot) -> list[str]:
     allocatable = node.get("status", {}).get("allocatable") or {}
     node_pods = cluster.list_pods_on(node)
-    used: defaultdict[str, float] = defaultdict(float)
-    for other in node_pods:
-        for name, amount in compute_pod_requests(other).items():
-            used[name] += amount
+    used_amounts: defaultdict[str, float] = defaultdict(float)
+    for other_pod in node_pods:
+        for name, amount in compute_pod_requests(other_pod).items():
+            used_amounts[name] += amount
     reasons = []
     if len(node_pods) + 1 > int(meta.parse_quantity(allocatable.get("pods", 110))):
         reasons.append("Too many pods")
     for name, amount in compute_pod_requests(pod).items():
-        free = meta.parse_quantity(allocatable.get(name, 0)) - used[name]
-        if amount and amount > free + 1e-9:
+        free_amount = meta.parse_quantity(allocatable.get(name, 0)) - used_amounts[name]
+        if amount and amount > free_amount + 1e-9:
             reasons.append(f"Insufficient {name}")
     return reasons
 
@@ -155,30 +157,36 @@ def _term_selects_pod(term: Object, owner: Object, other: Object) -> bool:
 def _check_inter_pod_affinity(pod: Object, node: Object, cluster: SchedulerSnapshot) -> str | None:
     labels_by_node = {meta.get_name(n): get_node_labels(n) for n in cluster.nodes}
     labels = get_node_labels(node)
-    placed = [
-        (other, labels_by_node[other["spec"]["nodeName"]])
-        for other in cluster.pods
-        if other["spec"].get("nodeName") in labels_by_node and not meta.is_finished(other)
+    placed_pods = [
+        (other_pod, labels_by_node[other_pod["spec"]["nodeName"]])
+        for other_pod in cluster.pods
+        if other_pod["spec"].get("nodeName") in labels_by_node and not meta.is_finished(other_pod)
     ]
     for term in _get_required_terms(pod, "podAffinity"):
         key = term["topologyKey"]
-        matching = [host_labels for other, host_labels in placed if _term_selects_pod(term, pod, other)]
-        is_first_match = not matching and _term_selects_pod(term, pod, pod)
+        matching_node_labels = [
+            host_labels for other_pod, host_labels in placed_pods if _term_selects_pod(term, pod, other_pod)
+        ]
+        is_first_match = not matching_node_labels and _term_selects_pod(term, pod, pod)
         if key not in labels or not (
-            is_first_match or any(peer_labels.get(key) == labels[key] for peer_labels in matching)
+            is_first_match or any(peer_labels.get(key) == labels[key] for peer_labels in matching_node_labels)
         ):
             return "node(s) didn't match pod affinity rules"
     for term in _get_required_terms(pod, "podAntiAffinity"):
         key = term["topologyKey"]
         if key in labels and any(
             _term_selects_pod(term, pod, peer) and peer_labels.get(key) == labels[key]
-            for peer, peer_labels in placed
+            for peer, peer_labels in placed_pods
         ):
             return "node(s) didn't match pod anti-affinity rules"
-    for other, host_labels in placed:
-        for term in _get_required_terms(other, "podAntiAffinity"):
+    for other_pod, host_labels in placed_pods:
+        for term in _get_required_terms(other_pod, "podAntiAffinity"):
             key = term["topologyKey"]
-            if key in labels and host_labels.get(key) == labels[key] and _term_selects_pod(term, other, pod):
+            if (
+                key in labels
+                and host_labels.get(key) == labels[key]
+                and _term_selects_pod(term, other_pod, pod)
+            ):
                 return "node(s) didn't satisfy existing pods anti-affinity rules"
     return None
 
@@ -191,25 +199,27 @@ def _check_topology_spread(pod: Object, node: Object, cluster: SchedulerSnapshot
         labels = get_node_labels(node)
         if key not in labels:
             return "node(s) didn't match pod topology spread constraints (missing required label)"
-        eligible = [
+        eligible_nodes = [
             candidate
             for candidate in cluster.nodes
             if key in get_node_labels(candidate) and _check_node_affinity(pod, candidate) is None
         ]
-        counts = {get_node_labels(candidate)[key]: 0 for candidate in eligible}
-        domain_by_node = {meta.get_name(candidate): get_node_labels(candidate)[key] for candidate in eligible}
-        for other in cluster.pods:
-            domain = domain_by_node.get(other["spec"].get("nodeName", ""))
+        counts = {get_node_labels(candidate)[key]: 0 for candidate in eligible_nodes}
+        domain_by_node = {
+            meta.get_name(candidate): get_node_labels(candidate)[key] for candidate in eligible_nodes
+        }
+        for other_pod in cluster.pods:
+            domain = domain_by_node.get(other_pod["spec"].get("nodeName", ""))
             if (
                 domain is not None
-                and meta.get_namespace(other) == meta.get_namespace(pod)
-                and not other["metadata"].get("deletionTimestamp")
-                and selectors.matches(rule.get("labelSelector"), selectors.get_labels(other))
+                and meta.get_namespace(other_pod) == meta.get_namespace(pod)
+                and not other_pod["metadata"].get("deletionTimestamp")
+                and selectors.matches(rule.get("labelSelector"), selectors.get_labels(other_pod))
             ):
                 counts[domain] += 1
         self_match = int(selectors.matches(rule.get("labelSelector"), selectors.get_labels(pod)))
-        smallest = min(counts.values(), default=0)
-        if counts.get(labels[key], 0) + self_match - smallest > rule["maxSkew"]:
+        min_count = min(counts.values(), default=0)
+        if counts.get(labels[key], 0) + self_match - min_count > rule["maxSkew"]:
             return "node(s) didn't match pod topology spread constraints"
     return None
 
@@ -282,15 +292,15 @@ def check_pod_claims(pod: Object, cluster: SchedulerSnapshot) -> str | None:
         if claim["metadata"].get("deletionTimestamp"):
             return f'persistentvolumeclaim "{meta.get_name(claim)}" is being deleted'
         if claim.get("status", {}).get("phase") == "Lost":
-            lost = claim["spec"].get("volumeName", "")
-            return f'persistentvolumeclaim "{meta.get_name(claim)}" bound to non-existent persistentvolume "{lost}"'
+            pv_name = claim["spec"].get("volumeName", "")
+            return f'persistentvolumeclaim "{meta.get_name(claim)}" bound to non-existent persistentvolume "{pv_name}"'
         if not claim["spec"].get("volumeName") and not waits_for_consumer(claim, cluster.classes):
             return "pod has unbound immediate PersistentVolumeClaims"
     return None
 
 
 def _select_volumes(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFilterResult:
-    chosen: dict[str, str] = {}
+    claims_by_volume: dict[str, str] = {}
     for key in list_claim_keys(pod):
         claim = cluster.claims[key]
         name = claim["spec"].get("volumeName")
@@ -304,26 +314,27 @@ def _select_volumes(pod: Object, node: Object, cluster: SchedulerSnapshot) -> No
             if not matches_node_selector(affinity, node):
                 return NodeFilterResult(("node(s) didn't match PersistentVolume's node affinity",))
             continue
-        reserved = {
+        reserved_volumes = {
             volume_name: candidate
             for volume_name, candidate in cluster.volumes.items()
             if _is_reserved_for(candidate, claim)
         }
-        free = [
+        available_volumes = [
             candidate
-            for volume_name, candidate in sorted((reserved or cluster.volumes).items())
-            if volume_name not in chosen
+            for volume_name, candidate in sorted((reserved_volumes or cluster.volumes).items())
+            if volume_name not in claims_by_volume
             and cluster.reserved_volumes.get(volume_name) in (None, key)
             and volume_fits(candidate, claim)
             and matches_node_selector((candidate["spec"].get("nodeAffinity") or {}).get("required"), node)
         ]
-        if not free:
+        if not available_volumes:
             return NodeFilterResult(("node(s) didn't find available persistent volumes to bind",))
-        smallest = min(
-            free, key=lambda candidate: meta.parse_quantity(candidate["spec"]["capacity"]["storage"])
+        smallest_volume = min(
+            available_volumes,
+            key=lambda candidate: meta.parse_quantity(candidate["spec"]["capacity"]["storage"]),
         )
-        chosen[meta.get_name(smallest)] = key
-    return NodeFilterResult((), tuple((key, name) for name, key in chosen.items()))
+        claims_by_volume[meta.get_name(smallest_volume)] = key
+    return NodeFilterResult((), tuple((key, name) for name, key in claims_by_volume.items()))
 
 
 def run_filters(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFilterResult:
@@ -334,23 +345,23 @@ def run_filters(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFi
     shortages = _check_resources(pod, node, cluster)
     if shortages:
         return NodeFilterResult(tuple(shortages))
-    volumes = _select_volumes(pod, node, cluster)
-    if volumes.reasons:
-        return volumes
+    volume_result = _select_volumes(pod, node, cluster)
+    if volume_result.reasons:
+        return volume_result
     for reason in (_check_topology_spread(pod, node, cluster), _check_inter_pod_affinity(pod, node, cluster)):
         if reason is not None:
             return NodeFilterResult((reason,))
-    return volumes
+    return volume_result
 
 
 def format_scheduling_failure(total: int, reasons: Sequence[str]) -> str:
     """The FailedScheduling message: ``0/6 nodes are available: 3 node(s) ..., 3 node(s) ....``."""
     counts = Counter(reasons)
     text = ", ".join(sorted(f"{count} {reason}" for reason, count in counts.items()))
-    head = f"0/{total} nodes are available" + (
+    summary = f"0/{total} nodes are available" + (
         f": {text}." if text else ": no nodes available to schedule pods."
     )
     preemption_note = (
         f"preemption: 0/{total} nodes are available: {total} Preemption is not helpful for scheduling."
     )
-    return f"{head} {preemption_note}" if text else head.replace(f"0/{total} nodes are available: ", "")
+    return f"{summary} {preemption_note}" if text else summary.replace(f"0/{total} nodes are available: ", "")

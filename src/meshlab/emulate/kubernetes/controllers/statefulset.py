@@ -68,15 +68,15 @@ class StatefulSetController(Controller):
         await self._ensure_revision(stateful_set, update_revision)
         await self._delete_finished_pods(stateful_set)
         current_revision = stateful_set.get("status", {}).get("currentRevision") or update_revision
-        first = (spec.get("ordinals") or {}).get("start", 0)
-        desired_ordinals = range(first, first + spec.get("replicas", 1))
+        first_ordinal = (spec.get("ordinals") or {}).get("start", 0)
+        desired_ordinals = range(first_ordinal, first_ordinal + spec.get("replicas", 1))
         if await self._scale(stateful_set, pods, desired_ordinals, update_revision, current_revision):
             await self._advance_rolling_update(stateful_set, pods, desired_ordinals, update_revision)
         await self._update_status(stateful_set, update_revision, current_revision, desired_ordinals)
 
     async def _ensure_revision(self, stateful_set: Object, name: str) -> None:
-        known = self._known_revisions
-        if (stateful_set["metadata"]["uid"], name) in known:
+        known_revisions = self._known_revisions
+        if (stateful_set["metadata"]["uid"], name) in known_revisions:
             return
         body = {
             "apiVersion": "apps/v1",
@@ -90,7 +90,7 @@ class StatefulSetController(Controller):
                 },
                 "ownerReferences": [build_owner_reference(stateful_set)],
             },
-            "revision": len(known) + 1,
+            "revision": len(known_revisions) + 1,
             "data": {"spec": {"template": {**stateful_set["spec"]["template"], "$patch": "replace"}}},
         }
         try:
@@ -98,7 +98,7 @@ class StatefulSetController(Controller):
         except KubeError as error:
             if error.code != 409:
                 raise
-        known.add((stateful_set["metadata"]["uid"], name))
+        known_revisions.add((stateful_set["metadata"]["uid"], name))
 
     async def _delete_finished_pods(self, stateful_set: Object) -> None:
         for pod in list(self._pods.items.values()):
@@ -136,8 +136,8 @@ class StatefulSetController(Controller):
                 pod = pods[pod_ordinal]
             if not parallel and (pod["metadata"].get("deletionTimestamp") or not meta.is_ready(pod)):
                 return False
-        surplus = sorted((n for n in pods if n not in desired_ordinals), reverse=True)
-        for pod_ordinal in surplus:
+        surplus_ordinals = sorted((n for n in pods if n not in desired_ordinals), reverse=True)
+        for pod_ordinal in surplus_ordinals:
             if not pods[pod_ordinal]["metadata"].get("deletionTimestamp"):
                 await self._delete_pod(stateful_set, pods[pod_ordinal])
             if not parallel:
@@ -260,22 +260,24 @@ class StatefulSetController(Controller):
             for pod in self._pods.items.values()
             if is_owned_by(pod, stateful_set) and not meta.is_finished(pod)
         ]
-        live = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+        active_pods = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
 
         def count_at_revision(revision: str) -> int:
-            return sum((pod["metadata"].get("labels") or {}).get(_REVISION_LABEL) == revision for pod in live)
+            return sum(
+                (pod["metadata"].get("labels") or {}).get(_REVISION_LABEL) == revision for pod in active_pods
+            )
 
-        ready = sum(meta.is_ready(pod) for pod in pods)
-        done = count_at_revision(update_revision) == len(desired_ordinals) == len(pods) and ready == len(
-            desired_ordinals
-        )
-        if done:
+        ready_count = sum(meta.is_ready(pod) for pod in pods)
+        is_rolled_out = count_at_revision(update_revision) == len(desired_ordinals) == len(
+            pods
+        ) and ready_count == len(desired_ordinals)
+        if is_rolled_out:
             current_revision = update_revision
         status = {
             "observedGeneration": stateful_set["metadata"].get("generation", 1),
             "replicas": len(pods),
-            "readyReplicas": ready,
-            "availableReplicas": ready,
+            "readyReplicas": ready_count,
+            "availableReplicas": ready_count,
             "currentReplicas": count_at_revision(current_revision),
             "updatedReplicas": count_at_revision(update_revision),
             "currentRevision": current_revision,
@@ -287,5 +289,5 @@ class StatefulSetController(Controller):
         }
         if stateful_set.get("status") == status:
             return
-        updated = await self.client.update(STATEFUL_SETS, {**stateful_set, "status": status}, "status")
-        self._sets.put(updated)
+        updated_set = await self.client.update(STATEFUL_SETS, {**stateful_set, "status": status}, "status")
+        self._sets.put(updated_set)

@@ -1,4 +1,6 @@
-"""Bind statically provisioned PersistentVolumes to claims, and release both when they are unused."""
+"""The emulated Kubernetes volume controller. It binds statically provisioned PersistentVolumes to claims, and
+releases both when they are unused.
+"""
 
 from __future__ import annotations
 
@@ -79,44 +81,44 @@ class VolumeBinder(Controller):
 
     async def _remove_finalizer(self, resource: object, item: Object, finalizer: str) -> None:
         metadata = item["metadata"]
-        remaining = [name for name in metadata["finalizers"] if name != finalizer]
-        body = {**item, "metadata": {**metadata, "finalizers": remaining}}
+        finalizers = [name for name in metadata["finalizers"] if name != finalizer]
+        body = {**item, "metadata": {**metadata, "finalizers": finalizers}}
         await self.client.update(resource, body)  # type: ignore[arg-type]
 
     async def _sync_claim(self, claim: Object) -> None:
         metadata = claim["metadata"]
         key = meta.get_key(claim)
         if metadata.get("deletionTimestamp"):
-            used = any(
+            is_in_use = any(
                 key in list_claim_keys(pod) and not meta.is_finished(pod) for pod in self._pods.items.values()
             )
-            if not used and _CLAIM_PROTECTION in (metadata.get("finalizers") or ()):
+            if not is_in_use and _CLAIM_PROTECTION in (metadata.get("finalizers") or ()):
                 await self._remove_finalizer(CLAIMS, claim, _CLAIM_PROTECTION)
             return
         name = claim["spec"].get("volumeName")
         if name:
             await self._sync_bound_claim(claim, name)
             return
-        selected = next(
+        selected_volume = next(
             (volume for volume in self._volumes.items.values() if self._is_reserved_for(volume, claim)),
             None,
         )
-        if selected is None and not waits_for_consumer(claim, self._classes.items):
-            free = [
+        if selected_volume is None and not waits_for_consumer(claim, self._classes.items):
+            available_volumes = [
                 volume
                 for volume in self._volumes.items.values()
                 if volume_fits(volume, claim) and not volume["spec"].get("claimRef")
             ]
-            if free:
-                selected = min(
-                    free,
+            if available_volumes:
+                selected_volume = min(
+                    available_volumes,
                     key=lambda volume: (
                         meta.parse_quantity(volume["spec"]["capacity"]["storage"]),
                         meta.get_name(volume),
                     ),
                 )
-        if selected is not None:
-            await self._bind(claim, selected)
+        if selected_volume is not None:
+            await self._bind(claim, selected_volume)
         elif key not in self._reported_claims:
             await self._report_unbound_claim(claim, key)
 

@@ -63,7 +63,11 @@ class NodeFacts:
 
 @dataclass(frozen=True)
 class KubeletTimes:
-    """The kubelet's lease duration and update intervals."""
+    """The kubelet's lease duration and update intervals.
+
+    The node lease lasts `lease_s` and is renewed every `renew_s`. The node status is checked every `status_s`,
+    and is reported at least every `report_s`.
+    """
 
     lease_s: float = 40.0
     renew_s: float = 10.0
@@ -197,7 +201,7 @@ class Kubelet:
 
     def _build_conditions(self, node: Object) -> list[Object]:
         now = meta.now()
-        desired = (
+        desired_conditions = (
             (
                 "MemoryPressure",
                 "False",
@@ -211,9 +215,9 @@ class Kubelet:
             else ("Ready", "False", "KubeletNotReady", _NETWORK_NOT_READY_MESSAGE),
         )
         conditions = []
-        for condition_type, value, reason, message in desired:
-            old = meta.find_condition(node, condition_type)
-            unchanged = old is not None and old["status"] == value
+        for condition_type, value, reason, message in desired_conditions:
+            old_condition = meta.find_condition(node, condition_type)
+            unchanged = old_condition is not None and old_condition["status"] == value
             conditions.append(
                 {
                     "type": condition_type,
@@ -221,7 +225,9 @@ class Kubelet:
                     "reason": reason,
                     "message": message,
                     "lastHeartbeatTime": now,
-                    "lastTransitionTime": old["lastTransitionTime"] if unchanged and old else now,
+                    "lastTransitionTime": old_condition["lastTransitionTime"]
+                    if unchanged and old_condition
+                    else now,
                 }
             )
         return conditions
@@ -278,8 +284,8 @@ class Kubelet:
                         message = f"Node {self.facts.name} status is now: NodeReady"
                         await self._recorder.record(node, "Normal", "NodeReady", message)
                 # Like fastNodeStatusUpdate, report immediately when the node becomes ready.
-                due = loop.time() + self._times.status_s
-                while self._ready == is_ready and (remaining_s := due - loop.time()) > 0:  # noqa: ASYNC110
+                next_check_at = loop.time() + self._times.status_s
+                while self._ready == is_ready and (remaining_s := next_check_at - loop.time()) > 0:  # noqa: ASYNC110
                     await asyncio.sleep(remaining_s if is_ready else min(remaining_s, 0.1))
             except KubeError as error:
                 log.debug("kubelet %s: %s", self.facts.name, error)
@@ -291,18 +297,18 @@ class Kubelet:
         A kubelet registers only once, so it does not recreate a deleted Node (kubelet_node_status.go,
         ``registrationCompleted``).
         """
-        desired = self._build_node()
+        desired_node = self._build_node()
         try:
             node = await self._client.get(NODES, "", self.facts.name, timeout_s=10.0)
         except KubeError as error:
             if error.code != 404 or registered:
                 raise
-            return await self._client.create(NODES, desired, timeout_s=10.0)
+            return await self._client.create(NODES, desired_node, timeout_s=10.0)
         if self._labels_synced:
             return node
         facts = self.facts
         current_labels = node["metadata"].get("labels") or {}
-        labels = current_labels | desired["metadata"]["labels"]
+        labels = current_labels | desired_node["metadata"]["labels"]
         if labels != current_labels:
             body = {**node, "metadata": {**node["metadata"], "labels": labels}}
             node = await self._client.update(NODES, body, timeout_s=10.0)
@@ -383,21 +389,21 @@ class Kubelet:
         waiting_message = ""
         last_refresh = (pod["metadata"].get("annotations"), time.monotonic())
         while True:
-            current = self._pods.items.get(key)
-            deleted = current is None or current["metadata"]["uid"] != uid
+            current_pod = self._pods.items.get(key)
+            deleted = current_pod is None or current_pod["metadata"]["uid"] != uid
             try:
-                if deleted or (current is not None and current["metadata"].get("deletionTimestamp")):
+                if deleted or (current_pod is not None and current_pod["metadata"].get("deletionTimestamp")):
                     await self._terminate_pod(
-                        key, pod if deleted or current is None else current, running, deleted
+                        key, pod if deleted or current_pod is None else current_pod, running, deleted
                     )
                     return
-                assert current is not None
-                if not running and not meta.is_finished(current):
-                    running, waiting_message = await self._start_pod(key, current, waiting_message)
+                assert current_pod is not None
+                if not running and not meta.is_finished(current_pod):
+                    running, waiting_message = await self._start_pod(key, current_pod, waiting_message)
                 elif running:
-                    last_refresh = await self._refresh_mounts(key, current, last_refresh)
+                    last_refresh = await self._refresh_mounts(key, current_pod, last_refresh)
                 await self._report_pod_status(
-                    key, current, running, start_time, waiting_message, prior_restarts
+                    key, current_pod, running, start_time, waiting_message, prior_restarts
                 )
             except KubeError as error:
                 log.debug("pod %s on %s: %s", key, self.facts.name, error)
@@ -415,20 +421,20 @@ class Kubelet:
         return True
 
     async def _wait_for_change(self, key: str) -> None:
-        wake = self._wake_events[key]
+        wake_event = self._wake_events[key]
         try:
             async with asyncio.timeout(self._times.poll_interval_s):
-                await wake.wait()
+                await wake_event.wait()
         except TimeoutError:
             return
-        wake.clear()
+        wake_event.clear()
 
     async def _start_pod(self, key: str, pod: Object, waiting_message: str) -> tuple[bool, str]:
         """Try to start the pod. Return whether it started and, if not, the reason."""
         if self._network is not None and not self._network.up and not pod["spec"].get("hostNetwork"):
             return False, f"network is not ready: {_NETWORK_NOT_READY_MESSAGE}"
         try:
-            mounted = await self._mounts.resolve(pod)
+            mounts = await self._mounts.resolve(pod)
         except PodMountError as error:
             if str(error) != waiting_message:
                 await self._recorder.record(pod, "Warning", "FailedMount", str(error))
@@ -438,7 +444,7 @@ class Kubelet:
             await self._recorder.record(pod, "Normal", "Pulled", message)
         if self._is_in_runtime(key):  # An earlier kubelet started this pod, or another with the same name.
             await self._runtime.stop(self.facts.name, key, 0.0)
-        await self._runtime.start(self.facts.name, pod, mounted.volumes, mounted.config)
+        await self._runtime.start(self.facts.name, pod, mounts.volumes, mounts.config)
         for container in pod["spec"]["containers"]:
             await self._recorder.record(pod, "Normal", "Started", f"Started container {container['name']}")
         return True, ""
@@ -484,11 +490,11 @@ class Kubelet:
             self._reported_statuses[key] = new_status
         except KubeError as error:
             if error.code == 409:
-                fresh = await self._client.get(
+                latest_pod = await self._client.get(
                     PODS, meta.get_namespace(pod), meta.get_name(pod), timeout_s=10.0
                 )
-                if fresh["metadata"]["uid"] == pod["metadata"]["uid"]:
-                    self._pods.put(fresh)
+                if latest_pod["metadata"]["uid"] == pod["metadata"]["uid"]:
+                    self._pods.put(latest_pod)
             elif error.code == 404:
                 self._pods.items.pop(key, None)
             else:
@@ -514,7 +520,7 @@ class Kubelet:
                 if error.code not in (404, 409):
                     await asyncio.sleep(1.0)
                     continue
-            cached = self._pods.items.get(key)
-            if cached is not None and cached["metadata"]["uid"] == metadata["uid"]:
+            cached_pod = self._pods.items.get(key)
+            if cached_pod is not None and cached_pod["metadata"]["uid"] == metadata["uid"]:
                 self._pods.items.pop(key, None)
             return

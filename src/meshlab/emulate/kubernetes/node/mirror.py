@@ -33,17 +33,17 @@ async def sync_mirror_pods(
     KubeError
         An API request failed.
     """
-    pods = get_resource("pods")
-    desired = {_hash_pod(pod): pod for pod in static_pods}
-    existing = {get_mirror_hash(pod): pod for pod in bound_pods if get_mirror_hash(pod)}
-    for digest, pod in existing.items():
-        if digest in desired:
+    pod_resource = get_resource("pods")
+    desired_pods = {_hash_pod(pod): pod for pod in static_pods}
+    mirror_pods = {get_mirror_hash(pod): pod for pod in bound_pods if get_mirror_hash(pod)}
+    for digest, pod in mirror_pods.items():
+        if digest in desired_pods:
             continue
         options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}}
-        await client.delete(pods, meta.get_namespace(pod), meta.get_name(pod), options)
-    for digest in sorted(desired.keys() - existing.keys()):
+        await client.delete(pod_resource, meta.get_namespace(pod), meta.get_name(pod), options)
+    for digest in sorted(desired_pods.keys() - mirror_pods.keys()):
         owner = await client.get(get_resource("nodes"), "", node, timeout_s=10.0)
-        await client.create(pods, _build_mirror_pod(desired[digest], owner), timeout_s=10.0)
+        await client.create(pod_resource, _build_mirror_pod(desired_pods[digest], owner), timeout_s=10.0)
 
 
 def _hash_pod(pod: Object) -> str:

@@ -1,4 +1,6 @@
-"""Resolve a pod's volumes and environment sources: ConfigMaps, Secrets, tokens and local volumes."""
+"""Resolve a pod's volumes and environment sources for the emulated kubelet: ConfigMaps, Secrets, tokens and
+local volumes.
+"""
 
 from __future__ import annotations
 

@@ -112,8 +112,10 @@ class PodNetwork:
             await informers.client.close()
 
     def _is_any_image_running(self, images: tuple[str, ...]) -> bool:
-        running = (container.image.partition("@")[0] for _, container in self._pods.containers(self._machine))
-        return any(name.rsplit(":", 1)[0].endswith(images) for name in running)
+        running_images = (
+            container.image.partition("@")[0] for _, container in self._pods.containers(self._machine)
+        )
+        return any(name.rsplit(":", 1)[0].endswith(images) for name in running_images)
 
     def _get_informers(self) -> tuple[Informer, Informer, Informer]:
         assert self._informers is not None

@@ -17,22 +17,24 @@ def format_timestamp(seconds: float) -> str:
 
 def _build_condition(pod: Object, condition_type: str, is_true: bool, reason: str, message: str) -> Object:
     value = "True" if is_true else "False"
-    old = meta.find_condition(pod, condition_type)
-    changed = old is None or old["status"] != value
-    entry: Object = {
+    old_condition = meta.find_condition(pod, condition_type)
+    changed = old_condition is None or old_condition["status"] != value
+    condition: Object = {
         "type": condition_type,
         "status": value,
         "lastProbeTime": None,
-        "lastTransitionTime": meta.now() if changed or old is None else old.get("lastTransitionTime"),
+        "lastTransitionTime": meta.now()
+        if changed or old_condition is None
+        else old_condition.get("lastTransitionTime"),
     }
     if not is_true and reason:
-        entry |= {"reason": reason, "message": message}
-    return {k: v for k, v in entry.items() if v is not None}
+        condition |= {"reason": reason, "message": message}
+    return {k: v for k, v in condition.items() if v is not None}
 
 
 def _parse_waiting_reason(message: str) -> str:
-    head = message.partition(":")[0].strip()
-    return head if head.isidentifier() else "ContainerCreating"
+    prefix = message.partition(":")[0].strip()
+    return prefix if prefix.isidentifier() else "ContainerCreating"
 
 
 def _build_container_statuses(
@@ -114,13 +116,13 @@ def build_pod_status(
     phase = state.phase if state is not None else "Pending"
     ready = state is not None and phase == "Running" and state.ready
     names = [c["name"] for c in pod["spec"]["containers"]]
-    unready = f"containers with unready status: [{' '.join(names)}]"
+    unready_message = f"containers with unready status: [{' '.join(names)}]"
     reason = "PodCompleted" if phase == "Succeeded" else "ContainersNotReady"
     conditions = [
         _build_condition(pod, "PodReadyToStartContainers", state is not None, "", ""),
         _build_condition(pod, "Initialized", True, "", ""),
-        _build_condition(pod, "Ready", ready, reason, unready),
-        _build_condition(pod, "ContainersReady", ready, reason, unready),
+        _build_condition(pod, "Ready", ready, reason, unready_message),
+        _build_condition(pod, "ContainersReady", ready, reason, unready_message),
         _build_condition(pod, "PodScheduled", True, "", ""),
     ]
     managed_types = {c["type"] for c in conditions}

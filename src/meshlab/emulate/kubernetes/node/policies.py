@@ -38,12 +38,12 @@ def is_connection_allowed(
 ) -> bool:
     """Return whether the target's ``Ingress`` policies, or the source's ``Egress`` policies, allow a connection."""
     local, remote, peers_key = (target, source, "from") if direction == "Ingress" else (source, target, "to")
-    applicable = [
+    applicable_policies = [
         policy for policy in policies if direction in _get_policy_types(policy) and _selects(policy, local)
     ]
-    if not applicable:
+    if not applicable_policies:
         return True
-    for policy in applicable:
+    for policy in applicable_policies:
         for rule in policy["spec"].get(direction.lower()) or ():
             peers = rule.get(peers_key) or ()
             if not _is_empty_or_matched(
@@ -76,10 +76,12 @@ def _matches_peer(peer: Object, endpoint: PolicyEndpoint, namespace: str) -> boo
     if "ipBlock" in peer:
         block = peer["ipBlock"]
         address = ipaddress.ip_address(endpoint.address)
-        within = [address in ipaddress.ip_network(cidr) for cidr in (block["cidr"], *block.get("except", ()))]
+        is_in_cidr = [
+            address in ipaddress.ip_network(cidr) for cidr in (block["cidr"], *block.get("except", ()))
+        ]
         # In Cilium an ipBlock never matches a pod (docs.cilium.io, "Network Policy"). Kubernetes leaves this
         # undefined.
-        return endpoint.pod is None and within[0] and not any(within[1:])
+        return endpoint.pod is None and is_in_cidr[0] and not any(is_in_cidr[1:])
     if endpoint.pod is None:
         return False
     if "namespaceSelector" in peer:

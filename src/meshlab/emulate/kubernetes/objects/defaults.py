@@ -167,9 +167,9 @@ def _set_deployment_defaults(item: Object) -> None:
     strategy = spec.setdefault("strategy", {})
     strategy.setdefault("type", "RollingUpdate")
     if strategy["type"] == "RollingUpdate":
-        rolling = strategy.setdefault("rollingUpdate", {})
-        rolling.setdefault("maxSurge", "25%")
-        rolling.setdefault("maxUnavailable", "25%")
+        rolling_update = strategy.setdefault("rollingUpdate", {})
+        rolling_update.setdefault("maxSurge", "25%")
+        rolling_update.setdefault("maxUnavailable", "25%")
     set_pod_spec_defaults(spec.setdefault("template", {}).setdefault("spec", {}))
 
 

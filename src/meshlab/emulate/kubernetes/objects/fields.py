@@ -83,9 +83,9 @@ def _is_atomic(value: Any, schema: Object) -> bool:
 
 def collect_paths(value: Any, schema: Object, prefix: FieldPath = ()) -> FieldSet:
     """Return the paths of all fields set in a value."""
-    collected: set[FieldPath] = set()
-    _collect(value, schema, prefix, collected)
-    return frozenset(collected)
+    paths: set[FieldPath] = set()
+    _collect(value, schema, prefix, paths)
+    return frozenset(paths)
 
 
 def _collect(value: Any, schema: Object, prefix: FieldPath, collected: set[FieldPath]) -> None:
@@ -117,12 +117,12 @@ def collect_ownable_paths(item: Object, schema: Object, subresource: str = "") -
 
 
 def _can_own(path: FieldPath, subresource: str) -> bool:
-    head = path[0][1]
-    if head in ("apiVersion", "kind") or (len(path) == 1 and head == "metadata"):
+    top_level_field = path[0][1]
+    if top_level_field in ("apiVersion", "kind") or (len(path) == 1 and top_level_field == "metadata"):
         return False
-    if head == "metadata":
+    if top_level_field == "metadata":
         return path[1][1] not in _NEVER_OWNED and subresource != "status"
-    return bool((head == "status") == (subresource == "status"))
+    return bool((top_level_field == "status") == (subresource == "status"))
 
 
 def lookup(value: Any, schema: Object, path: FieldPath) -> Any:
@@ -243,17 +243,17 @@ def _decode_element(text: str) -> PathElement:
 
 def decode(tree: Object, prefix: FieldPath = ()) -> FieldSet:
     """Decode FieldsV1 into a field set."""
-    collected: set[FieldPath] = set()
+    paths: set[FieldPath] = set()
     for name, subtree in tree.items():
         if name == ".":
-            collected.add(prefix)
+            paths.add(prefix)
             continue
         child_path = (*prefix, _decode_element(name))
         if subtree:
-            collected |= decode(subtree, child_path)
+            paths |= decode(subtree, child_path)
         else:
-            collected.add(child_path)
-    return frozenset(collected)
+            paths.add(child_path)
+    return frozenset(paths)
 
 
 def parse_managed_fields(item: Object) -> list[ManagedFieldsEntry]:

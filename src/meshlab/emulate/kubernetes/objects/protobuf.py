@@ -134,8 +134,8 @@ def _decode_value(kind: str, raw: int | bytes) -> Any:
         return raw.decode()
     if kind == "bytes":
         return base64.b64encode(raw).decode()
-    special, value = _decode_special_type(kind, raw)
-    return value if special else _decode_message(kind, raw)
+    is_special_type, value = _decode_special_type(kind, raw)
+    return value if is_special_type else _decode_message(kind, raw)
 
 
 def _decode_message(kind: str, data: bytes) -> Object:
@@ -205,6 +205,6 @@ def decode(body: bytes) -> Object:
 
 
 def _resolve_message_name(group: str, version: str, kind: str) -> str:
-    short = group.split(".")[0] or "core"
-    name = f"k8s.io.api.{short}.{version}.{kind}"
+    short_group = group.split(".")[0] or "core"
+    name = f"k8s.io.api.{short_group}.{version}.{kind}"
     return name if name in _load_message_types() else _META_PACKAGE + kind

@@ -1,4 +1,4 @@
-"""The API resources that the emulator serves, with their names, scope, verbs and subresources."""
+"""The Kubernetes API resources that the emulator serves, with their names, scope, verbs and subresources."""
 
 from __future__ import annotations
 

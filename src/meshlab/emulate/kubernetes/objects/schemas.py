@@ -16,8 +16,8 @@ _REF_PREFIX = "#/components/schemas/"
 
 @cache
 def _load_document() -> Object:
-    packed = (Path(__file__).parent / "schemas.json.gz").read_bytes()
-    document: Object = json.loads(gzip.decompress(packed))
+    compressed = (Path(__file__).parent / "schemas.json.gz").read_bytes()
+    document: Object = json.loads(gzip.decompress(compressed))
     return document
 
 
@@ -84,10 +84,10 @@ def get_field_schema(schema: Object, name: str) -> Object | None:
     properties = schema.get("properties")
     if properties is not None and name in properties:
         return resolve(properties[name])
-    extra = schema.get("additionalProperties")
-    if isinstance(extra, dict):
-        return resolve(extra)
-    if properties is None and extra is None:
+    additional_properties = schema.get("additionalProperties")
+    if isinstance(additional_properties, dict):
+        return resolve(additional_properties)
+    if properties is None and additional_properties is None:
         return {}
     return None
 
@@ -105,22 +105,22 @@ def is_free_form(schema: Object) -> bool:
 
 def find_unknown_fields(value: Any, schema: Object, path: str = "") -> list[str]:
     """Return the paths of fields missing from the schema, in the strict decoder's format."""
-    unknown: list[str] = []
+    unknown_paths: list[str] = []
     if isinstance(value, dict):
         if is_free_form(schema):
-            return unknown
+            return unknown_paths
         for name, child in value.items():
             child_schema = get_field_schema(schema, name)
             child_path = f"{path}.{name}" if path else name
             if child_schema is None:
-                unknown.append(child_path)
+                unknown_paths.append(child_path)
             else:
-                unknown += find_unknown_fields(child, child_schema, child_path)
+                unknown_paths += find_unknown_fields(child, child_schema, child_path)
     elif isinstance(value, list) and "items" in schema:
         element_schema = get_item_schema(schema)
         for index, child in enumerate(value):
-            unknown += find_unknown_fields(child, element_schema, f"{path}[{index}]")
-    return unknown
+            unknown_paths += find_unknown_fields(child, element_schema, f"{path}[{index}]")
+    return unknown_paths
 
 
 def drop_unknown(value: Any, schema: Object) -> Any:
@@ -177,31 +177,36 @@ def find_type_error(value: Any, schema: Object, path: str = "", owner: str = "")
 
 def find_missing_required(value: Any, schema: Object, path: str = "") -> list[str]:
     """Return the paths of all missing required fields."""
-    missing: list[str] = []
+    missing_paths: list[str] = []
     if isinstance(value, dict):
         for name in schema.get("required", ()):
             if name not in value:
-                missing.append(f"{path}.{name}" if path else name)
+                missing_paths.append(f"{path}.{name}" if path else name)
         for name, child in value.items():
             child_schema = get_field_schema(schema, name)
             if child_schema:
-                missing += find_missing_required(child, child_schema, f"{path}.{name}" if path else name)
+                missing_paths += find_missing_required(
+                    child, child_schema, f"{path}.{name}" if path else name
+                )
     elif isinstance(value, list) and "items" in schema:
         element_schema = get_item_schema(schema)
         for index, child in enumerate(value):
-            missing += find_missing_required(child, element_schema, f"{path}[{index}]")
-    return missing
+            missing_paths += find_missing_required(child, element_schema, f"{path}[{index}]")
+    return missing_paths
 
 
 def fill_defaults(value: Any, schema: Object) -> None:
     """Fill in the defaults that the schema declares, such as protocol TCP, in place."""
     if isinstance(value, dict) and "properties" in schema:
-        for name, raw in schema["properties"].items():
+        for name, property_schema in schema["properties"].items():
             if name in value:
                 if value[name] is not None:
-                    fill_defaults(value[name], resolve(raw))
-            elif raw.get("default") not in (None, "", 0, False) and raw["default"] != {}:
-                value[name] = copy.deepcopy(raw["default"])
+                    fill_defaults(value[name], resolve(property_schema))
+            elif (
+                property_schema.get("default") not in (None, "", 0, False)
+                and property_schema["default"] != {}
+            ):
+                value[name] = copy.deepcopy(property_schema["default"])
     elif isinstance(value, dict) and isinstance(schema.get("additionalProperties"), dict):
         child_schema = resolve(schema["additionalProperties"])
         for child in value.values():

@@ -22,8 +22,8 @@ def _split_requirements(text: str) -> list[str]:
 
 def _parse_requirement(text: str) -> Predicate:
     if match := _SET_PATTERN.match(text):
-        key, operator, raw = match.groups()
-        values = {v.strip() for v in raw.split(",")}
+        key, operator, value_list = match.groups()
+        values = {v.strip() for v in value_list.split(",")}
         if operator == "in":
             return lambda labels: labels.get(key) in values
         return lambda labels: labels.get(key) not in values
@@ -33,8 +33,8 @@ def _parse_requirement(text: str) -> Predicate:
             return lambda labels: labels.get(key) != value
         return lambda labels: labels.get(key) == value
     if match := _EXISTS_PATTERN.match(text):
-        absent, key = match.groups()
-        return (lambda labels: key not in labels) if absent else (lambda labels: key in labels)
+        negation, key = match.groups()
+        return (lambda labels: key not in labels) if negation else (lambda labels: key in labels)
     raise bad_request(f"unable to parse requirement: {text!r}")
 
 
@@ -139,14 +139,16 @@ def parse_field_selector(text: str, plural: str) -> Callable[[Object], bool]:
     ApiError
         400, for a field that cannot be selected on.
     """
-    known = {"metadata.name", "metadata.namespace", *_SELECTABLE_FIELDS.get(plural, ())}
+    selectable_fields = {"metadata.name", "metadata.namespace", *_SELECTABLE_FIELDS.get(plural, ())}
     terms: list[tuple[str, bool, str]] = []
     for part in _split_requirements(text):
         match = re.match(r"^\s*([^!=\s]+)\s*(==|=|!=)\s*(.*?)\s*$", part)
         if match is None:
             raise bad_request(f"invalid selector: {part!r}; can't understand {part!r}")
         path, operator, value = match.groups()
-        if path not in known:
+        if path not in selectable_fields:
             raise bad_request(f"field label not supported: {path}")
         terms.append((path, operator != "!=", value))
-    return lambda item: all((_read_field(item, path) == value) == equal for path, equal, value in terms)
+    return lambda item: all(
+        (_read_field(item, path) == value) == must_equal for path, must_equal, value in terms
+    )

@@ -1,4 +1,8 @@
-"""Validate built-in kinds, with the field paths and messages of kube-apiserver."""
+"""Validate built-in Kubernetes objects for the emulated API server, with the field paths and messages of
+kube-apiserver.
+
+In the validators, `item` is the submitted object and `old` is the stored one, which is absent on creation.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +52,12 @@ def invalid_error(field: str, value: Any, detail: str) -> StatusCause:
 
 def unsupported_error(field: str, value: str, supported: list[str]) -> StatusCause:
     """Build the error for a value outside an enumeration."""
-    listed = ", ".join(f'"{option}"' for option in supported)
-    return (field, "FieldValueNotSupported", f'Unsupported value: "{value}": supported values: {listed}')
+    supported_text = ", ".join(f'"{option}"' for option in supported)
+    return (
+        field,
+        "FieldValueNotSupported",
+        f'Unsupported value: "{value}": supported values: {supported_text}',
+    )
 
 
 def validate_metadata(kind: str, item: Object) -> list[StatusCause]:
@@ -270,8 +278,10 @@ _STATEFUL_SET_MUTABLE_FIELDS = {
 def _validate_stateful_set(item: Object, old: Object | None) -> list[StatusCause]:
     causes = _validate_workload(item, old)
     if old is not None:
-        immutable = {k: v for k, v in item["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS}
-        if immutable != {k: v for k, v in old["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS}:
+        immutable_fields = {k: v for k, v in item["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS}
+        if immutable_fields != {
+            k: v for k, v in old["spec"].items() if k not in _STATEFUL_SET_MUTABLE_FIELDS
+        }:
             causes.append(
                 (
                     "spec",
@@ -332,9 +342,9 @@ def _validate_claim(item: Object, old: Object | None) -> list[StatusCause]:
         causes.append(required_error("spec.resources[storage]"))
     causes += validate_quantities(requests, "spec.resources")
     if old is not None:
-        mutable = ("resources", "volumeName", "volumeAttributesClassName")
-        new_immutable = {key: value for key, value in spec.items() if key not in mutable}
-        old_immutable = {key: value for key, value in old["spec"].items() if key not in mutable}
+        mutable_fields = ("resources", "volumeName", "volumeAttributesClassName")
+        new_immutable = {key: value for key, value in spec.items() if key not in mutable_fields}
+        old_immutable = {key: value for key, value in old["spec"].items() if key not in mutable_fields}
         bound_volume = old["spec"].get("volumeName")
         if new_immutable != old_immutable or (bound_volume and spec.get("volumeName") != bound_volume):
             causes.append(

@@ -167,9 +167,8 @@ class ApiServer:
     async def _handle(self, request: web.Request) -> web.StreamResponse:
         if request.transport is not None:
             self._transports.add(request.transport)
-            if (
-                self._bootstrap_task is None
-            ):  # The handshake finished after stop(); a watch would get no events.
+            # The handshake may finish after stop(). A watch would then get no events.
+            if self._bootstrap_task is None:
                 abort(request.transport)
         may_inject = is_meshlab_request(request) and "watch" not in request.query
         fault = self._fault_injector.draw_fault("kubernetes") if may_inject else None

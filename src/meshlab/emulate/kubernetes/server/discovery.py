@@ -1,4 +1,7 @@
-"""Build the version, discovery and OpenAPI documents."""
+"""Build the version, discovery and OpenAPI documents of the emulated Kubernetes API server.
+
+Clients such as kubectl read them to learn which API groups and resources exist.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Authentication and authorization: client certificates, service account tokens, RBAC and the node authorizer."""
+"""Authentication and authorization in the emulated Kubernetes API server: client certificates, service account
+tokens, RBAC and the node authorizer.
+"""
 
 from __future__ import annotations
 
@@ -250,8 +252,8 @@ def _subject_matches(subject: Object, user: KubeUser, binding: Object) -> bool:
 
 def _rule_allows(rule: Object, access: AccessAttributes) -> bool:
     def includes(field: str, value: str) -> bool:
-        listed = rule.get(field) or ()
-        return "*" in listed or value in listed
+        allowed_values = rule.get(field) or ()
+        return "*" in allowed_values or value in allowed_values
 
     if not includes("verbs", access.verb):
         return False

@@ -1,4 +1,4 @@
-"""Parse a request's URL and method into a resource, object name and verb."""
+"""Parse the URL and method of a Kubernetes API request into a resource, object name and verb."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ class RequestInfo:
 
 def is_resource_path(path: str) -> bool:
     """Whether a path lies below a group version (``/api/v1/...`` or ``/apis/GROUP/VERSION/...``)."""
-    parts = path.strip("/").split("/")
-    return (parts[0] == "api" and len(parts) > 2) or (parts[0] == "apis" and len(parts) > 3)
+    segments = path.strip("/").split("/")
+    return (segments[0] == "api" and len(segments) > 2) or (segments[0] == "apis" and len(segments) > 3)
 
 
 def parse_request(raw_path: str, method: str, query: Mapping[str, str]) -> RequestInfo:
@@ -57,30 +57,36 @@ def parse_request(raw_path: str, method: str, query: Mapping[str, str]) -> Reque
     ApiError
         404, for a path that is not served.
     """
-    raw = raw_path.lstrip("/").split("/")
-    group, version, rest = ("", raw[1], raw[2:]) if raw[0] == "api" else (raw[1], raw[2], raw[3:])
+    raw_segments = raw_path.lstrip("/").split("/")
+    group, version, raw_resource_segments = (
+        ("", raw_segments[1], raw_segments[2:])
+        if raw_segments[0] == "api"
+        else (raw_segments[1], raw_segments[2], raw_segments[3:])
+    )
     watch = query.get("watch", "").lower() in ("1", "true")
-    parts = [unquote(p) for p in rest]
-    if parts and parts[0] == "watch":
-        parts = parts[1:]
-        rest = rest[1:]
+    segments = [unquote(p) for p in raw_resource_segments]
+    if segments and segments[0] == "watch":
+        segments = segments[1:]
+        raw_resource_segments = raw_resource_segments[1:]
         watch = True
     namespace = ""
-    if len(parts) >= 3 and parts[0] == "namespaces" and parts[2] not in ("status", "finalize"):
-        namespace = parts[1]
-        parts = parts[2:]
-        rest = rest[2:]
-    if parts and not parts[-1] and "proxy" not in parts:
-        parts = parts[:-1]
-    resource = BY_PATH.get((group, version, parts[0])) if parts else None
+    if len(segments) >= 3 and segments[0] == "namespaces" and segments[2] not in ("status", "finalize"):
+        namespace = segments[1]
+        segments = segments[2:]
+        raw_resource_segments = raw_resource_segments[2:]
+    if segments and not segments[-1] and "proxy" not in segments:
+        segments = segments[:-1]
+    resource = BY_PATH.get((group, version, segments[0])) if segments else None
     if resource is None or (namespace and not resource.namespaced):
         raise status.no_such_path()
-    name = parts[1] if len(parts) > 1 else ""
-    subresource = parts[2] if len(parts) > 2 else ""
+    name = segments[1] if len(segments) > 1 else ""
+    subresource = segments[2] if len(segments) > 2 else ""
     if subresource and not resource.has_subresource(subresource):
         raise status.no_such_path()
-    if len(parts) > 3 and subresource != "proxy":
+    if len(segments) > 3 and subresource != "proxy":
         raise status.no_such_path()
     if resource.namespaced and not namespace and (name or method == "POST") and "get" in resource.verbs:
         raise status.no_such_path()
-    return RequestInfo(resource, namespace, name, subresource, "/".join(rest[3:]), method, watch)
+    return RequestInfo(
+        resource, namespace, name, subresource, "/".join(raw_resource_segments[3:]), method, watch
+    )

@@ -1,4 +1,4 @@
-"""JSON responses, content negotiation, and routing of the discovery endpoints."""
+"""JSON responses, content negotiation and discovery routing for the emulated Kubernetes API server."""
 
 from __future__ import annotations
 
@@ -59,14 +59,14 @@ def serve_discovery(request: web.Request, path: str, address: str) -> web.Stream
             headers = {"Content-Type": openapi_v2.CONTENT_TYPE}
             return web.Response(body=openapi_v2.encode_document(), headers=headers)
         return web.Response(body=discovery.build_openapi_v2(), content_type=JSON)
-    parts = path.strip("/").split("/")
+    segments = path.strip("/").split("/")
     listing: Object | None = None
-    if parts[0] == "api" and len(parts) == 2:
-        listing = discovery.build_resource_list("", parts[1])
-    elif parts[0] == "apis" and len(parts) == 3:
-        listing = discovery.build_resource_list(parts[1], parts[2])
-    elif parts[0] == "apis" and len(parts) == 2:
-        listing = discovery.build_api_group(parts[1])
+    if segments[0] == "api" and len(segments) == 2:
+        listing = discovery.build_resource_list("", segments[1])
+    elif segments[0] == "apis" and len(segments) == 3:
+        listing = discovery.build_resource_list(segments[1], segments[2])
+    elif segments[0] == "apis" and len(segments) == 2:
+        listing = discovery.build_api_group(segments[1])
     if listing is None:
         raise status.no_such_path()
     return build_response(listing)
@@ -79,5 +79,5 @@ def get_table_include_policy(request: web.Request) -> str | None:
 
 
 def _accepts_table(accept: str) -> bool:
-    first = accept.split(",")[0]
-    return "as=Table" in first and "v=v1;" in first + ";"
+    preferred_type = accept.split(",")[0]
+    return "as=Table" in preferred_type and "v=v1;" in preferred_type + ";"

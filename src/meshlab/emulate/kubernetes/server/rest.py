@@ -1,4 +1,7 @@
-"""The API server's HTTP handlers: authenticate, authorize, and dispatch each verb to the registry."""
+"""The HTTP handlers of the emulated Kubernetes API server.
+
+They authenticate and authorize each request, then pass it to the registry, which validates and stores objects.
+"""
 
 from __future__ import annotations
 
@@ -219,8 +222,8 @@ class RestHandler:
             raise status.bad_request(f"error decoding YAML: {error}") from None
 
     def _build_filter(self, request: web.Request, info: RequestInfo) -> Callable[[Object], bool]:
-        by_label = selectors.parse_label_selector(request.query.get("labelSelector", ""))
-        by_field = selectors.parse_field_selector(
+        matches_labels = selectors.parse_label_selector(request.query.get("labelSelector", ""))
+        matches_fields = selectors.parse_field_selector(
             request.query.get("fieldSelector", ""), info.resource.plural
         )
         name = info.name
@@ -228,7 +231,7 @@ class RestHandler:
         def matches(item: Object) -> bool:
             if name and item["metadata"]["name"] != name:
                 return False
-            return by_label(selectors.get_labels(item)) and by_field(item)
+            return matches_labels(selectors.get_labels(item)) and matches_fields(item)
 
         return matches
 
@@ -236,10 +239,10 @@ class RestHandler:
         item = await self._registry.get(info.resource, info.namespace, info.name)
         if info.subresource == "scale":
             return build_response(subresources.build_scale(info.resource, item))
-        include = get_table_include_policy(request)
-        if include is not None:
+        include_policy = get_table_include_policy(request)
+        if include_policy is not None:
             metadata = {"resourceVersion": item["metadata"]["resourceVersion"]}
-            return build_response(tables.build_table(info.resource, [item], metadata, include))
+            return build_response(tables.build_table(info.resource, [item], metadata, include_policy))
         if "as=PartialObjectMetadata" in request.headers.get("Accept", ""):
             return build_response(tables.to_partial_metadata(item))
         return build_response(item)
@@ -254,10 +257,10 @@ class RestHandler:
             token=query.get("continue", ""),
             cached=query.get("resourceVersion") == "0",
         )
-        include = get_table_include_policy(request)
-        if include is not None:
+        include_policy = get_table_include_policy(request)
+        if include_policy is not None:
             return build_response(
-                tables.build_table(info.resource, listing["items"], listing["metadata"], include)
+                tables.build_table(info.resource, listing["items"], listing["metadata"], include_policy)
             )
         if "as=PartialObjectMetadataList" in request.headers.get("Accept", ""):
             items = [tables.to_partial_metadata(i) for i in listing["items"]]
@@ -329,8 +332,10 @@ class RestHandler:
                 await self._reviews.evaluate(info.resource, info.namespace, body, user), 201
             )
         if info.resource.storage is not None:
-            core = get_resource(info.resource.plural)
-            result = await self._registry.create(core, info.namespace, to_core_event(body), write_options)
+            core_resource = get_resource(info.resource.plural)
+            result = await self._registry.create(
+                core_resource, info.namespace, to_core_event(body), write_options
+            )
             return build_response(to_events_v1(result.item), 201, result.warnings)
         result = await self._registry.create(info.resource, info.namespace, body, write_options)
         return build_response(result.item, 201, result.warnings)
@@ -496,11 +501,11 @@ def _add_strict_validation(
     mutate: Callable[[Object], Object], kind: str, schema: Object
 ) -> Callable[[Object], Object]:
     def mutate_and_check(item: Object) -> Object:
-        changed = mutate(item)
-        unknown = schemas.find_unknown_fields(changed, schema)
-        if unknown:
-            listed = ", ".join(f'unknown field "{p}"' for p in unknown)
-            raise status.bad_request(f"strict decoding error: {listed}")
-        return changed
+        patched_item = mutate(item)
+        unknown_fields = schemas.find_unknown_fields(patched_item, schema)
+        if unknown_fields:
+            details = ", ".join(f'unknown field "{p}"' for p in unknown_fields)
+            raise status.bad_request(f"strict decoding error: {details}")
+        return patched_item
 
     return mutate_and_check

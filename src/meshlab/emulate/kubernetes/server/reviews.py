@@ -1,4 +1,4 @@
-"""Authentication and authorization reviews, and TokenRequests."""
+"""The emulated API server's handlers for TokenReviews, access reviews (``kubectl auth can-i``) and TokenRequests."""
 
 from __future__ import annotations
 

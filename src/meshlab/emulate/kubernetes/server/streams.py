@@ -202,18 +202,20 @@ class BackendProxy:
         service = await self._registry.get(get_resource("services"), namespace, name)
         ports = service["spec"].get("ports") or []
         port = next((p for p in ports if requested_port in ("", p.get("name"), str(p["port"]))), None)
-        unavailable = ApiError(503, "ServiceUnavailable", f'no endpoints available for service "{name}"')
+        unavailable_error = ApiError(
+            503, "ServiceUnavailable", f'no endpoints available for service "{name}"'
+        )
         if port is None:
-            raise unavailable
+            raise unavailable_error
         try:
             endpoints = await self._registry.get(get_resource("endpoints"), namespace, name)
         except ApiError:
-            raise unavailable from None
+            raise unavailable_error from None
         for subset in endpoints.get("subsets") or ():
             for entry in subset.get("ports") or ():
                 if entry.get("name", "") == port.get("name", "") and subset.get("addresses"):
                     return subset["addresses"][0]["ip"], entry["port"]
-        raise unavailable
+        raise unavailable_error
 
     async def proxy(self, request: web.Request, info: RequestInfo) -> web.StreamResponse:
         """Forward an HTTP request to a pod, service or node and stream the response back."""
@@ -275,8 +277,8 @@ def _select_container(pod: Object, requested: str) -> str:
         default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container")
         if default in names:
             return str(default)
-        listed = " ".join(names)
+        choices = " ".join(names)
         raise status.bad_request(
-            f"a container name must be specified for pod {name}, choose one of: [{listed}]"
+            f"a container name must be specified for pod {name}, choose one of: [{choices}]"
         )
     return str(names[0])

@@ -1,4 +1,4 @@
-"""The binding, eviction and scale subresources."""
+"""The emulated Kubernetes API server's handlers for the binding, eviction and scale subresources."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ async def bind(
         return pod
 
     pods = get_resource("pods")
-    stored = await registry._get_entry(pods, namespace, name)
-    if stored is None:
+    entry = await registry._get_entry(pods, namespace, name)
+    if entry is None:
         raise status.not_found("pods", "", name)
     await write_raw(registry, pods, namespace, name, assign)
 
@@ -58,13 +58,13 @@ async def write_raw(
     from meshlab.emulate.kubernetes.storage.watchcache import decode, encode
 
     while True:
-        stored = await registry._get_entry(resource, namespace, name)
-        if stored is None:
+        entry = await registry._get_entry(resource, namespace, name)
+        if entry is None:
             raise status.not_found(resource.plural, resource.group, name)
-        item: Object = mutate(decode(stored.value, stored.revision))
+        item: Object = mutate(decode(entry.value, entry.revision))
         try:
             revision = await registry._call_storage(
-                registry.storage.update(stored.key, encode(item), stored.revision)
+                registry.storage.update(entry.key, encode(item), entry.revision)
             )
         except KeyChanged:
             continue
@@ -85,8 +85,8 @@ async def evict(
     options = dict(body.get("deleteOptions") or {})
     pods = get_resource("pods")
     pod = await registry.get(pods, namespace, name)
-    exempt = meta.is_finished(pod) or pod["metadata"].get("deletionTimestamp")
-    if not exempt and pod["status"].get("phase") != "Pending":
+    is_exempt = meta.is_finished(pod) or pod["metadata"].get("deletionTimestamp")
+    if not is_exempt and pod["status"].get("phase") != "Pending":
         budgets = await registry.list(
             get_resource("poddisruptionbudgets"),
             namespace,

@@ -78,9 +78,9 @@ def _build_pod_cells(pod: Object) -> list[Cell]:
     status = pod.get("status", {})
     spec = pod.get("spec", {})
     statuses = status.get("containerStatuses") or []
-    ready = sum(bool(s.get("ready")) for s in statuses)
+    ready_count = sum(bool(s.get("ready")) for s in statuses)
     return [
-        f"{ready}/{len(spec.get('containers') or ())}",
+        f"{ready_count}/{len(spec.get('containers') or ())}",
         format_pod_status(pod),
         _format_restarts(pod),
         format_age(pod["metadata"].get("creationTimestamp")),
@@ -99,11 +99,11 @@ def format_node_roles(node: Object) -> str:
 
 
 def _build_node_cells(node: Object) -> list[Cell]:
-    ready = meta.find_condition(node, "Ready")
-    if ready is None:
+    ready_condition = meta.find_condition(node, "Ready")
+    if ready_condition is None:
         states = ["Unknown"]
     else:
-        states = [{"True": "Ready", "False": "NotReady"}.get(ready["status"], "NotReady")]
+        states = [{"True": "Ready", "False": "NotReady"}.get(ready_condition["status"], "NotReady")]
     if node.get("spec", {}).get("unschedulable"):
         states.append("SchedulingDisabled")
     status = node.get("status", {})
@@ -213,13 +213,13 @@ def _format_access_modes(modes: list[str] | None) -> str:
 def _build_claim_cells(item: Object) -> list[Cell]:
     spec = item.get("spec", {})
     status = item.get("status", {})
-    bound = bool(spec.get("volumeName"))
+    is_bound = bool(spec.get("volumeName"))
     phase = "Terminating" if item["metadata"].get("deletionTimestamp") else status.get("phase", "")
     return [
         phase,
         spec.get("volumeName", ""),
-        (status.get("capacity") or {}).get("storage", "") if bound else "",
-        _format_access_modes(status.get("accessModes")) if bound else "",
+        (status.get("capacity") or {}).get("storage", "") if is_bound else "",
+        _format_access_modes(status.get("accessModes")) if is_bound else "",
         spec.get("storageClassName") or "",
         "<unset>",
         format_age(item["metadata"].get("creationTimestamp")),
@@ -262,7 +262,7 @@ def _build_secret_cells(item: Object) -> list[Cell]:
 def _build_event_cells(item: Object) -> list[Cell]:
     if "regarding" in item:
         item = to_core_event(item)
-    involved = item.get("involvedObject") or {}
+    involved_object = item.get("involvedObject") or {}
     source = item.get("source") or {}
     series = item.get("series") or {}
     last_seen = series.get("lastObservedTime") or item.get("lastTimestamp") or item.get("eventTime")
@@ -274,8 +274,8 @@ def _build_event_cells(item: Object) -> list[Cell]:
         format_age(last_seen),
         item.get("type", ""),
         item.get("reason", ""),
-        f"{involved.get('kind', '').lower()}/{involved.get('name', '')}",
-        involved.get("fieldPath", ""),
+        f"{involved_object.get('kind', '').lower()}/{involved_object.get('name', '')}",
+        involved_object.get("fieldPath", ""),
         source_text,
         (item.get("message") or "").strip(),
         format_age(first_seen),

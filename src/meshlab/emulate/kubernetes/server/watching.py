@@ -1,4 +1,8 @@
-"""Serve a watch as newline-delimited JSON events, with initial events, bookmarks and timeouts."""
+"""Serve a Kubernetes watch request as newline-delimited JSON events.
+
+Besides changes, a watch can send the existing objects first, and bookmarks, which only tell the client the
+current resource version.
+"""
 
 from __future__ import annotations
 
@@ -101,20 +105,20 @@ class WatchStream:
         await cache.wait_ready(7.0)
         version = query.get("resourceVersion", "")
         send_initial = query.get("sendInitialEvents", "").lower() in ("1", "true")
-        since = None if version in ("", "0") or send_initial else int(version)
-        bookmarks = query.get("allowWatchBookmarks", "").lower() in ("1", "true")
+        start_revision = None if version in ("", "0") or send_initial else int(version)
+        send_bookmarks = query.get("allowWatchBookmarks", "").lower() in ("1", "true")
         timeout_s = float(query.get("timeoutSeconds") or 0) or _MIN_TIMEOUT_S * (1 + random.random())
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         try:
-            async with cache.subscribe(since) as (initial, subscription):
-                last_revision = since or cache.revision
-                for item in sorted(initial, key=lambda i: int(i["metadata"]["resourceVersion"])):
+            async with cache.subscribe(start_revision) as (initial_items, subscription):
+                last_revision = start_revision or cache.revision
+                for item in sorted(initial_items, key=lambda i: int(i["metadata"]["resourceVersion"])):
                     if self._is_in_namespace(item) and self._predicate(item):
                         await response.write(self._encode_line("ADDED", item))
-                if send_initial and bookmarks:
+                if send_initial and send_bookmarks:
                     await response.write(self._encode_bookmark(last_revision, initial_end=True))
-                next_bookmark_at = loop.time() + self._bookmark_every_s if bookmarks else math.inf
+                next_bookmark_at = loop.time() + self._bookmark_every_s if send_bookmarks else math.inf
                 while (now := loop.time()) < deadline:
                     try:
                         wait_s = min(deadline, next_bookmark_at) - now
@@ -132,7 +136,7 @@ class WatchStream:
                         self._maybe_inject_fault(last_revision, event.revision)
                         await response.write(line)
                     last_revision = max(last_revision, event.revision)
-                if bookmarks and subscription.queue.empty():
+                if send_bookmarks and subscription.queue.empty():
                     await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
         except ApiError as error:
             await response.write(self._encode_line("ERROR", error.status))

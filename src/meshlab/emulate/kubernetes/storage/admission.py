@@ -1,4 +1,9 @@
-"""Admission: namespace lifecycle, service accounts, priority, Pod Security, cluster IPs and default StorageClass."""
+"""Admission control in the emulated Kubernetes API server, which checks and completes objects before they are
+stored.
+
+It covers the namespace lifecycle, service accounts, pod priority, Pod Security, cluster IPs and the default
+StorageClass.
+"""
 
 from __future__ import annotations
 
@@ -107,8 +112,12 @@ class AdmissionChain:
         )
         try:
             # Prefer the cache, like kube-apiserver, so that a write does not wait for a namespace read.
-            cached = None if recently_deleted else self.reader.get_cached(namespaces, "", name)
-            namespace = cached if cached is not None else await self.reader.get(namespaces, "", name)
+            cached_namespace = None if recently_deleted else self.reader.get_cached(namespaces, "", name)
+            namespace = (
+                cached_namespace
+                if cached_namespace is not None
+                else await self.reader.get(namespaces, "", name)
+            )
         except ApiError as error:
             if error.code == 404:
                 raise status.not_found("namespaces", "", name) from None

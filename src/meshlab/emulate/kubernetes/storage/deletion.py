@@ -1,4 +1,6 @@
-"""Deletion rules: preconditions, grace periods and finalizers."""
+"""The rules by which the emulated Kubernetes API server deletes objects: preconditions, grace periods and
+finalizers.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +76,7 @@ def mark_for_deletion(
         metadata["deletionGracePeriodSeconds"] = grace_period_s
         if "generation" in metadata:
             metadata["generation"] += 1
-    terminating = {**item, "metadata": metadata}
+    terminating_item = {**item, "metadata": metadata}
     if resource.kind == "Namespace":
-        terminating["status"] = {**item.get("status", {}), "phase": "Terminating"}
-    return terminating
+        terminating_item["status"] = {**item.get("status", {}), "phase": "Terminating"}
+    return terminating_item

@@ -1,4 +1,4 @@
-"""The etcd storage backend, which connects to a single member."""
+"""The etcd storage backend of the emulated Kubernetes API server. It connects to a single etcd member."""
 
 from __future__ import annotations
 
@@ -66,9 +66,9 @@ class EtcdStorage:
 
     async def page(self, prefix: str, *, limit: int = 0, revision: int = 0, start: str = "") -> StoragePage:
         async with self._guard_request():
-            first = max(prefix, start).encode()
+            first_key = max(prefix, start).encode()
             response = await self._client.range(
-                first, prefix_end(prefix.encode()), limit=limit, revision=revision
+                first_key, prefix_end(prefix.encode()), limit=limit, revision=revision
             )
         remaining = max(0, response.count - len(response.kvs)) if response.more else 0
         return StoragePage(
@@ -85,31 +85,33 @@ class EtcdStorage:
         return lease
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> int:
-        name = key.encode()
+        encoded_key = key.encode()
         async with self._guard_request():
             lease = await self._get_lease(ttl_s)
             response = await self._client.txn(
-                [Compare(name, "MOD", "EQUAL", 0)], [Op.put(name, value, lease=lease)]
+                [Compare(encoded_key, "MOD", "EQUAL", 0)], [Op.put(encoded_key, value, lease=lease)]
             )
         if not response.succeeded:
             raise KeyExists(key)
         return response.revision
 
     async def update(self, key: str, value: bytes, expected: int, *, ttl_s: int = 0) -> int:
-        name = key.encode()
+        encoded_key = key.encode()
         async with self._guard_request():
             lease = await self._get_lease(ttl_s)
             response = await self._client.txn(
-                [Compare(name, "MOD", "EQUAL", expected)], [Op.put(name, value, lease=lease)]
+                [Compare(encoded_key, "MOD", "EQUAL", expected)], [Op.put(encoded_key, value, lease=lease)]
             )
         if not response.succeeded:
             raise KeyChanged(key)
         return response.revision
 
     async def delete(self, key: str, expected: int) -> int:
-        name = key.encode()
+        encoded_key = key.encode()
         async with self._guard_request():
-            response = await self._client.txn([Compare(name, "MOD", "EQUAL", expected)], [Op.delete(name)])
+            response = await self._client.txn(
+                [Compare(encoded_key, "MOD", "EQUAL", expected)], [Op.delete(encoded_key)]
+            )
         if not response.succeeded:
             raise KeyChanged(key)
         return response.revision

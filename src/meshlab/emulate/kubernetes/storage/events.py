@@ -33,7 +33,7 @@ def to_events_v1(event: Object) -> Object:
 
 def to_core_event(event: Object) -> Object:
     """Convert an events.k8s.io/v1 event to core/v1."""
-    stored: Object = {
+    core_event: Object = {
         "apiVersion": "v1",
         "kind": "Event",
         "metadata": event.get("metadata", {}),
@@ -45,7 +45,7 @@ def to_core_event(event: Object) -> Object:
     }
     for field in ("reason", "type", "action", "related", "series"):
         if field in event:
-            stored[field] = event[field]
+            core_event[field] = event[field]
     for events_field, core_field in (
         ("deprecatedSource", "source"),
         ("deprecatedFirstTimestamp", "firstTimestamp"),
@@ -53,5 +53,5 @@ def to_core_event(event: Object) -> Object:
         ("deprecatedCount", "count"),
     ):
         if event.get(events_field) is not None:
-            stored[core_field] = event[events_field]
-    return stored
+            core_event[core_field] = event[events_field]
+    return core_event

@@ -41,12 +41,12 @@ def check_node_write(user: str, new: Object, old: Object | None = None) -> None:
         )
     labels = _get_labels(new)
     old_labels = _get_labels(old) if old is not None else {}
-    changed = (label for label in labels | old_labels if labels.get(label) != old_labels.get(label))
-    if restricted := sorted(label for label in changed if _is_restricted_label(label)):
+    changed_labels = (label for label in labels | old_labels if labels.get(label) != old_labels.get(label))
+    if restricted_labels := sorted(label for label in changed_labels if _is_restricted_label(label)):
         message = "is not allowed to modify labels"
         if old is None:
             message = f'node "{node}" is not allowed to set the following labels'
-        raise status.forbidden("nodes", "", meta.get_name(new), f"{message}: {', '.join(restricted)}")
+        raise status.forbidden("nodes", "", meta.get_name(new), f"{message}: {', '.join(restricted_labels)}")
 
 
 def check_create(user: str, plural: str, new: Object) -> None:

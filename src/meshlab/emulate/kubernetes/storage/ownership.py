@@ -35,20 +35,20 @@ def update_managed_fields(
     A single empty entry clears them all.
     """
     old_entries = fields.parse_managed_fields(old) if old is not None else []
-    submitted = new.get("metadata", {}).get("managedFields")
-    if submitted:
-        old_entries = [] if submitted == [{}] else fields.parse_managed_fields(new)
+    submitted_entries = new.get("metadata", {}).get("managedFields")
+    if submitted_entries:
+        old_entries = [] if submitted_entries == [{}] else fields.parse_managed_fields(new)
     new_paths = fields.collect_ownable_paths(new, schema, subresource)
     if old is None:
-        changed = new_paths
-        removed: FieldSet = frozenset()
+        changed_paths = new_paths
+        removed_paths: FieldSet = frozenset()
     else:
         old_paths = fields.collect_ownable_paths(old, schema, subresource)
-        changed = frozenset(
+        changed_paths = frozenset(
             path for path in new_paths if fields.lookup(old, schema, path) != fields.lookup(new, schema, path)
         )
-        removed = old_paths - new_paths
-    if not changed and not removed:
+        removed_paths = old_paths - new_paths
+    if not changed_paths and not removed_paths:
         return fields.to_managed_fields(old_entries)
     result: list[ManagedFieldsEntry] = []
     manager_entry: ManagedFieldsEntry | None = None
@@ -56,9 +56,11 @@ def update_managed_fields(
         if (entry.manager, entry.operation, entry.subresource) == (manager, "Update", subresource):
             manager_entry = entry
         else:
-            result.append(replace(entry, fields=entry.fields - changed - removed))
-    retained = (manager_entry.fields if manager_entry else frozenset()) - removed
-    result.append(ManagedFieldsEntry(manager, "Update", subresource, api_version, now, retained | changed))
+            result.append(replace(entry, fields=entry.fields - changed_paths - removed_paths))
+    retained_paths = (manager_entry.fields if manager_entry else frozenset()) - removed_paths
+    result.append(
+        ManagedFieldsEntry(manager, "Update", subresource, api_version, now, retained_paths | changed_paths)
+    )
     return fields.to_managed_fields(result)
 
 
@@ -83,25 +85,27 @@ def apply(
     old_entries = fields.parse_managed_fields(live) if live is not None else []
     applied_paths = fields.collect_ownable_paths(applied, schema, subresource)
     manager_entries = [entry for entry in old_entries if _is_apply_entry_of(entry, manager, subresource)]
-    others = [entry for entry in old_entries if not _is_apply_entry_of(entry, manager, subresource)]
-    changed = frozenset(
+    other_entries = [entry for entry in old_entries if not _is_apply_entry_of(entry, manager, subresource)]
+    changed_paths = frozenset(
         p for p in applied_paths if fields.lookup(live or {}, schema, p) != fields.lookup(applied, schema, p)
     )
     conflicts = [
-        (entry, sorted(entry.fields & changed, key=repr)) for entry in others if entry.fields & changed
+        (entry, sorted(entry.fields & changed_paths, key=repr))
+        for entry in other_entries
+        if entry.fields & changed_paths
     ]
     if conflicts and not force:
         raise _build_conflict_error(conflicts)
     merged: Object = fields.merge(live or {}, applied, schema)
-    dropped = frozenset().union(*(entry.fields for entry in manager_entries)) - applied_paths
-    still_owned = frozenset().union(*(entry.fields for entry in others))
-    for path in sorted(dropped - still_owned, key=lambda p: (-len(p), repr(p))):
-        if path[-1][0] == "k" and any(p[: len(path)] == path for p in applied_paths | still_owned):
+    dropped_paths = frozenset().union(*(entry.fields for entry in manager_entries)) - applied_paths
+    paths_owned_by_others = frozenset().union(*(entry.fields for entry in other_entries))
+    for path in sorted(dropped_paths - paths_owned_by_others, key=lambda p: (-len(p), repr(p))):
+        if path[-1][0] == "k" and any(p[: len(path)] == path for p in applied_paths | paths_owned_by_others):
             continue
         merged = fields.remove(merged, schema, path)
-    new_entries = [replace(entry, fields=entry.fields - changed) for entry in others]
-    unchanged = manager_entries and manager_entries[0].fields == applied_paths
-    time = manager_entries[0].time if unchanged and not changed else now
+    new_entries = [replace(entry, fields=entry.fields - changed_paths) for entry in other_entries]
+    owns_same_paths = manager_entries and manager_entries[0].fields == applied_paths
+    time = manager_entries[0].time if owns_same_paths and not changed_paths else now
     new_entries.append(ManagedFieldsEntry(manager, "Apply", subresource, api_version, time, applied_paths))
     metadata = dict(merged.get("metadata", {}))
     annotations = metadata.get("annotations") or {}

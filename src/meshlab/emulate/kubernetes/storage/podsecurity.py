@@ -91,16 +91,18 @@ def _check_baseline(spec: Object) -> list[str]:
         messages.append(
             f"privileged ({_format_containers(privileged)} must not set securityContext.privileged=true)"
         )
-    added: dict[str, list[str]] = {}
+    added_capabilities: dict[str, list[str]] = {}
     for container in iter_containers(spec):
         capabilities = (container.get("securityContext") or {}).get("capabilities") or {}
-        extra = [c for c in capabilities.get("add") or () if c not in _BASELINE_CAPABILITIES]
-        if extra:
-            added[container["name"]] = extra
-    if added:
-        listed = _quote_names(sorted({c for extra in added.values() for c in extra}))
+        extra_capabilities = [c for c in capabilities.get("add") or () if c not in _BASELINE_CAPABILITIES]
+        if extra_capabilities:
+            added_capabilities[container["name"]] = extra_capabilities
+    if added_capabilities:
+        names = _quote_names(
+            sorted({c for extra_capabilities in added_capabilities.values() for c in extra_capabilities})
+        )
         messages.append(
-            f"non-default capabilities ({_format_containers(list(added))} must not include {listed} in "
+            f"non-default capabilities ({_format_containers(list(added_capabilities))} must not include {names} in "
             "securityContext.capabilities.add)"
         )
     return messages
@@ -114,10 +116,10 @@ def _check_restricted(spec: Object) -> list[str]:
         assert callable(violates)
         return [c["name"] for c in iter_containers(spec) if violates(c.get("securityContext") or {})]
 
-    escalating = find_offenders(lambda c: c.get("allowPrivilegeEscalation") is not False)
-    if escalating:
+    escalating_containers = find_offenders(lambda c: c.get("allowPrivilegeEscalation") is not False)
+    if escalating_containers:
         messages.append(
-            f"allowPrivilegeEscalation != false ({_format_containers(escalating)} must set "
+            f"allowPrivilegeEscalation != false ({_format_containers(escalating_containers)} must set "
             "securityContext.allowPrivilegeEscalation=false)"
         )
     with_capabilities = find_offenders(

@@ -1,4 +1,7 @@
-"""Read objects and paginated lists from storage or from the watch caches."""
+"""The read side of the emulated Kubernetes API server's object registry.
+
+Objects and paginated lists come from etcd or from the watch caches, which are in-memory copies of it.
+"""
 
 from __future__ import annotations
 

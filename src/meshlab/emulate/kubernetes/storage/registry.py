@@ -1,4 +1,7 @@
-"""Create, update, apply and delete objects with kube-apiserver's semantics, independently of HTTP."""
+"""The object registry of the emulated Kubernetes API server, which sits between the HTTP handlers and etcd.
+
+It creates, updates, applies and deletes objects with the semantics of kube-apiserver.
+"""
 
 from __future__ import annotations
 
@@ -126,21 +129,21 @@ class ObjectRegistry(RegistryReader):
         if not isinstance(body, dict):
             raise status.bad_request("the request body is not an object")
         if (body.get("apiVersion"), body.get("kind")) != (resource.api_version, resource.kind):
-            actual = f"{body.get('apiVersion', '')}, Kind={body.get('kind', '')}"
+            actual_type = f"{body.get('apiVersion', '')}, Kind={body.get('kind', '')}"
             wanted_type = f"{resource.api_version}, Kind={resource.kind}"
             if body.get("kind") or body.get("apiVersion"):
                 raise status.bad_request(
                     f"the object provided is unrecognized (must be of type {resource.kind}): "
-                    f"{actual} is not {wanted_type}"
+                    f"{actual_type} is not {wanted_type}"
                 )
         body = {"apiVersion": resource.api_version, "kind": resource.kind, **body}
         schema = self._get_schema(resource)
         prefix = f'{resource.kind} in version "{resource.version}" cannot be handled as a {resource.kind}: '
         if error := schemas.find_type_error(body, schema, owner=resource.kind):
             raise status.bad_request(prefix + error)
-        unknown = [f'unknown field "{p}"' for p in schemas.find_unknown_fields(body, schema)]
-        if unknown and write_options.validation == "Strict":
-            raise status.bad_request(prefix + "strict decoding error: " + ", ".join(unknown))
+        unknown_fields = [f'unknown field "{p}"' for p in schemas.find_unknown_fields(body, schema)]
+        if unknown_fields and write_options.validation == "Strict":
+            raise status.bad_request(prefix + "strict decoding error: " + ", ".join(unknown_fields))
         item = copy.deepcopy(schemas.drop_unknown(body, schema))
         metadata = item.setdefault("metadata", {})
         if resource.namespaced:
@@ -151,7 +154,7 @@ class ObjectRegistry(RegistryReader):
                 )
         else:
             metadata.pop("namespace", None)
-        return item, unknown if write_options.validation != "Ignore" else []
+        return item, unknown_fields if write_options.validation != "Ignore" else []
 
     def _validate(self, resource: ApiResource, item: Object, old: Object | None) -> None:
         causes = validation.validate_object(resource.kind, item, old)
@@ -358,21 +361,21 @@ class ObjectRegistry(RegistryReader):
                 raise status.not_found(resource.plural, resource.group, name)
             item = decode(entry.value, entry.revision)
             deletion.check_preconditions(resource, item, options.get("preconditions") or {})
-            grace = deletion.get_grace_period_s(resource, item, options)
-            marked = deletion.mark_for_deletion(resource, item, options, grace)
+            grace_period_s = deletion.get_grace_period_s(resource, item, options)
+            terminating_item = deletion.mark_for_deletion(resource, item, options, grace_period_s)
             if write_options.dry_run:
-                return item, marked is None
+                return item, terminating_item is None
             try:
-                if marked is None:
+                if terminating_item is None:
                     await self._call_storage(self.storage.delete(entry.key, entry.revision))
                     await self._admission.release_cluster_ip(resource, item)
                     return item, True
-                if encode(marked) != encode(item):
+                if encode(terminating_item) != encode(item):
                     revision = await self._call_storage(
-                        self.storage.update(entry.key, encode(marked), entry.revision)
+                        self.storage.update(entry.key, encode(terminating_item), entry.revision)
                     )
-                    marked["metadata"]["resourceVersion"] = str(revision)
-                return marked, False
+                    terminating_item["metadata"]["resourceVersion"] = str(revision)
+                return terminating_item, False
             except KeyChanged:
                 continue
 

@@ -1,4 +1,4 @@
-"""The API server's storage interface."""
+"""The key-value storage interface of the emulated Kubernetes API server. `etcd_store` implements it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Per-resource caches of current objects and recent changes, all updated by one storage watch."""
+"""The watch caches of the emulated Kubernetes API server.
+
+Each cache holds the current objects and recent changes of one resource. A single storage watch updates all of them.
+"""
 
 from __future__ import annotations
 
@@ -133,9 +136,9 @@ class WatchCache:
             410 if ``since`` is older than the retained history.
         """
         subscription = Subscription()
-        initial: list[Object] = []
+        initial_items: list[Object] = []
         if since is None:
-            initial = list(self.state.values())
+            initial_items = list(self.state.values())
         else:
             if since < self._oldest_revision:
                 raise expired(f"too old resource version: {since} ({self._oldest_revision})")
@@ -144,7 +147,7 @@ class WatchCache:
                     subscription.queue.put_nowait(event)
         self._subscriptions.add(subscription)
         try:
-            yield initial, subscription
+            yield initial_items, subscription
         finally:
             self._subscriptions.discard(subscription)
 

@@ -43,8 +43,10 @@ class CaRotationController:
         """Advance the rotation and publish its status. Assumes that all machines have applied their configuration."""
         if not self._phase:
             self._component = self._accept_request()
-        stable = all(machine.stage == "running" and not machine.restarting for machine in machines.values())
-        if self._component and (stable or not self._phase):
+        all_running = all(
+            machine.stage == "running" and not machine.restarting for machine in machines.values()
+        )
+        if self._component and (all_running or not self._phase):
             self._advance(sorted(machines, key=lambda uuid: (uuid not in control_planes, uuid)))
         spec = pb.ClusterSecretsRotationStatusSpec()
         if self._phase:

@@ -1,4 +1,8 @@
-"""Omni's cluster controller: configures machines, bootstraps etcd, tears down resources and publishes status."""
+"""The emulated Omni's cluster controller, which configures machines, bootstraps etcd, tears down resources and
+publishes status.
+
+A cluster's nodes are grouped in machine sets. A Link is the resource for a machine's tunnel to Omni.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +74,7 @@ class OmniCluster:
         self._errors: dict[str, str] = {}
         self._cascaded_ids: set[str] = set()
         self._leaving: dict[str, str] = {}
-        """Machines that are still to be reset, with the machine set that they were in."""
+        """The former machine set of each removed machine that is waiting to be reset, by UUID."""
         self._release_deadlines: dict[str, float] = {}
         """The monotonic time at which to release each machine whose Link was removed."""
 
@@ -133,11 +137,15 @@ class OmniCluster:
                 await self._configure(machine, role, nodes)
         if not self._is_tearing_down:
             control_planes = frozenset(uuid for uuid, role in nodes.items() if role == "controlplane")
-            present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
-            await self.talos_upgrade.reconcile(present, control_planes)
-            self._secrets.reconcile(present, control_planes)
-            await self._audit.reconcile([present[uuid] for uuid in control_planes if uuid in present])
-            await self.kubernetes_upgrade.reconcile(present, control_planes, self._are_nodes_ready(nodes))
+            joined_machines = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
+            await self.talos_upgrade.reconcile(joined_machines, control_planes)
+            self._secrets.reconcile(joined_machines, control_planes)
+            await self._audit.reconcile(
+                [joined_machines[uuid] for uuid in control_planes if uuid in joined_machines]
+            )
+            await self.kubernetes_upgrade.reconcile(
+                joined_machines, control_planes, self._are_nodes_ready(nodes)
+            )
         self._reconcile_teardown()
         self._bootstrap(nodes)
         self._publish(nodes)
@@ -221,12 +229,12 @@ class OmniCluster:
 
     def _build_settings(self, nodes: dict[str, str]) -> ClusterSettings | None:
         spec = self._store.spec(types.CLUSTER, self.name)
-        first = self._find_bootstrap_node(nodes)
-        if spec is None or first is None:
+        bootstrap_node = self._find_bootstrap_node(nodes)
+        if spec is None or bootstrap_node is None:
             return None
         return ClusterSettings(
             self.name,
-            f"https://{first.hardware.address}:6443",
+            f"https://{bootstrap_node.hardware.address}:6443",
             talos_version=f"v{spec.talos_version}",
             kubernetes_version=f"v{spec.kubernetes_version}",
             kubespan=None,
@@ -292,40 +300,45 @@ class OmniCluster:
             for resource in resources
             if resource.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid
         ]
-        shared = []
+        cluster_patches = []
         for patch in self._list_resources(types.CONFIG_PATCH):
             labels = patch.metadata.labels
             matches_set = labels.get(types.LABEL_MACHINE_SET, set_id) == set_id
             matches_machine = labels.get(types.LABEL_MACHINE, uuid) == uuid
             if types.LABEL_OWN_MACHINE not in labels and matches_set and matches_machine:
-                shared.append(patch)
+                cluster_patches.append(patch)
         return [
-            pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data for patch in (*shared, *machine_patches)
+            pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data
+            for patch in (*cluster_patches, *machine_patches)
         ]
 
     def _bootstrap(self, nodes: dict[str, str]) -> None:
         status = self._store.spec(types.CLUSTER_BOOTSTRAP_STATUS, self.name)
-        first = self._find_bootstrap_node(nodes)
-        if first is None or self._is_tearing_down or (status is not None and status.bootstrapped):
+        bootstrap_node = self._find_bootstrap_node(nodes)
+        if bootstrap_node is None or self._is_tearing_down or (status is not None and status.bootstrapped):
             return
-        etcd = first.etcd
+        etcd = bootstrap_node.etcd
         if (
             etcd is not None
-            and first.stage in ("booting", "running")
+            and bootstrap_node.stage in ("booting", "running")
             and not etcd.has_data
             and not etcd.running
         ):
             etcd.bootstrap()
-            bootstrapped = pb.ClusterBootstrapStatusSpec(bootstrapped=True)
-            self._store.put(types.CLUSTER_BOOTSTRAP_STATUS, self.name, bootstrapped)
+            bootstrap_status = pb.ClusterBootstrapStatusSpec(bootstrapped=True)
+            self._store.put(types.CLUSTER_BOOTSTRAP_STATUS, self.name, bootstrap_status)
 
     def _publish(self, nodes: dict[str, str]) -> None:
-        present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
-        installed = [machine for uuid, machine in present.items() if uuid in self._machines.persistent]
-        healthy = [machine for machine in installed if machine.stage == "running" and machine.ready]
-        for uuid, machine in present.items():
+        joined_machines = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
+        installed_machines = [
+            machine for uuid, machine in joined_machines.items() if uuid in self._machines.persistent
+        ]
+        healthy_machines = [
+            machine for machine in installed_machines if machine.stage == "running" and machine.ready
+        ]
+        for uuid, machine in joined_machines.items():
             spec = pb.ClusterMachineStatusSpec(
-                ready=machine in healthy,
+                ready=machine in healthy_machines,
                 stage=STAGES[machine.stage],
                 config_up_to_date=uuid in self._applied_configs
                 and uuid not in self._errors
@@ -335,25 +348,29 @@ class OmniCluster:
             )
             self._store.put(types.CLUSTER_MACHINE_STATUS, uuid, spec, labels={types.LABEL_CLUSTER: self.name})
         # As in Omni, a cluster briefly reports ready before its machines are counted.
-        ready = bool(self._list_resources(types.MACHINE_SET)) and len(healthy) == len(nodes)
+        ready = bool(self._list_resources(types.MACHINE_SET)) and len(healthy_machines) == len(nodes)
         control_planes = [uuid for uuid, role in nodes.items() if role == "controlplane"]
         active_phase = RUNNING if ready else SCALING_UP
         status = pb.ClusterStatusSpec(
-            available=any(present[uuid] in healthy for uuid in control_planes if uuid in present),
+            available=any(
+                joined_machines[uuid] in healthy_machines
+                for uuid in control_planes
+                if uuid in joined_machines
+            ),
             machines={
                 "total": len(nodes),
-                "healthy": len(healthy),
-                "connected": sum(self._machines.is_connected(uuid) for uuid in present),
+                "healthy": len(healthy_machines),
+                "connected": sum(self._machines.is_connected(uuid) for uuid in joined_machines),
                 "requested": len(nodes),
             },
             phase=DESTROYING if self._is_tearing_down else active_phase,
             ready=ready,
             controlplaneReady=bool(control_planes)
-            and all(present.get(uuid) in healthy for uuid in control_planes),
+            and all(joined_machines.get(uuid) in healthy_machines for uuid in control_planes),
         )
         self._store.put(types.CLUSTER_STATUS, self.name, status)
         for machine_set in self._list_resources(types.MACHINE_SET):
-            self._publish_set(machine_set, healthy)
+            self._publish_set(machine_set, healthy_machines)
 
     def _publish_set(self, machine_set: Any, healthy: list[MachineProtocol]) -> None:
         """Publish the status of a machine set."""
@@ -363,7 +380,9 @@ class OmniCluster:
             node.metadata.id for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) == id
         ]
         healthy_members = [uuid for uuid in members if self._machines.get(uuid) in healthy]
-        connected = sum(uuid in self._machines and self._machines.is_connected(uuid) for uuid in members)
+        connected_count = sum(
+            uuid in self._machines and self._machines.is_connected(uuid) for uuid in members
+        )
         ready = len(healthy_members) == len(members)
         spec = pb.MachineSetStatusSpec(
             phase=SET_RUNNING if ready else SET_SCALING_UP,
@@ -371,7 +390,7 @@ class OmniCluster:
             machines={
                 "total": len(members),
                 "healthy": len(healthy_members),
-                "connected": connected,
+                "connected": connected_count,
                 "requested": len(members),
             },
         )

@@ -1,4 +1,4 @@
-"""Remove etcd members that no longer belong to a machine of the cluster.
+"""The emulated Omni's etcd audit, which removes members that no longer belong to a machine of the cluster.
 
 Based on v1.10.4 ``omni/controllers/omni/machine_set_etcd_audit.go``, which removes a member found orphaned in
 two checks a minute apart.
@@ -29,7 +29,7 @@ class EtcdAudit:
 
     async def reconcile(self, control_planes: Collection[MachineProtocol]) -> None:
         """If a check is due, remove the members that were also orphaned at the previous check."""
-        serving = next(
+        voter = next(
             (
                 machine
                 for machine in control_planes
@@ -38,15 +38,15 @@ class EtcdAudit:
             None,
         )
         now = self._clock()
-        if serving is None or serving.etcd is None or now < self._next_check_at:
+        if voter is None or voter.etcd is None or now < self._next_check_at:
             return
-        self._next_check_at = now + serving.site.timings.omni_orphan_s
+        self._next_check_at = now + voter.site.timings.omni_orphan_s
         try:
-            client = serving.etcd.client()
+            client = voter.etcd.client()
             members = {member.id: member.peer_urls for member in await client.member_list()}
             orphans = {id for id, urls in members.items() if not _has_machine(urls, control_planes)}
             for id in orphans & self.orphans:
-                async with serving.site.etcd_membership:
+                async with voter.site.etcd_membership:
                     await client.member_remove(id)
             self.orphans = orphans
         except (EtcdError, EtcdUnavailable, EtcdNotRunningError):

@@ -66,7 +66,7 @@ class KubernetesUpgradeController:
         versions = {
             uuid: dict(_iter_component_versions(machine, kubelets)) for uuid, machine in machines.items()
         }
-        missing = [
+        missing_components = [
             f"{machines[uuid].hostname}/{component}"
             for uuid in versions
             for component in (COMPONENT_IMAGES if uuid in control_planes else (KUBELET,))
@@ -78,15 +78,15 @@ class KubernetesUpgradeController:
             for uuid in sorted(versions, key=lambda uuid: machines[uuid].hostname)
             if versions[uuid].get(component, target_version) != target_version
         ]
-        if not steps and not missing:
+        if not steps and not missing_components:
             self._last_completed_version = target_version
             self._publish_status(DONE, target_version)
         elif target_version == self._last_completed_version:
             for uuid, component in steps:
                 self._patch(uuid, component, target_version)
             self._publish_status(REVERTING, target_version, "", "reverting the change")
-        elif missing:
-            self._publish_status(UPGRADING, target_version, f"{', '.join(missing)} not ready")
+        elif missing_components:
+            self._publish_status(UPGRADING, target_version, f"{', '.join(missing_components)} not ready")
         else:
             uuid, component = steps[0]
             self._patch(uuid, component, target_version)

@@ -64,8 +64,8 @@ class TalosUpgradeController:
     def needs_upgrade(self, machine: MachineProtocol) -> bool:
         """Return whether a machine must be upgraded before it receives configuration changes."""
         installed = machine.config is not None and machine.disk.installed
-        booted = machine.talos_version, machine.disk.schematic
-        return installed and booted != (
+        booted_image = machine.talos_version, machine.disk.schematic
+        return installed and booted_image != (
             self._target_version,
             parse_schematic_id(self._get_installer(machine)),
         )
@@ -96,8 +96,8 @@ class TalosUpgradeController:
             self._current_uuid = self._previous_boot_id = ""
         if self._current_uuid:
             await self._check_progress(machines[self._current_uuid])
-        outdated = [uuid for uuid, machine in machines.items() if self.needs_upgrade(machine)]
-        if not outdated and not self._current_uuid:
+        outdated_uuids = [uuid for uuid, machine in machines.items() if self.needs_upgrade(machine)]
+        if not outdated_uuids and not self._current_uuid:
             self._last_completed_version = self._target_version
             self._publish_status(DONE)
             return
@@ -105,10 +105,10 @@ class TalosUpgradeController:
             machine.talos_version != self._target_version for machine in machines.values()
         )
         all_ready = all(machine.stage == "running" and machine.ready for machine in machines.values())
-        if not self._current_uuid and outdated and (all_ready or reverting):
-            self._current_uuid = min(outdated, key=lambda uuid: (uuid not in control_planes, uuid))
+        if not self._current_uuid and outdated_uuids and (all_ready or reverting):
+            self._current_uuid = min(outdated_uuids, key=lambda uuid: (uuid not in control_planes, uuid))
             self._start_upgrade(machines[self._current_uuid])
-        progress = f"{min(len(machines) - len(outdated) + 1, len(machines))}/{len(machines)}"
+        progress = f"{min(len(machines) - len(outdated_uuids) + 1, len(machines))}/{len(machines)}"
         self._publish_status(
             REVERTING if reverting else UPGRADING,
             f"reverting update {progress}" if reverting else f"updating machines {progress}",
@@ -158,8 +158,8 @@ class TalosUpgradeController:
                     and machine.config is not None
                     and machine.config.is_control_plane
                 ):
-                    forfeit = talos.EtcdForfeitLeadershipRequest()
-                    await _call(machine, "machine.MachineService", "EtcdForfeitLeadership", forfeit)
+                    forfeit_request = talos.EtcdForfeitLeadershipRequest()
+                    await _call(machine, "machine.MachineService", "EtcdForfeitLeadership", forfeit_request)
             await self._nodes.cordon(machine.hostname)
             try:
                 await self._nodes.drain(machine.hostname, timings.omni_drain_s)
@@ -179,13 +179,13 @@ class TalosUpgradeController:
         self._retry_at = time.monotonic() + timings.omni_retry_s
 
     async def _install(self, machine: MachineProtocol, image: str) -> None:
-        pull = lifecycle_pb.ImageServicePullRequest(containerd=CONTAINERD_INSTANCE, image_ref=image)
-        install = lifecycle_pb.LifecycleServiceUpgradeRequest(
+        pull_request = lifecycle_pb.ImageServicePullRequest(containerd=CONTAINERD_INSTANCE, image_ref=image)
+        upgrade_request = lifecycle_pb.LifecycleServiceUpgradeRequest(
             containerd=CONTAINERD_INSTANCE, source={"image_name": image}
         )
         for service, name, request in (
-            ("ImageService", "Pull", pull),
-            ("LifecycleService", "Upgrade", install),
+            ("ImageService", "Pull", pull_request),
+            ("LifecycleService", "Upgrade", upgrade_request),
         ):
             call = RpcMethod(f"machine.{service}", name, None)
             async for _ in machine.api.perform_stream(call, request, ADMIN):

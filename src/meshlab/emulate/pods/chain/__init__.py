@@ -1,4 +1,4 @@
-"""A minimal Solana, Ethereum or Tron node whose chain advances with the clock.
+"""An emulated Solana, Ethereum or Tron blockchain node, whose block height advances with the clock.
 
 Start with `node`, the process entry point. `head` tracks sync progress and `calls` implements the RPCs.
 """

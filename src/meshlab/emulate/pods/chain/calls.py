@@ -1,4 +1,5 @@
-"""The Solana, Ethereum and Tron RPCs that probes and operators use.
+"""The RPCs of the emulated Solana, Ethereum and Tron blockchain nodes, limited to those that probes and
+operators use.
 
 The handlers are pure functions from a request and a `SyncState` to an HTTP response.
 """
@@ -27,7 +28,7 @@ class _RpcError(Exception):
 
 
 def handle_request(view: SyncState, method: str, path: str, body: bytes) -> HttpReply:
-    """Respond to an HTTP request using the API of ``view.chain``."""
+    """Respond to an HTTP request using the API of the node's blockchain."""
     path = path.partition("?")[0].rstrip("/") or "/"
     serve = {"solana": _handle_solana, "ethereum": _handle_ethereum, "tron": _handle_tron}[view.chain.name]
     return serve(view, method, path, body)
@@ -90,8 +91,8 @@ def _get_solana_health(view: SyncState) -> object:
         return "ok"
     if not view.following:
         raise _RpcError(_NODE_UNHEALTHY, "Node is unhealthy", {"numSlotsBehind": None})
-    behind = {"numSlotsBehind": view.behind}
-    raise _RpcError(_NODE_UNHEALTHY, f"Node is behind by {view.behind} slots", behind)
+    error_data = {"numSlotsBehind": view.behind}
+    raise _RpcError(_NODE_UNHEALTHY, f"Node is behind by {view.behind} slots", error_data)
 
 
 def _get_solana_nodes(view: SyncState) -> object:
@@ -124,17 +125,17 @@ _SLOTS_PER_EPOCH = 432_000
 _SOLANA_METHODS: dict[str, Callable[[SyncState], object]] = {
     "getAccountInfo": _get_solana_clock,
     "getHealth": _get_solana_health,
-    "getSlot": lambda view: view.head,
-    "getBlockHeight": lambda view: view.head,
-    "getMaxShredInsertSlot": lambda view: view.tip if view.following else view.head,
-    "getVersion": lambda view: {"solana-core": "3.0.0", "feature-set": 3_294_202_862},
-    "getIdentity": lambda view: {"identity": view.identity[:44]},
+    "getSlot": lambda state: state.head,
+    "getBlockHeight": lambda state: state.head,
+    "getMaxShredInsertSlot": lambda state: state.tip if state.following else state.head,
+    "getVersion": lambda state: {"solana-core": "3.0.0", "feature-set": 3_294_202_862},
+    "getIdentity": lambda state: {"identity": state.identity[:44]},
     "getClusterNodes": _get_solana_nodes,
-    "getEpochInfo": lambda view: {
-        "absoluteSlot": view.head,
-        "blockHeight": view.head,
-        "epoch": view.head // _SLOTS_PER_EPOCH,
-        "slotIndex": view.head % _SLOTS_PER_EPOCH,
+    "getEpochInfo": lambda state: {
+        "absoluteSlot": state.head,
+        "blockHeight": state.head,
+        "epoch": state.head // _SLOTS_PER_EPOCH,
+        "slotIndex": state.head % _SLOTS_PER_EPOCH,
         "slotsInEpoch": _SLOTS_PER_EPOCH,
     },
 }
@@ -149,9 +150,8 @@ def _handle_ethereum(view: SyncState, method: str, path: str, body: bytes) -> Ht
 
 
 def _get_sync_progress(view: SyncState) -> object:
-    if (
-        view.healthy or not view.has_consensus
-    ):  # without a consensus client, geth cannot tell that it is behind
+    # Without a consensus client, geth cannot tell that it is behind.
+    if view.healthy or not view.has_consensus:
         return False
     head = hex(view.head)
     tip = hex(view.tip)
@@ -159,17 +159,17 @@ def _get_sync_progress(view: SyncState) -> object:
 
 
 _ETHEREUM_METHODS: dict[str, Callable[[SyncState], object]] = {
-    "eth_blockNumber": lambda view: hex(view.head),
-    "eth_getBlockByNumber": lambda view: {  # always the latest block
-        "number": hex(view.head),
-        "timestamp": hex(int(view.chain.get_block_time(view.head))),
+    "eth_blockNumber": lambda state: hex(state.head),
+    "eth_getBlockByNumber": lambda state: {  # always the latest block
+        "number": hex(state.head),
+        "timestamp": hex(int(state.chain.get_block_time(state.head))),
     },
     "eth_syncing": _get_sync_progress,
-    "eth_chainId": lambda view: "0x1",
-    "net_version": lambda view: "1",
-    "net_listening": lambda view: True,
-    "net_peerCount": lambda view: hex(view.peers),
-    "web3_clientVersion": lambda view: "Geth/v1.17.0-stable/linux-amd64/go1.26",
+    "eth_chainId": lambda state: "0x1",
+    "net_version": lambda state: "1",
+    "net_listening": lambda state: True,
+    "net_peerCount": lambda state: hex(state.peers),
+    "web3_clientVersion": lambda state: "Geth/v1.17.0-stable/linux-amd64/go1.26",
 }
 
 _BEACON_GENESIS = 1_606_824_023
@@ -227,11 +227,11 @@ def _get_tron_block(view: SyncState) -> dict[str, object]:
 
 
 def _get_tron_node_info(view: SyncState) -> dict[str, object]:
-    solid = max(0, view.head - _TRON_FINALITY_BLOCKS)
+    finalized_height = max(0, view.head - _TRON_FINALITY_BLOCKS)
     return {
         "beginSyncNum": view.head,
         "block": f"Num:{view.head},ID:{_compute_tron_block_id(view, view.head)}",
-        "solidityBlock": f"Num:{solid},ID:{_compute_tron_block_id(view, solid)}",
+        "solidityBlock": f"Num:{finalized_height},ID:{_compute_tron_block_id(view, finalized_height)}",
         "currentConnectCount": view.peers,
         "activeConnectCount": view.peers,
         "passiveConnectCount": 0,

@@ -1,4 +1,6 @@
-"""Sync progress of an emulated chain node: the network's tip and the local head that follows it.
+"""Sync progress of an emulated blockchain node.
+
+The tip is the newest block of the network. The head is the newest block that this node has processed.
 
 The tip depends only on wall time, so a stopped node falls behind. Values that the protocols do not fix come
 from the parameter table (group H.*) and carry its provenance tags.
@@ -158,8 +160,8 @@ class HeadTracker:
             raise ValueError(
                 f"{self._file.parent} holds the data of a {record['chain']} node, not of a {self._chain.name} node"
             )
-        lost = 0 if record["clean"] else self._chain.unclean_rewind
-        return max(0, record["height"] - lost), str(record["identity"])
+        lost_blocks = 0 if record["clean"] else self._chain.unclean_rewind
+        return max(0, record["height"] - lost_blocks), str(record["identity"])
 
     def advance(self) -> SyncState:
         """Advance the head by the time since the last call and return the current state."""

@@ -1,4 +1,4 @@
-"""Run an emulated chain node, which persists its head in a data directory and serves common RPCs.
+"""Run an emulated blockchain node, which saves its block height in a data directory and serves common RPCs.
 
 ``python -m meshlab.emulate.pods.chain.node --chain solana --data DIR --listen 127.0.0.1:8899``
 """
@@ -38,9 +38,9 @@ class _ChainServer(ThreadingHTTPServer):
         self.lock = threading.Lock()
 
     def get_request(self) -> tuple[socket.socket, tuple[str, int]]:
-        accepted, peer = self.socket.accept()
-        accepted.setblocking(True)  # on some systems it inherits the listener's non-blocking mode
-        return accepted, peer
+        connection, peer = self.socket.accept()
+        connection.setblocking(True)  # on some systems it inherits the listener's non-blocking mode
+        return connection, peer
 
 
 class _ChainRequestHandler(BaseHTTPRequestHandler):
@@ -60,8 +60,8 @@ class _ChainRequestHandler(BaseHTTPRequestHandler):
 
     def _serve(self, method: str, body: bytes) -> None:
         with self.server.lock:
-            view = self.server.head.advance()
-        self._reply(*handle_request(view, method, self.path, body))
+            sync_state = self.server.head.advance()
+        self._reply(*handle_request(sync_state, method, self.path, body))
 
     def _reply(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)
@@ -127,20 +127,20 @@ def run(
     previous_state = ""
     while not stop.wait(_SAVE_INTERVAL_S):
         with node.lock:
-            view = head.advance()
+            sync_state = head.advance()
             head.save(clean=False)
         if leads is not None:
             leads.touch()
-        if not view.has_consensus:
+        if not sync_state.has_consensus:
             state = "no consensus client, no new head"
-        elif view.healthy:
+        elif sync_state.healthy:
             state = "healthy"
-        elif view.following:
+        elif sync_state.following:
             state = "catching up"
         else:
             state = "starting"
         if state != previous_state:
-            _log(chain, f"{state}: head {view.head}, tip {view.tip}, {view.behind} behind")
+            _log(chain, f"{state}: head {sync_state.head}, tip {sync_state.tip}, {sync_state.behind} behind")
             previous_state = state
     node.shutdown()
     with node.lock:

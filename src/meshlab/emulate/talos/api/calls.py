@@ -137,11 +137,11 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
     async def Dmesg(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream the kernel log since boot. With ``follow``, also stream new lines."""
         lines = self._machine.kernel.lines
-        sent = 0
+        sent_line_count = 0
         while True:
-            for line in lines[sent:]:
+            for line in lines[sent_line_count:]:
                 yield common.Data(bytes=line.encode())
-            sent = len(lines)
+            sent_line_count = len(lines)
             if not request.follow:
                 return
             await asyncio.sleep(0.2)

@@ -1,4 +1,4 @@
-"""``machine.MachineService`` handlers for configuration, bootstrap and client credentials."""
+"""The emulated Talos API's ``machine.MachineService`` handlers for configuration, bootstrap and client credentials."""
 
 from __future__ import annotations
 
@@ -100,8 +100,8 @@ class ConfigCalls:
     async def ApplyConfiguration(self, request: Any, caller: TalosCaller) -> Any:
         """Apply a configuration immediately, at the next boot or in try mode."""
         machine = self._machine
-        unconfigured = machine.api.in_maintenance
-        if not unconfigured and talos_roles.ADMIN not in caller.roles:
+        in_maintenance = machine.api.in_maintenance
+        if not in_maintenance and talos_roles.ADMIN not in caller.roles:
             raise TalosRpcError("PERMISSION_DENIED", "not authorized")
         if machine.busy not in (None, "configured") or machine.stage not in (
             "maintenance",
@@ -112,7 +112,7 @@ class ConfigCalls:
         mode = pb.ApplyConfigurationRequest.Mode.Name(request.mode)
         if mode != "TRY":
             machine.cancel_config_rollback()  # even if the call then fails
-        legacy_api = unconfigured and get_minor(machine.talos_version).separate_maintenance_api
+        legacy_api = in_maintenance and get_minor(machine.talos_version).separate_maintenance_api
         if legacy_api:
             maintenance.check_apply_mode(mode)
         try:
@@ -120,7 +120,7 @@ class ConfigCalls:
             view = machine.validate_config(text)
         except (UnicodeDecodeError, ConfigError) as error:
             raise TalosRpcError("INVALID_ARGUMENT", str(error)) from None
-        if unconfigured:
+        if in_maintenance:
             mode = "NO_REBOOT"
             reason = ""
         else:
@@ -147,8 +147,8 @@ class ConfigCalls:
         if legacy_api:
             return "Dry run summary:\nNode is running in maintenance mode and does not have a config yet."
         current = self._machine.config_text
-        before = _normalize_lines(current.reveal()) if current is not None else []
-        lines = difflib.unified_diff(before, _normalize_lines(text), "a", "b", lineterm="")
+        current_lines = _normalize_lines(current.reveal()) if current is not None else []
+        lines = difflib.unified_diff(current_lines, _normalize_lines(text), "a", "b", lineterm="")
         diff = "\n".join(lines) or "No changes."
         return f"Dry run summary:\n{details} (skipped in dry-run).\nConfig diff:\n\n{diff}"
 
@@ -195,20 +195,20 @@ class ConfigCalls:
         from meshlab.live.talos.secrets_bundle import encode
 
         config = self._machine.config
-        authority = config.get_ca("machine.ca") if config is not None else None
+        signing_ca = config.get_ca("machine.ca") if config is not None else None
         lifetime = request.crt_ttl.ToTimedelta()
-        if authority is None or config is None:
+        if signing_ca is None or config is None:
             raise TalosRpcError(
                 "UNIMPLEMENTED", "client configuration can only be generated on control plane nodes"
             )
         if lifetime.total_seconds() <= 0:
             raise TalosRpcError("INVALID_ARGUMENT", "crt_ttl should be positive")
-        pair = pki.issue(authority, usage="client", organizations=list(request.roles), lifetime=lifetime)
-        ca, crt, key = (encode(part) for part in (authority.certificate, pair.certificate, pair.key))
+        pair = pki.issue(signing_ca, usage="client", organizations=list(request.roles), lifetime=lifetime)
+        ca, crt, key = (encode(part) for part in (signing_ca.certificate, pair.certificate, pair.key))
         context = {"endpoints": [self._machine.hardware.address], "ca": ca, "crt": crt, "key": key}
         document = {"context": config.cluster_name, "contexts": {config.cluster_name: context}}
         reply = pb.GenerateClientConfiguration(
-            ca=authority.certificate.encode(),
+            ca=signing_ca.certificate.encode(),
             crt=pair.certificate.encode(),
             key=pair.key.reveal_bytes(),
             talosconfig=yaml_text.dump(document).encode(),

@@ -1,4 +1,4 @@
-"""``machine.MachineService`` handlers backed by the machine's real etcd member."""
+"""The emulated Talos API's handlers for ``talosctl etcd``. They call the machine's real etcd member."""
 
 from __future__ import annotations
 
@@ -85,17 +85,17 @@ class EtcdCalls:
         """Transfer leadership to the first other voting member."""
         client = self._require_etcd().client()
         status = await client.status()
-        others = [
+        other_voters = [
             member
             for member in await client.member_list()
             if member.id != status.member_id and not member.is_learner
         ]
-        if not others:
+        if not other_voters:
             raise TalosRpcError("UNKNOWN", "cannot forfeit leadership, only one member")
         new_leader = ""
         if status.leader == status.member_id:
-            await client.move_leader(others[0].id)
-            new_leader = others[0].name
+            await client.move_leader(other_voters[0].id)
+            new_leader = other_voters[0].name
         return pb.EtcdForfeitLeadershipResponse(messages=[pb.EtcdForfeitLeadership(member=new_leader)])
 
     async def EtcdAlarmList(self, request: Any, caller: TalosCaller) -> Any:

@@ -1,4 +1,4 @@
-"""``machine.MachineService`` handlers for reading files and listing mounts."""
+"""The emulated Talos API's handlers for ``talosctl read``, ``list`` and ``mounts``."""
 
 from __future__ import annotations
 
@@ -61,17 +61,19 @@ class FileCalls:
     def _resolve_volume_path(self, path: str) -> Path | None:
         """Return the host path for a path under ``/var``, or None if it does not exist on the machine."""
         machine = self._machine
-        pure = PurePosixPath(path)
-        if pure.parts[:2] != ("/", "var") or ".." in pure.parts or machine.config is None:
+        machine_path = PurePosixPath(path)
+        if machine_path.parts[:2] != ("/", "var") or ".." in machine_path.parts or machine.config is None:
             return None
         host_path = to_host_path(machine, path)
-        inside = host_path.resolve().is_relative_to(machine.directory.resolve())  # pods can create symlinks
-        return host_path if inside and host_path.exists() else None
+        is_on_machine_disk = host_path.resolve().is_relative_to(
+            machine.directory.resolve()
+        )  # pods can create symlinks
+        return host_path if is_on_machine_disk and host_path.exists() else None
 
     def _list_virtual_paths(self) -> set[str]:
         """Return the paths that always exist: virtual files, mount points and their parent directories."""
-        mounted = {volume.mounted_at for volume in list_volumes(self._machine) if volume.mounted_at}
-        leaves = self._get_virtual_files().keys() | mounted
+        mount_points = {volume.mounted_at for volume in list_volumes(self._machine) if volume.mounted_at}
+        leaves = self._get_virtual_files().keys() | mount_points
         return leaves | {str(parent) for leaf in leaves for parent in PurePosixPath(leaf).parents}
 
     async def List(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
@@ -116,14 +118,14 @@ class FileCalls:
         stats = []
         for volume in list_volumes(self._machine):
             if volume.mounted_at:
-                used = await asyncio.to_thread(
+                used_bytes = await asyncio.to_thread(
                     _measure_used_bytes, to_host_path(self._machine, volume.mounted_at)
                 )
                 stats.append(
                     pb.MountStat(
                         filesystem=volume.partition,
                         size=volume.size,
-                        available=max(0, volume.size - used),
+                        available=max(0, volume.size - used_bytes),
                         mounted_on=volume.mounted_at,
                     )
                 )

@@ -127,8 +127,8 @@ class ClusterCalls:
         pods = [
             pod for pod in await self._list_objects("pods", app) if "deletionTimestamp" not in pod["metadata"]
         ]
-        if pending := [pod["metadata"]["name"] for pod in pods if not is_ready(pod)]:
-            return f"some pods are not ready: [{' '.join(pending)}]"
+        if unready_pods := [pod["metadata"]["name"] for pod in pods if not is_ready(pod)]:
+            return f"some pods are not ready: [{' '.join(unready_pods)}]"
         return (
             ""
             if pods and len(pods) == expected
@@ -176,21 +176,23 @@ class ClusterCalls:
     async def _check_diagnostics(
         self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
     ) -> str:
-        warned = [
+        affected_addresses = [
             machine.hardware.address
             for machine in (*control_planes, *workers)
             if machine.store.specs(types.DIAGNOSTIC)
         ]
-        return f"active diagnostics: {', '.join(warned)}" if warned else ""
+        return f"active diagnostics: {', '.join(affected_addresses)}" if affected_addresses else ""
 
     def _make_node_check(self, predicate: Callable[[Any], bool], failure_label: str) -> Check:
         async def check(control_planes: list[MachineProtocol], workers: list[MachineProtocol]) -> str:
             nodes = await self._list_objects("nodes")
-            passing = {node["metadata"]["name"] for node in nodes if predicate(node)}
-            pending = [
-                machine.hostname for machine in (*control_planes, *workers) if machine.hostname not in passing
+            passing_nodes = {node["metadata"]["name"] for node in nodes if predicate(node)}
+            failing_nodes = [
+                machine.hostname
+                for machine in (*control_planes, *workers)
+                if machine.hostname not in passing_nodes
             ]
-            return f"some nodes are {failure_label}: [{' '.join(pending)}]" if pending else ""
+            return f"some nodes are {failure_label}: [{' '.join(failing_nodes)}]" if failing_nodes else ""
 
         return check
 
@@ -262,12 +264,12 @@ class ClusterCalls:
     async def _check_booted(
         self, control_planes: list[MachineProtocol], workers: list[MachineProtocol]
     ) -> str:
-        pending = [
+        pending_addresses = [
             machine.hardware.address
             for machine in (*control_planes, *workers)
             if self._is_unreachable(machine) or machine.stage != "running"
         ]
-        return f"{', '.join(pending)} not running yet" if pending else ""
+        return f"{', '.join(pending_addresses)} not running yet" if pending_addresses else ""
 
 
 def _is_schedulable(node: Any) -> bool:

@@ -1,4 +1,7 @@
-"""Restrictions of the separate maintenance server in Talos 1.12 (v1.12.11 internal/app/maintenance/server.go)."""
+"""Restrict the API of an emulated Talos 1.12 machine in maintenance mode, before it has a configuration.
+
+That release uses a separate server with few methods. Source: Talos v1.12.11, internal/app/maintenance/server.go.
+"""
 
 from __future__ import annotations
 

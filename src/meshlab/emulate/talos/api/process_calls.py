@@ -1,4 +1,4 @@
-"""``machine.MachineService`` handlers for services, containers, processes and sockets."""
+"""The emulated Talos API's ``machine.MachineService`` handlers for services, containers, processes and sockets."""
 
 from __future__ import annotations
 
@@ -76,9 +76,9 @@ class ProcessCalls:
             CONTAINERD_DRIVER,
         ):
             raise TalosRpcError("UNAVAILABLE", "connection error: the CRI is not running")
-        running = machine.site.hooks.list_processes(machine)
+        processes = machine.site.hooks.list_processes(machine)
         if request.namespace == SYSTEM_NAMESPACE and request.driver == CONTAINERD_DRIVER:
-            service_pids = {process.name: process.pid for process in running if not process.pod}
+            service_pids = {process.name: process.pid for process in processes if not process.pod}
             for service in machine.services:
                 if service.id in CONTAINERIZED_SERVICES and service.state == "Running":
                     pid = service_pids.get(service.id, os.getpid())
@@ -86,7 +86,7 @@ class ProcessCalls:
                         request.namespace, service.id, service.id, service.id, pid
                     )
         elif request.namespace == KUBERNETES_NAMESPACE:
-            yield from self._iter_pod_containers([process for process in running if process.pod])
+            yield from self._iter_pod_containers([process for process in processes if process.pod])
         elif request.driver != CONTAINERD_DRIVER:
             raise TalosRpcError("UNKNOWN", "CRI inspector is supported only for K8s namespace")
 
@@ -106,9 +106,9 @@ class ProcessCalls:
 
     def get_container_log_paths(self) -> dict[str, Path]:
         """Return the log files of pod containers by container ID."""
-        running = self._machine.site.hooks.list_processes(self._machine)
+        processes = self._machine.site.hooks.list_processes(self._machine)
         return {
-            _format_container_id(process): process.log for process in running if process.pod and process.log
+            _format_container_id(process): process.log for process in processes if process.pod and process.log
         }
 
     @staticmethod

@@ -92,13 +92,13 @@ class TalosApi:
 
     async def stop(self) -> None:
         """Stop listening and abort calls in progress."""
-        front, self._front = self._front, None
+        tls_terminator, self._front = self._front, None
         server, self._server = self._server, None
         exposure = self._machine.site.exposure
-        if front is not None:
+        if tls_terminator is not None:
             if exposure is not None:
                 await exposure.withdraw(self._machine.name, TALOS_PORT)
-            await front.stop()
+            await tls_terminator.stop()
         if server is not None:
             await server.stop(None)
 
@@ -231,13 +231,17 @@ class TalosApi:
         if config is None or not config.is_control_plane:
             raise TalosRpcError("PERMISSION_DENIED", "no request forwarding")
         target = machine.site.find(name)
-        usable = (
+        accepts_forwarding = (
             target is not None
             and target.config is not None
             and target.api.listening
             and machine_pki.trust_each_other(config, target.config)
         )
-        if target is None or not usable or not machine.site.can_connect(machine.name, target.name):
+        if (
+            target is None
+            or not accepts_forwarding
+            or not machine.site.can_connect(machine.name, target.name)
+        ):
             raise TalosRpcError("UNAVAILABLE", f"connection error: {name} does not answer")
         return target
 
@@ -259,7 +263,7 @@ class TalosApi:
         if not aggregate:
             target = await self._connect(targets[0])
             return await target.api.perform(call, request, caller)
-        merged = call.reply()
+        merged_reply = call.reply()
 
         async def call_node(name: str) -> Any:
             try:
@@ -271,12 +275,12 @@ class TalosApi:
             targets, await asyncio.gather(*(call_node(name) for name in targets)), strict=True
         ):
             if isinstance(reply, TalosRpcError):
-                _mark_failed(merged.messages.add().metadata, name, reply)
+                _mark_failed(merged_reply.messages.add().metadata, name, reply)
                 continue
             for message in reply.messages:
                 message.metadata.hostname = name
-                merged.messages.append(message)
-        return merged
+                merged_reply.messages.append(message)
+        return merged_reply
 
     async def route_stream(
         self, call: RpcMethod, request: Any, caller: TalosCaller, metadata: dict[str, list[str]]
@@ -309,18 +313,18 @@ class TalosApi:
                     copy.metadata.hostname = name
                     await queue.put(copy)
             except Exception as error:
-                failed = call.reply()
-                _mark_failed(failed.metadata, name, from_exception(error))
-                await queue.put(failed)
+                error_reply = call.reply()
+                _mark_failed(error_reply.metadata, name, from_exception(error))
+                await queue.put(error_reply)
             await queue.put(None)
 
         tasks = [asyncio.create_task(follow(name)) for name in targets]
         try:
-            remaining = len(tasks)
-            while remaining:
+            open_streams = len(tasks)
+            while open_streams:
                 item = await queue.get()
                 if item is None:
-                    remaining -= 1
+                    open_streams -= 1
                 else:
                     yield item
         finally:

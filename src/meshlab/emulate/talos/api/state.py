@@ -1,4 +1,7 @@
-"""Read-only access to an emulated machine's COSI resources, with Talos's access rules."""
+"""Read-only access to an emulated machine's resources, with the access rules of Talos.
+
+This is the COSI (Common Operating System Interface) State service, which ``talosctl get`` calls.
+"""
 
 from __future__ import annotations
 
