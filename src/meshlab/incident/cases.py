@@ -91,7 +91,9 @@ def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, P
         The folder is not an incident, or a cause names an unknown component.
     """
     incident = read_incident(folder)
-    component_names = {part.name for part in incident.topology} | {row.component for row in incident.rows}
+    component_names = {component.name for component in incident.topology} | {
+        row.component for row in incident.rows
+    }
     component_names |= {name for finding in incident.findings for name in finding.component.split("--")}
     for name in (name for cause in causes for name in cause.components if name not in component_names):
         hint = next(
@@ -134,18 +136,18 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[KnownCause, ..
     InputError
         The folder or its case file cannot be read.
     """
-    causes, before = load_case(folder)
-    stored = Incident.load(folder)
+    causes, saved_result = load_case(folder)
+    stored_incident = Incident.load(folder)
     with TemporaryDirectory(prefix="meshlab-") as scratch:
         analysis = analyse_files(
-            [folder if "read" in stored.about else folder / SOURCES],
+            [folder if "read" in stored_incident.about else folder / SOURCES],
             Path(scratch) / "incident",
-            **get_stored_options(stored),
+            **get_stored_options(stored_incident),
         )
-        after = _evaluate_case(analysis.incident, causes, stored.about.get("profile"))[0]
+        new_result = _evaluate_case(analysis.incident, causes, stored_incident.about.get("profile"))[0]
     if accept:
-        _write_case(folder, causes, after)
-    return causes, before, after
+        _write_case(folder, causes, new_result)
+    return causes, saved_result, new_result
 
 
 def _evaluate_case(
@@ -161,17 +163,17 @@ def _evaluate_case(
         ranking = serialize_explanation(explanation, incident.timeline, incident.topology)
         scenarios = {(cause.behind or cause).name: cause.scenario for cause in reversed(explanation.causes)}
     entries = list_ranking_entries(ranking)
-    matching = (
+    matching_positions = (
         position
         for position, entry in enumerate(entries)
         if matches_known_causes(entry, causes, incident.topology)
     )
-    index = next(matching, None)
-    top = entries[0]["name"], entries[0]["probability"]
+    index = next(matching_positions, None)
+    top_entry = entries[0]["name"], entries[0]["probability"]
     if index is None:
-        return CaseResult(None, 0.0, *top), None
+        return CaseResult(None, 0.0, *top_entry), None
     if incident.recorded_timeline is None:
-        return CaseResult(index + 1, entries[index]["probability"], *top), _build_scenario_from_logs(
+        return CaseResult(index + 1, entries[index]["probability"], *top_entry), _build_scenario_from_logs(
             incident, entries[index]
         )
     scenario = scenarios.get(entries[index]["name"])
@@ -187,7 +189,7 @@ def _evaluate_case(
             scenario = candidate.scenario(
                 fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial
             )
-    return CaseResult(index + 1, entries[index]["probability"], *top), scenario
+    return CaseResult(index + 1, entries[index]["probability"], *top_entry), scenario
 
 
 def _build_scenario_from_logs(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:

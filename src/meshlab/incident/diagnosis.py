@@ -1,4 +1,9 @@
-"""The diagnosis as a JSON document: state at capture, episodes, their causes with original lines, and advice."""
+"""Build the diagnosis of an incident as a JSON document.
+
+The document holds the cluster state at capture (when the evidence was collected) and the episodes (periods of
+related failures), each with ranked causes, original log lines and advice. A finding is a fact that a detector
+recognised, a burst is a run of similar log messages, and a signal is either of them, classified for ranking.
+"""
 
 from __future__ import annotations
 
@@ -48,15 +53,15 @@ def diagnose(
         The period that `findings` was limited to, in Unix seconds.
     """
     bursts = uncited(findings, baseline, within)
-    classified = signals(findings, bursts, evidence, capture, baseline, within[1])
-    all_episodes = episodes(classified, evidence)
+    classified_signals = signals(findings, bursts, evidence, capture, baseline, within[1])
+    all_episodes = episodes(classified_signals, evidence)
     rankings = [rank_episode(episode, evidence) for episode in all_episodes]
 
     writer = _DiagnosisWriter(findings, evidence, capture, baseline, bursts)
-    related = {signal for episode in all_episodes for signal in episode.context}
-    passing = capture.passing and not capture.scope.gaps
-    has_errors = not passing and any(burst.template.level != "warning" for burst in bursts)
-    no_fault_probability = nothing_failed(findings, complaints=has_errors, healthy=passing)
+    context_signals = {signal for episode in all_episodes for signal in episode.context}
+    checks_pass = capture.passing and not capture.scope.gaps
+    has_errors = not checks_pass and any(burst.template.level != "warning" for burst in bursts)
+    no_fault_probability = nothing_failed(findings, complaints=has_errors, healthy=checks_pass)
     active_errors = (
         burst
         for burst in bursts
@@ -64,13 +69,13 @@ def diagnose(
         if burst.unusual or burst.count * GAP_S > burst.last - burst.start
     )
     document = {
-        "ongoing": _is_ongoing(all_episodes, classified, capture, within[1]),
+        "ongoing": _is_ongoing(all_episodes, classified_signals, capture, within[1]),
         "capture": capture.to_dict(),
         "episodes": [writer.serialize_episode(*pair) for pair in zip(all_episodes, rankings, strict=True)],
         "background": [
             {"finding": writer.finding_indexes[id(signal.finding)], "reason": signal.background}
-            for signal in classified
-            if signal.finding and signal.background and signal not in related
+            for signal in classified_signals
+            if signal.finding and signal.background and signal not in context_signals
         ],
         "active_errors": [
             writer.serialize_error(burst, burst.reason)
@@ -222,17 +227,17 @@ class _DiagnosisWriter:
         )
 
     def _serialize_advice(self, hypotheses: Sequence[Hypothesis]) -> Json:
-        best = hypotheses[0] if hypotheses else None
-        if best is None or best.lead.finding is None:
+        top_hypothesis = hypotheses[0] if hypotheses else None
+        if top_hypothesis is None or top_hypothesis.lead.finding is None:
             return {"decide_by": [], "advice": []}
-        close = len(hypotheses) > 1 and best.probability < SURE
-        command = build_check_command(best.lead.finding, self._evidence) if close else ""
-        cautious = bool(best.lead.resolved) or best.confidence == "low"
+        is_ambiguous = len(hypotheses) > 1 and top_hypothesis.probability < SURE
+        command = build_check_command(top_hypothesis.lead.finding, self._evidence) if is_ambiguous else ""
+        cautious = bool(top_hypothesis.lead.resolved) or top_hypothesis.confidence == "low"
         return {
             "decide_by": [{"between": list(map(_describe_cause, hypotheses[:2])), "command": command}]
             if command
             else [],
-            "advice": [build_advice(best.lead.finding, self._evidence, resolved=cautious)],
+            "advice": [build_advice(top_hypothesis.lead.finding, self._evidence, resolved=cautious)],
         }
 
     def _serialize_cause(self, cause: Hypothesis, ranked: Sequence[Hypothesis]) -> Json:
@@ -287,14 +292,14 @@ class _DiagnosisWriter:
 
     def _cite_lines(self, locations: Iterable[str]) -> list[Json]:
         """Return a few lines, preferring different messages to repeats of one."""
-        unique = list(dict.fromkeys(locations))[: 10 * MAX_LINES]
-        first: dict[object, str] = {}
-        for location in unique:
+        unique_locations = list(dict.fromkeys(locations))[: 10 * MAX_LINES]
+        first_by_template: dict[object, str] = {}
+        for location in unique_locations:
             template, _ = self._baseline.locate(location)
-            first.setdefault(template.id if template else location, location)
+            first_by_template.setdefault(template.id if template else location, location)
         return [
             self._cite_line(location, "raw")
-            for location in list(dict.fromkeys((*first.values(), *unique)))[:MAX_LINES]
+            for location in list(dict.fromkeys((*first_by_template.values(), *unique_locations)))[:MAX_LINES]
         ]
 
     def _cite_line(self, location: str, key: str) -> Json:
@@ -324,6 +329,8 @@ def _describe_cause(cause: Hypothesis) -> str:
     if lead.fault is None:
         source = " on ".join(dict.fromkeys(filter(None, (lead.program, lead.component)))) or lead.file
         return f"unclassified errors from {source}"
-    others = len({signal.component for signal in cause.signals}) - 1
+    other_component_count = len({signal.component for signal in cause.signals}) - 1
     program = lead.finding.details.get("program", "") if lead.finding else ""
-    return lead.fault.describe(lead.component, program) + (f" (and {others} more)" if others else "")
+    return lead.fault.describe(lead.component, program) + (
+        f" (and {other_component_count} more)" if other_component_count else ""
+    )

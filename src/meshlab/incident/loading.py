@@ -36,19 +36,19 @@ def open_incident(
     **options
         Arguments of `analyse_files`. They override those that an incident folder was created with.
     """
-    first = paths[0]
+    first_path = paths[0]
     name = paths[0].resolve().name
     if len(paths) > 1:
         name += f" and {len(paths) - 1} more"
-    elif (first / HEADER_FILE).is_file() and is_incident_folder(first):
+    elif (first_path / HEADER_FILE).is_file() and is_incident_folder(first_path):
         if reuse and not options:
-            incident, summary = _open_stored(first, folder)
+            incident, summary = _open_stored(first_path, folder)
             return incident, summary if at is None else select(summary, at=at)
-        if not (first / SAMPLES_FILE).is_file():
-            stored = Incident.load(first)
-            paths = [first / SOURCES]
-            name = stored.name
-            options = get_stored_options(stored) | options
+        if not (first_path / SAMPLES_FILE).is_file():
+            stored_incident = Incident.load(first_path)
+            paths = [first_path / SOURCES]
+            name = stored_incident.name
+            options = get_stored_options(stored_incident) | options
     analysis = analyse_files(paths, folder, name=name, progress=progress, at=at, **options)
     return analysis.incident, analysis.to_dict()
 

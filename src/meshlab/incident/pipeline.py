@@ -156,14 +156,14 @@ def analyse_files(
     options = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
     if within != UNBOUNDED_WINDOW:
         options["within"] = [end if math.isfinite(end) else None for end in within]
-    draft = Incident(
+    base_incident = Incident(
         name or folder.name,
         topology or build_provisional_topology(ingested.names, name or folder.name),
         _EMPTY_TIMELINE,
         not_collected=tuple(f"{skipped.name} {skipped.why}" for skipped in ingested.not_read),
         about={"asked": options, **({"profile": profile} if profile else {})},
     )
-    result = _analyse(ingested, draft, catalogue, has_spec=topology is not None, at=at)
+    result = _analyse(ingested, base_incident, catalogue, has_spec=topology is not None, at=at)
     if within != UNBOUNDED_WINDOW:
         require_lines_in_window(ingested, within)  # Checked last, so that the folder never mixes two runs.
     return result
@@ -201,7 +201,7 @@ def analyse_recording(
         f"{skipped.name} {skipped.why}" for skipped in ingested.not_read if file_sizes.get(skipped.name)
     )
     missing = tuple(dict.fromkeys((*not_collected, *unread)))
-    draft = Incident(
+    base_incident = Incident(
         name or folder.name,
         topology,
         _EMPTY_TIMELINE,
@@ -211,7 +211,7 @@ def analyse_recording(
         missing,
         {**(about or {}), "read": file_sizes},
     )
-    return _analyse(ingested, draft, load_catalogue(), samples=samples).incident
+    return _analyse(ingested, base_incident, load_catalogue(), samples=samples).incident
 
 
 def read_incident(folder: Path) -> Incident:
@@ -288,12 +288,12 @@ def _select_recording(
 
 def _correct_epoch(samples: WatchSamples, stored_rows: Sequence[EvidenceRow]) -> WatchSamples:
     """Correct the epoch of the samples if the logs prove that the observer's clock is skewed."""
-    first = min(
+    first_row = min(
         (row for row in stored_rows if row.source == samples.source), key=lambda row: row.line, default=None
     )
-    if first is None or not first.dated or first.t_lo <= samples.epoch <= first.t_hi:
+    if first_row is None or not first_row.dated or first_row.t_lo <= samples.epoch <= first_row.t_hi:
         return samples
-    return replace(samples, epoch=first.time)
+    return replace(samples, epoch=first_row.time)
 
 
 def _analyse(
@@ -305,7 +305,7 @@ def _analyse(
     samples: WatchSamples | None = None,
     at: float | None = None,
 ) -> PipelineResult:
-    """Run the stages that follow the store, and save the result. `draft` holds the incident's name and options."""
+    """Run the stages that follow the store, and save the result. `base_incident` supplies the name and options."""
     folder = ingested.folder
     cluster = draft.topology
     within = get_requested_period(draft)

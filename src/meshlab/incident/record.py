@@ -133,7 +133,7 @@ class Incident:
             read_rows(rows_path) if rows_path.exists() else (),
             read_text(notes_path) if notes_path.exists() else "",
             folder,
-            tuple(str(part) for part in missing),
+            tuple(str(note) for note in missing),
             metadata,
             _read_findings(folder / FINDINGS_FILE),
         )

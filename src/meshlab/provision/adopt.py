@@ -79,10 +79,10 @@ def discover_cluster(talosconfig: Talosconfig, target: Target) -> DiscoveredClus
             " `meshlab apply SPEC --adopt`",
         )
     with ExitStack() as stack:
-        routes = stack.enter_context(closing(AccessRouter(target, talosconfig.context)))
+        router = stack.enter_context(closing(AccessRouter(target, talosconfig.context)))
 
         def connect_talos(address: str) -> TalosClient:
-            return stack.enter_context(routes.talos(address, talosconfig, timeout_s=_CALL_TIMEOUT_S))
+            return stack.enter_context(router.talos(address, talosconfig, timeout_s=_CALL_TIMEOUT_S))
 
         first_client, member_specs = _list_members(
             connect_talos, (*talosconfig.endpoints, *talosconfig.nodes)
@@ -104,7 +104,7 @@ def discover_cluster(talosconfig: Talosconfig, target: Target) -> DiscoveredClus
             str(member.said["address"]) for member in members if member.said["role"] == "control-plane"
         ]
         try:
-            snapshot = _read_workloads(kubeconfig, routes, control_plane)
+            snapshot = _read_workloads(kubeconfig, router, control_plane)
             partial_specs.insert(0, import_snapshot(snapshot, running=True))
         except LiveError as error:
             read_errors.append(f"Kubernetes workloads: {error}")
@@ -148,14 +148,16 @@ def _parse_member(spec: Any, configurations: Sequence[PartialSpec] = ()) -> Part
 
 def _select_node_address(addresses: Sequence[str], configurations: Sequence[PartialSpec]) -> str:
     """Return a member's first address that is not a virtual IP. Talos lists a VIP with the node that holds it."""
-    parts = [part for config in configurations for part in config.parts]
-    vips = {part.get("address") for part in parts if part.get("technology") == "vip"}
-    first, *others = [address for address in addresses if address not in vips] or addresses
+    components = [component for config in configurations for component in config.parts]
+    vips = {component.get("address") for component in components if component.get("technology") == "vip"}
+    first_address, *other_addresses = [address for address in addresses if address not in vips] or addresses
     # kube-vip's address is in the machine configuration only as the endpoint.
-    if first in {urlsplit(str(config.networks.get("endpoint", ""))).hostname for config in configurations}:
-        subnet = ip_network(f"{first}/{64 if ':' in first else 24}", strict=False)
-        return next((address for address in others if ip_address(address) in subnet), first)
-    return first
+    if first_address in {
+        urlsplit(str(config.networks.get("endpoint", ""))).hostname for config in configurations
+    }:
+        subnet = ip_network(f"{first_address}/{64 if ':' in first_address else 24}", strict=False)
+        return next((address for address in other_addresses if ip_address(address) in subnet), first_address)
+    return first_address
 
 
 def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:

@@ -1,4 +1,8 @@
-"""Whole-cluster plans (bring-up, destroy and adoption) and drift detection."""
+"""Build the plans that cover a whole cluster, and detect drift between a live cluster and its spec.
+
+A bring-up creates the cluster or reconciles it with the spec, and a destroy removes it. An adoption records
+existing resources as owned, so that later plans may change them.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +57,7 @@ class DriftEntry:
 class Drift:
     """The result of comparing the live cluster with the spec.
 
-    `unseen` lists the steps whose system was unreachable. `below` lists the steps that could not be checked
+    `unreachable` lists the steps whose system did not respond. `missing_prerequisites` lists those not checked
     because a prerequisite is missing.
     """
 
@@ -100,10 +104,10 @@ def plan_bringup(
     report_only
         The plan will not be run, so locked or unowned resources are not an error.
     """
-    managed = not is_adopted(topology, target)
+    created_by_meshlab = not is_adopted(topology, target)
 
     def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        if not managed:
+        if not created_by_meshlab:
             return (
                 add_bound_cluster_checks(draft)
                 if observed.context.connections.foreign
@@ -131,7 +135,7 @@ def plan_bringup(
         compare_live=compare_live,
         report_only=report_only,
     )
-    if managed and plan.mode == "direct":
+    if created_by_meshlab and plan.mode == "direct":
         require_reachable_machines(PlanBuilder(topology, target), plan)
     return plan
 
@@ -148,14 +152,14 @@ def _require_control_plane_routes(topology: Topology) -> None:
 
 def _require_explicit_addresses(draft: PlanBuilder) -> None:
     """Refuse to contact real on-premises machines at addresses that an import assumed."""
-    assumed = [
+    hostnames = [
         machine.name
         for machine in draft.topology.machines
         if machine not in draft.cloud_machines and not is_specified(machine, "address")
     ]
-    if draft.target.real and assumed:
+    if draft.target.real and hostnames:
         raise CannotPlan(
-            f"the addresses of {join_names(assumed)} were assumed on import and may belong to other hosts: set each"
+            f"the addresses of {join_names(hostnames)} were assumed on import and may belong to other hosts: set each"
             " machine's `address` in the spec and delete its `gap` note"
         )
 
@@ -217,14 +221,14 @@ def destroy(
 def _destroy_aws(draft: PlanBuilder) -> None:
     if not draft.cloud_machines:
         raise CannotPlan(f"{draft.topology.name} has no machines on AWS: omit --aws-only")
-    remains = describe_omni_leftovers(draft)
-    others = ", ".join(
+    leftovers = describe_omni_leftovers(draft)
+    on_premises_names = ", ".join(
         machine.name for machine in draft.topology.machines if machine not in draft.cloud_machines
     )
-    if others and draft.mode == "direct":
-        remains.append(f"the machine config and cluster keys on {others}")
+    if on_premises_names and draft.mode == "direct":
+        leftovers.append(f"the machine config and cluster keys on {on_premises_names}")
     add_aws_removal_steps(draft)
-    add_leftover_check(draft, [*remains, "the cluster's secret store and journal on this computer"])
+    add_leftover_check(draft, [*leftovers, "the cluster's secret store and journal on this computer"])
 
 
 def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) -> Plan:
@@ -252,12 +256,14 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
         for resource in resources:
             if not resource.owned:
                 uids.setdefault(str(resource), []).append(resource.uid)
-        unread = "".join(
+        unchecked_note = "".join(
             f"; {system} was not checked ({reason})" for system, reason in unowned.unread.items()
         )
         if not uids:
-            raise CannotPlan(f"found nothing to adopt for {topology.name}{unread}")
-        caution = f"later plans can change what is adopted, and `destroy` deletes it with its data{unread}"
+            raise CannotPlan(f"found nothing to adopt for {topology.name}{unchecked_note}")
+        caution = (
+            f"later plans can change what is adopted, and `destroy` deletes it with its data{unchecked_note}"
+        )
         for number, name in enumerate(uids, 1):
             draft.add(
                 f"strongbox/adopt-{number}",
@@ -282,17 +288,21 @@ def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -
     """Return how the live systems differ from the topology, and which steps could not be checked."""
     with observe_cluster(topology, target) as observed, ThreadPoolExecutor(1) as pool:
         context = observed.context
-        nodes = pool.submit(find_unknown_nodes, context, [machine.name for machine in topology.machines])
-        members = pool.submit(lambda: observed.etcd)
+        nodes_future = pool.submit(
+            find_unknown_nodes, context, [machine.name for machine in topology.machines]
+        )
+        membership_future = pool.submit(lambda: observed.etcd)
         plan = plan_bringup(topology, target, mode, fresh=True, report_only=True)
         unowned = find_unowned((step for step in plan if step not in plan.unreachable_steps), context)
         changed_steps = [step for step in plan if plan.actions[step.id] in PENDING_ACTIONS]
         last_changes = {
             step.id: describe_last_change(context, step.id) for step in changed_steps if step.system == "aws"
         }
-        extra_nodes = nodes.result()
+        extra_nodes = nodes_future.result()
         membership = (
-            members.result() if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
+            membership_future.result()
+            if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE
+            else None
         )
 
     def make_entry(step: Step, text: str) -> DriftEntry:

@@ -1,4 +1,8 @@
-"""Probe the live systems to decide whether each step creates, adopts, changes, deletes or does nothing."""
+"""Compare a plan with the live systems before it is approved.
+
+Each step is probed: a read-only call checks whether its result already exists. That decides whether the step
+creates, adopts, changes, deletes or does nothing.
+"""
 
 from __future__ import annotations
 
@@ -64,14 +68,19 @@ def compare_with_results(
     plan: Plan, context: OperationContext, journal: Journal | None
 ) -> tuple[Plan, dict[str, Result]]:
     """Return the result of `compare`, and each step's probe result."""
-    completed = read_completed_steps(journal) if journal else frozenset[str]()
+    completed_steps = read_completed_steps(journal) if journal else frozenset[str]()
     probes = _probe_all(plan, context)
     actions: dict[str, Action] = {}
     reasons: dict[str, str] = {}
     for step in plan:
         ancestor_actions = {ancestor: actions[ancestor] for ancestor in plan.ancestors(step.id)}
-        action, reason = _decide_action(step, probes[step.id], ancestor_actions, completed)
-        if action is Action.UNCHANGED and step.intent == "ensure" and step.id not in completed and journal:
+        action, reason = _decide_action(step, probes[step.id], ancestor_actions, completed_steps)
+        if (
+            action is Action.UNCHANGED
+            and step.intent == "ensure"
+            and step.id not in completed_steps
+            and journal
+        ):
             action = Action.UNCHANGED if is_wait_step(step) else Action.ADOPT
         actions[step.id] = action
         if reason:
@@ -79,10 +88,10 @@ def compare_with_results(
     missing_prerequisites = {
         step.id: probe.missing for step in plan if isinstance(probe := probes[step.id], MissingPrerequisite)
     }
-    unverified = tuple(
-        name
-        for name in missing_prerequisites
-        if name in completed and actions[name] in (Action.CREATE, Action.WAIT)
+    unverified_steps = tuple(
+        step_id
+        for step_id in missing_prerequisites
+        if step_id in completed_steps and actions[step_id] in (Action.CREATE, Action.WAIT)
     )
     edits = {
         step.id: tuple(edit.masked() for edit in probe.differs)
@@ -90,18 +99,20 @@ def compare_with_results(
         if actions[step.id] is Action.CHANGE and isinstance(probe := probes[step.id], Found)
     }
     # While a new machine has not joined Omni, the differences of the existing cluster are unknown.
-    updated = edits.keys() | ({"omni/cluster"} & missing_prerequisites.keys() & completed)
-    steps = tuple(_retitle_as_update(step) if step.id in updated else step for step in plan)
-    compared = replace(
+    updated_steps = edits.keys() | ({"omni/cluster"} & missing_prerequisites.keys() & completed_steps)
+    steps = tuple(_retitle_as_update(step) if step.id in updated_steps else step for step in plan)
+    compared_plan = replace(
         plan,
         steps=steps,
         actions=actions,
         reasons=reasons,
         edits=edits,
-        unlooked=unverified,
+        unlooked=unverified_steps,
         below=missing_prerequisites,
     )
-    return compared, {name: probe.result for name, probe in probes.items() if isinstance(probe, Found)}
+    return compared_plan, {
+        step_id: probe.result for step_id, probe in probes.items() if isinstance(probe, Found)
+    }
 
 
 def _retitle_as_update(step: Step) -> Step:
@@ -112,40 +123,41 @@ def _probe_all(plan: Plan, context: OperationContext) -> dict[str, ProbeOutcome]
     """Probe all steps except checks concurrently, each after the steps whose results it reads."""
     probes: dict[str, ProbeOutcome] = {step.id: Absent() for step in plan if step.intent == "check"}
     results: dict[str, Result] = {}
-    absent: set[str] = set()
-    waiting = [step for step in plan if step.id not in probes]
+    absent_steps: set[str] = set()
+    waiting_steps = [step for step in plan if step.id not in probes]
     in_flight: dict[Future[ProbeOutcome], str] = {}
     failures: dict[str, StepFailed] = {}
     context = context.with_changes(look=SingleFlightCache())
     with context.connections.probe_session(), ExitStack() as stack:
-        systems = {step.system for step in waiting}
+        systems = {step.system for step in waiting_steps}
         pools = {
             system: stack.enter_context(ThreadPoolExecutor(PROBE_THREADS_PER_SYSTEM, f"look-{system}"))
             for system in systems
         }
-        while waiting or in_flight:
-            ready = [step for step in waiting if all(name in probes for name in step.reads)]
-            waiting = [step for step in waiting if step not in ready]
-            probe_context = context.with_changes(results=dict(results), absent=frozenset(absent))
+        while waiting_steps or in_flight:
+            ready_steps = [step for step in waiting_steps if all(step_id in probes for step_id in step.reads)]
+            waiting_steps = [step for step in waiting_steps if step not in ready_steps]
+            probe_context = context.with_changes(results=dict(results), absent=frozenset(absent_steps))
             in_flight |= {
-                pools[step.system].submit(_probe_with_retry, step, probe_context): step.id for step in ready
+                pools[step.system].submit(_probe_with_retry, step, probe_context): step.id
+                for step in ready_steps
             }
             for future in wait(in_flight, return_when=FIRST_COMPLETED).done:
-                name = in_flight.pop(future)
+                step_id = in_flight.pop(future)
                 try:
                     probe = future.result()
                 except StepFailed as error:
-                    if _OMNI_KUBECONFIG not in plan.ancestors(name) or error.reaction != "stop":
+                    if _OMNI_KUBECONFIG not in plan.ancestors(step_id) or error.reaction != "stop":
                         raise
-                    failures[name] = error
+                    failures[step_id] = error
                     probe = Unreachable("the kubeconfig must be reissued first")
-                probes[name] = probe
+                probes[step_id] = probe
                 if isinstance(probe, Found):
-                    results[name] = probe.result
+                    results[step_id] = probe.result
                 elif isinstance(probe, Absent) or (
-                    isinstance(probe, MissingPrerequisite) and probe.missing in absent
+                    isinstance(probe, MissingPrerequisite) and probe.missing in absent_steps
                 ):
-                    absent.add(name)
+                    absent_steps.add(step_id)
     kubeconfig = probes.get(_OMNI_KUBECONFIG)
     if failures and not (isinstance(kubeconfig, Found) and kubeconfig.differs):
         raise next(iter(failures.values()))

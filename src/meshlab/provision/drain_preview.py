@@ -1,9 +1,7 @@
 """Predict the effect of a reboot, upgrade or removal on pods, node by node in plan order.
 
-It starts from the running pods if they were read when the plan was made, and otherwise from the spec.
-
-The preview is not part of the plan and does not affect its hash. After a blocked drain, it continues as if the
-blocked
+The preview starts from the running pods if they were read when the plan was made, and otherwise from the spec.
+It is not part of the plan and does not affect its hash. After a blocked drain, it continues as if the blocked
 pods had stayed on their node.
 """
 
@@ -66,16 +64,16 @@ class NodeDrain:
         return asdict(self)
 
     def __str__(self) -> str:
-        parts = []
+        clauses = []
         for outcome, heading in _HEADINGS.items():
             groups = Counter((pod.workload, pod.reason) for pod in self.pods if pod.outcome == outcome)
             texts = [
                 (f"{count} pods of {name}" if count > 1 else name) + (f" ({reason})" if reason else "")
                 for (name, reason), count in groups.items()
             ]
-            parts += [f"{heading} {join_truncated(texts, 3)}"] if texts else []
-        parts += [f"interrupts {join_truncated(self.interrupted, 5)}"] if self.interrupted else []
-        return f"{self.action} {join_truncated(self.machines)}: {'; '.join(parts) or 'no pods to move'}"
+            clauses += [f"{heading} {join_truncated(texts, 3)}"] if texts else []
+        clauses += [f"interrupts {join_truncated(self.interrupted, 5)}"] if self.interrupted else []
+        return f"{self.action} {join_truncated(self.machines)}: {'; '.join(clauses) or 'no pods to move'}"
 
 
 def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
@@ -106,18 +104,28 @@ def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     batches = list(_iter_batches(plan, topology))
     if not batches or not topology.all_workloads:
         return ()
-    state = initial_placement(topology).scheduler()
+    scheduler = initial_placement(topology).scheduler()
     drains = []
-    clients: dict[str, list[str]] = {}
+    dependents: dict[str, list[str]] = {}
     for workload in topology.all_workloads:
         for _, dependency in list_dependency_edges(topology, workload):
-            clients.setdefault(dependency, []).append(workload.name)
+            dependents.setdefault(dependency, []).append(workload.name)
     for steps, machines, action in batches:
-        pods, stopped = _take_down(state, topology, machines, action)
-        indirect = (
-            client for name in stopped for client in clients.get(topology.workload(name).group or name, ())
+        pods, stopped_workloads = _take_down(scheduler, topology, machines, action)
+        affected_dependents = (
+            dependent
+            for name in stopped_workloads
+            for dependent in dependents.get(topology.workload(name).group or name, ())
         )
-        drains.append(NodeDrain(steps, machines, action, pods, tuple(dict.fromkeys((*stopped, *indirect)))))
+        drains.append(
+            NodeDrain(
+                steps,
+                machines,
+                action,
+                pods,
+                tuple(dict.fromkeys((*stopped_workloads, *affected_dependents))),
+            )
+        )
     return tuple(drains)
 
 
@@ -160,54 +168,55 @@ def _iter_batches(
     plan: Plan, topology: Topology
 ) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], DrainAction]]:
     """Yield the step ids, machines and action of each group of machines that go down together."""
-    returning = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
-    known = {machine.name for machine in topology.machines}
+    uncordoned_nodes = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
+    machine_names = {machine.name for machine in topology.machines}
     reboots: dict[tuple[str, ...], dict[str, str]] = {}
     for step in plan.changes:
-        for machine in (effect.component for effect in step.effects if effect.component in known):
+        for machine in (effect.component for effect in step.effects if effect.component in machine_names):
             if step.operation == "kubernetes.drain":
-                yield (step.id,), (machine,), "drain" if machine in returning else "remove"
+                yield (step.id,), (machine,), "drain" if machine in uncordoned_nodes else "remove"
             elif step.operation == "omni.version" and step.settings["software"] == "talos":
                 yield (step.id,), (machine,), "drain"
             elif step.operation == "talos.reboot":
                 reboots.setdefault(tuple(step.needs), {})[step.id] = machine
-    for together in reboots.values():
-        yield tuple(together), tuple(together.values()), "reboot"
+    for batch in reboots.values():
+        yield tuple(batch), tuple(batch.values()), "reboot"
 
 
 def _take_down(
     state: Scheduler, topology: Topology, machines: Sequence[str], action: DrainAction
 ) -> tuple[tuple[PodOutcome, ...], list[str]]:
-    """Advance `state` past one batch. Return its pods, and the workloads that drop below their ready minimum."""
+    """Simulate one batch going down. Return its pods, and the workloads that drop below their ready minimum."""
     cluster = state.cluster
     nodes = [cluster.node_index[name] for name in machines]
-    was_open = state.open[nodes]
+    was_schedulable = state.open[nodes]
     state.open[nodes] = False
-    leaving = {
+    leaving_pods = {
         pod: node
         for node in nodes
         for pod in state.pods[node]
         if cluster.workloads[pod[0]].controller not in ("daemonset", "static")
     }
-    waiting = dict(leaving)
-    stopped = set[int]()
+    remaining_pods = dict(leaving_pods)
+    stopped_workloads = set[int]()
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
-    while evicted := [pod for pod in waiting if _evict(state, pod, action)]:
-        stopped |= _find_below_minimum(state, topology, evicted)
+    while evicted := [pod for pod in remaining_pods if _evict(state, pod, action)]:
+        stopped_workloads |= _find_below_minimum(state, topology, evicted)
         displaced = state.run(evicted) | displaced
-        waiting = {pod: node for pod, node in waiting.items() if pod not in displaced}
-    stopped |= _find_below_minimum(state, topology, list(displaced))
+        remaining_pods = {pod: node for pod, node in remaining_pods.items() if pod not in displaced}
+    stopped_workloads |= _find_below_minimum(state, topology, list(displaced))
     pods = tuple(
-        _classify_pod(state, pod, node, pod in waiting, action) for pod, node in (leaving | displaced).items()
+        _classify_pod(state, pod, node, pod in remaining_pods, action)
+        for pod, node in (leaving_pods | displaced).items()
     )
     if action != "remove":
-        state.open[nodes] = was_open
-        for pod in leaving:
+        state.open[nodes] = was_schedulable
+        for pod in leaving_pods:
             if pod in state.homes and cluster.templates[pod[0]].mobility == "none":
-                state.bind(pod, leaving[pod])
+                state.bind(pod, leaving_pods[pod])
         state.run([pod for pod in displaced if pod in state.homes])
-    return pods, [cluster.workloads[workload_index].name for workload_index in sorted(stopped)]
+    return pods, [cluster.workloads[workload_index].name for workload_index in sorted(stopped_workloads)]
 
 
 def _count_running(state: Scheduler, workload_index: int) -> int:

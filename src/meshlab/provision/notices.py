@@ -63,10 +63,10 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.unapplied import describe_unapplied_settings
 
     if has_only_checks(plan):
-        failed = [step for step in plan if plan.actions.get(step.id) == "wait"]
+        failed_checks = [step for step in plan if plan.actions.get(step.id) == "wait"]
         return [
             *f"This plan only runs checks and changes nothing, because {NO_STATE_MESSAGE}".split(". "),
-            *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed),
+            *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed_checks),
         ]
     if plan.purpose != "bring-up" or not plan.changes:
         return format_drain_notices(plan, topology)
@@ -74,12 +74,12 @@ def format_approval_notices(plan: Plan, topology: Topology) -> list[str]:
         f"this plan does not create load balancer {balancer.name}: create it before using it to reach the API"
         for balancer in topology.get_components(LoadBalancer)
     ]
-    clouds = {site.name for site in topology.sites if site.place == "aws-region"}
+    aws_sites = {site.name for site in topology.sites if site.place == "aws-region"}
     lines += [
         f"{machine.name}: {disk.name} will be a gp3 volume, but the spec and estimates assume {disk.medium}"
         for machine in topology.machines
         for disk in machine.disks
-        if machine.site in clouds and disk.system and disk.medium not in ("gp3", "io2")
+        if machine.site in aws_sites and disk.system and disk.medium not in ("gp3", "io2")
     ]
     for vault in (workload for workload in topology.workloads if workload.role == "vault"):
         if not vault.audit_storage:

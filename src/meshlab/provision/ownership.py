@@ -1,7 +1,8 @@
-"""Refuse steps that would touch a resource which this state neither created nor adopted, or which Omni has locked.
+"""Refuse steps that would touch a resource that meshlab does not own, or that Omni has locked.
 
-Each step is checked for the resources that it names (`Operation.resources`) and for the cluster that its credentials
-lead to. The planner and the runner use the same checks.
+A resource is owned if the cluster's local state (its journal and secret store) shows that meshlab created or
+adopted it. Each step is checked for the resources that it names (`Operation.find_resources`) and for the
+cluster that its credentials lead to. The planner and the runner use the same checks.
 """
 
 from __future__ import annotations
@@ -156,13 +157,17 @@ def _is_routed_through_omni(systems: Sequence[str], context: OperationContext) -
     """Omni routes Talos calls by cluster name. Its Kubernetes tokens are bound to one cluster's UUID."""
     if "talos" not in systems:
         return "omni" in systems
-    bound = context.target.clients.talos if context.target.clients else None
-    return bool(bound.through_omni if bound else context.connections.through_omni)
+    bound_talosconfig = context.target.clients.talos if context.target.clients else None
+    return bool(bound_talosconfig.through_omni if bound_talosconfig else context.connections.through_omni)
 
 
 def _list_resources(operation: Operation, context: OperationContext) -> list[LiveResource]:
-    bound = context.target.clients is not None
-    if bound and operation.step.operation in ALLOWED_WITHOUT_STATE and context.connections.foreign:
+    has_bound_clients = context.target.clients is not None
+    if (
+        has_bound_clients
+        and operation.step.operation in ALLOWED_WITHOUT_STATE
+        and context.connections.foreign
+    ):
         return []
     return [*read_cluster_resources(_get_scopes(operation), context), *operation.find_resources(context)]
 
@@ -184,15 +189,15 @@ def _inspect(
     steps: Iterable[Step], context: OperationContext, check: Callable[[Operation, OperationContext], list[T]]
 ) -> StepFindings[T]:
     """Run a check on all steps concurrently. A system that did not respond is not called again."""
-    shared = context.with_changes(look=SingleFlightCache())
+    cached_context = context.with_changes(look=SingleFlightCache())
     clients = context.target.clients
-    unread = {"aws": "no AWS session is bound"} if clients and clients.aws is None else {}
+    read_errors = {"aws": "no AWS session is bound"} if clients and clients.aws is None else {}
 
     def run_check(step: Step) -> list[T]:
-        if step.system in unread:
+        if step.system in read_errors:
             return []
         try:
-            return check(create_operation(step), shared)
+            return check(create_operation(step), cached_context)
         except (
             MissingPrerequisiteError,
             SecretStoreError,
@@ -201,7 +206,7 @@ def _inspect(
         except LiveError as error:
             if isinstance(error, StepFailed) and not (error.silent or error.reaction == "retry"):
                 raise
-            unread[step.system] = str(error)
+            read_errors[step.system] = str(error)
             return []
 
     step_list = list(steps)
@@ -211,4 +216,6 @@ def _inspect(
             for step, findings in zip(step_list, pool.map(run_check, step_list), strict=True)
         }
     systems = {step.system for step in step_list}
-    return StepFindings(by_step, {system: unread[system] for system in sorted(systems & unread.keys())})
+    return StepFindings(
+        by_step, {system: read_errors[system] for system in sorted(systems & read_errors.keys())}
+    )

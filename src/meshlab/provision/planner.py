@@ -20,7 +20,7 @@ from meshlab.provision.systems.aws.account import require_same_account
 from meshlab.provision.systems.outcome import StepFailed
 
 DECLARATIVE_PURPOSES: tuple[Purpose, ...] = ("bring-up", "destroy")
-"""Plans that describe a desired state and skip what is in place. Other plans run all of their steps."""
+"""These plans describe a desired state and skip steps whose result exists. Other plans run all of their steps."""
 _OPTIONAL_OPERATIONS = frozenset({"vault.revoke-root", "talos.bootstrap", "omni.cluster"})
 """Operations whose presence in a bring-up depends on its options, or on whether the cluster was adopted."""
 
@@ -64,12 +64,14 @@ def build_plan(
     if matches and not fresh and (open_plan := find_open_plan(target, topology.name, matches)):
         return open_plan
     with observe_cluster(topology, target) as observed:
-        draft = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
-        add_steps(draft, observed)
+        builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
+        add_steps(builder, observed)
         steps = (
-            sort_topologically(tuple(draft.steps)) if purpose in DECLARATIVE_PURPOSES else tuple(draft.steps)
+            sort_topologically(tuple(builder.steps))
+            if purpose in DECLARATIVE_PURPOSES
+            else tuple(builder.steps)
         )
-        plan = Plan(name, purpose, topology.name, target.name, draft.mode, steps)
+        plan = Plan(name, purpose, topology.name, target.name, builder.mode, steps)
         if compare_live and has_aws_steps(plan) and can_reach_aws(target):
             with suppress(StepFailed):  # the steps report an unreachable AWS, and the runner checks again
                 require_same_account(observed.context)
@@ -77,9 +79,9 @@ def build_plan(
             open_plan = find_open_plan(
                 target,
                 topology.name,
-                lambda old: (
-                    _make_comparison_key(old) == _make_comparison_key(plan)
-                    or _is_same_request(old, plan, observed)
+                lambda stored_plan: (
+                    _make_comparison_key(stored_plan) == _make_comparison_key(plan)
+                    or _is_same_request(stored_plan, plan, observed)
                 ),
             )
             if open_plan is not None:
@@ -100,7 +102,7 @@ def build_plan(
         step.id: Action.CHECK if step.intent == "check" or is_wait_step(step) else Action.CHANGE
         for step in steps
     }
-    edits = {step: tuple(edit.masked() for edit in diffs) for step, diffs in draft.edits.items()}
+    edits = {step: tuple(edit.masked() for edit in diffs) for step, diffs in builder.edits.items()}
     return replace(plan, actions=actions, edits=edits)
 
 
@@ -144,10 +146,10 @@ def _is_same_request(old: Plan, new: Plan, observed: ObservedState) -> bool:
         or run.outcome.final
     ):
         return False
-    stored = Workspace.ensure(target, old.cluster).run(old.run)
+    run_files = Workspace.ensure(target, old.cluster).run(old.run)
     try:
-        topology = load(stored.topology)
-        stored_target = target if target.clients is not None else Target.load(stored.target)
+        topology = load(run_files.topology)
+        stored_target = target if target.clients is not None else Target.load(run_files.target)
     except MeshlabError:
         return False
     same_target = (stored_target.dial_rules, stored_target.reach) == (target.dial_rules, target.reach)

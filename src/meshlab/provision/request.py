@@ -26,7 +26,10 @@ OPTION_NAMES = {
     "mend_clocks": "sync_clocks",
     "make_room": "wipe_ephemeral",
 }
-"""The option name of each `PlanRequest` field that is named differently."""
+"""The option name of each `PlanRequest` field that is named differently.
+
+The Python API also accepts the field names as options, so they cannot change.
+"""
 _MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
 
 
@@ -176,12 +179,16 @@ class PlanRequest:
             return cls(rotate_ca=ca_system)
         if snapshot_system := snapshots.get_snapshot_subject(plan):
             return cls(save=snapshot_system)
-        if split := shares.get_rekey_shares(plan):
-            return cls(rekey=split)
-        if leaving := retire.get_retired_machines(plan):
-            return cls(retire=leaving, lost=retire.get_lost_machines(plan))
-        rolling = upgrade.get_upgrade_target(plan)
-        return cls(upgrade=rolling[0]) if rolling else cls(reboot=tuple(reboot.get_rebooted_machines(plan)))
+        if share_scheme := shares.get_rekey_shares(plan):
+            return cls(rekey=share_scheme)
+        if retired_machines := retire.get_retired_machines(plan):
+            return cls(retire=retired_machines, lost=retire.get_lost_machines(plan))
+        upgrade_target = upgrade.get_upgrade_target(plan)
+        return (
+            cls(upgrade=upgrade_target[0])
+            if upgrade_target
+            else cls(reboot=tuple(reboot.get_rebooted_machines(plan)))
+        )
 
     def plan(
         self, topology: Topology, target: Target, mode: Mode | None = None, *, compare_live: bool = True

@@ -57,8 +57,8 @@ def build_fault_advice(
     fault: FaultDefinition, component: str, topology: Topology | None = None, *, confirmed: bool = False
 ) -> dict[str, Any]:
     """Return `build_advice` for a simulated or user-stated fault. `confirmed` includes the destructive steps."""
-    stated = IncidentFinding(fault.kind, component, "", corroborated=confirmed, definition=fault)
-    return build_advice(stated, None if topology is None else Evidence((), topology))
+    finding = IncidentFinding(fault.kind, component, "", corroborated=confirmed, definition=fault)
+    return build_advice(finding, None if topology is None else Evidence((), topology))
 
 
 def build_fault_check_command(fault: FaultDefinition, component: str, topology: Topology) -> str:

@@ -144,10 +144,12 @@ def infer_condition_from_findings(
         impairment.fault: state for state, impairment in IMPAIRMENTS.items() if impairment.implied_by_fault
     }
     state_by_fault |= {FAULTS["lost-log"]: "diskless", FAULTS["vault-ended"]: "no-vault"}
-    down = []
+    down_components = []
     states = {}
-    unresolved = [_assign_to_machine(finding, topology) for finding in findings if finding.end is None]
-    for finding in unresolved:
+    unresolved_findings = [
+        _assign_to_machine(finding, topology) for finding in findings if finding.end is None
+    ]
+    for finding in unresolved_findings:
         if finding.component not in topology:
             continue
         fault = get_fault_definition(finding)
@@ -155,21 +157,24 @@ def infer_condition_from_findings(
             state = state_by_fault.get(fault, "sealed") if fault else "sealed"
             states[_get_conflict_key(finding.component, state)] = state
         elif finding.state in (State.DOWN, State.UNREACHABLE):
-            down.append(finding.component)
-    dead_ids = {member for finding in unresolved for member in finding.dead_voters}
-    dead = [
+            down_components.append(finding.component)
+    dead_ids = {member for finding in unresolved_findings for member in finding.dead_voters}
+    dead_voter_states = [
         (group.name, DEAD_VOTER) for group in topology.raft_groups if group.engine == ETCD for _ in dead_ids
     ]
     condition = ClusterCondition.from_states(
-        down, (*((name, state) for (name, _), state in states.items()), *dead)
+        down_components, (*((name, state) for (name, _), state in states.items()), *dead_voter_states)
     )
-    risky = (
+    destructive_findings = (
         finding
-        for finding in unresolved
+        for finding in unresolved_findings
         if (fault := get_fault_definition(finding)) and fault.advice.destructive
     )
     return replace(
-        condition, unconfirmed=frozenset(finding.component for finding in risky if not finding.corroborated)
+        condition,
+        unconfirmed=frozenset(
+            finding.component for finding in destructive_findings if not finding.corroborated
+        ),
     )
 
 
@@ -177,8 +182,8 @@ def list_finding_caveats(findings: Iterable[IncidentFinding], topology: Topology
     """Describe the findings that `infer_condition_from_findings` assigned by guessing or left out."""
     command = "`kubectl get pods -A -o wide`"
     for finding in (finding for finding in findings if finding.end is None):
-        if (placed := _assign_to_machine(finding, topology)) is not finding:
-            guess = f"assuming {placed.component} from its ordinal"
+        if (assigned_finding := _assign_to_machine(finding, topology)) is not finding:
+            guess = f"assuming {assigned_finding.component} from its ordinal"
             yield f"the node of {finding.component} is unknown, {guess}; check with {command}"
         elif finding.fault == "vaults-ended":
             yield (
@@ -303,16 +308,16 @@ def _advise_on_group(condition: ClusterCondition, topology: Topology, group: Raf
     # Non-voters do not count towards quorum: the last voter of three forms a group of one, which serves.
     non_voters = condition.get_components_in(*_NON_VOTER_STATES) if group.engine == ETCD else set()
     voters = tuple(name for name in group.voters if name not in non_voters) or group.voters
-    dead = condition.name_dead_voters(group.name)
-    for name in dead:
+    dead_voters = condition.name_dead_voters(group.name)
+    for name in dead_voters:
         topology = topology.with_component(replace(topology.machine(voters[0]), name=name, address=""))
-    topology = topology.with_component(replace(group, voters=(*voters, *dead)))
+    topology = topology.with_component(replace(group, voters=(*voters, *dead_voters)))
     advice = next(
         candidate
-        for candidate in advise(topology, {*find_unavailable_components(condition, group), *dead})
+        for candidate in advise(topology, {*find_unavailable_components(condition, group), *dead_voters})
         if candidate.group == group.name
     )
-    permanently_lost = {*condition.get_components_in("diskless"), *dead}
+    permanently_lost = {*condition.get_components_in("diskless"), *dead_voters}
 
     def is_applicable(action: RecoveryAction) -> bool:
         """Exclude bringing back a running machine or lost data. Impaired states get their own advice."""
@@ -325,5 +330,5 @@ def _advise_on_group(condition: ClusterCondition, topology: Topology, group: Raf
             return False
         return action.component in condition.down or advice.now.lost.get(action.component) in condition.down
 
-    full = group.engine == ETCD and bool(condition.get_components_in("nospace"))
-    return replace(advice, actions=tuple(filter(is_applicable, advice.actions)), full=full)
+    is_out_of_space = group.engine == ETCD and bool(condition.get_components_in("nospace"))
+    return replace(advice, actions=tuple(filter(is_applicable, advice.actions)), full=is_out_of_space)

@@ -1,4 +1,8 @@
-"""The causes of a recorded incident as a JSON document, with advice and commands."""
+"""Serialize the ranked causes of a recorded incident as JSON, with advice and commands.
+
+A cause is either a fault whose simulation matches the recording, or a fault that a log line names. A deviation
+is a recorded interval in which a component was unhealthy.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +66,7 @@ def _serialize_simulated_cause(
 ) -> dict[str, Any]:
     """Serialize a simulated fault. If a log names its reason, that becomes the cause and the fault its effect."""
     kinds = kinds_of(cause, topology)
-    explained = [deviation for deviation in explanation.deviations if cause.why.tells(deviation)]
+    explained_deviations = [deviation for deviation in explanation.deviations if cause.why.tells(deviation)]
     entry = {
         **cause.to_dict(),
         "kind": kinds[0],
@@ -71,10 +75,10 @@ def _serialize_simulated_cause(
         "chain": _build_causal_chain(
             cause,
             kinds,
-            [deviation for deviation in explained if observed.get_intervals(deviation.component)],
+            [deviation for deviation in explained_deviations if observed.get_intervals(deviation.component)],
             topology,
         ),
-        "for": _cite_deviations(explained),
+        "for": _cite_deviations(explained_deviations),
         "against": [
             *(
                 serialize_citation(location, other.text)
@@ -82,19 +86,19 @@ def _serialize_simulated_cause(
                 for location in other.proof[:1]
             ),
             *_cite_deviations(
-                deviation for deviation in explanation.deviations if deviation not in explained
+                deviation for deviation in explanation.deviations if deviation not in explained_deviations
             ),
         ],
     }
     if cause.behind is None:
         return entry
     reason = _serialize_logged_cause(cause.behind, observed)
-    first, *rest = entry["chain"]
+    root_link, *other_links = entry["chain"]
     return entry | {
         **{key: reason[key] for key in ("kind", "name")},
         "components": list(dict.fromkeys((*reason["components"], *entry["components"]))),
         "kinds": [reason["kind"], *kinds],
-        "chain": [*reason["chain"], first | {"caused_by": reason["kind"]}, *rest],
+        "chain": [*reason["chain"], root_link | {"caused_by": reason["kind"]}, *other_links],
         "for": [*reason["for"], *entry["for"]],
     }
 
@@ -131,21 +135,25 @@ def _build_causal_chain(
     The second of two faults is assumed to follow from the first if they share a machine. An effect that neither
     explains alone is attributed to the second.
     """
-    parts = cause.parts or (cause,)
-    machines = [machines_of(part.fault, topology) for part in parts]
+    single_causes = cause.parts or (cause,)
+    machines = [machines_of(single_cause.fault, topology) for single_cause in single_causes]
     chain: list[dict[str, Any]] = [
         {
             "kind": kind,
-            "components": list(part.components),
+            "components": list(single_cause.components),
             "caused_by": kinds[0] if index and machines[0] & machines[index] else None,
         }
-        for index, (part, kind) in enumerate(zip(parts, kinds, strict=True))
+        for index, (single_cause, kind) in enumerate(zip(single_causes, kinds, strict=True))
     ]
     effects: dict[tuple[str, str], str] = {}
     for deviation in explained:
         if deviation.component not in cause.components:
             cause_kind = next(
-                (kind for part, kind in zip(parts, kinds, strict=True) if part.why.tells(deviation)),
+                (
+                    kind
+                    for single_cause, kind in zip(single_causes, kinds, strict=True)
+                    if single_cause.why.tells(deviation)
+                ),
                 kinds[-1],
             )
             effects.setdefault((str(deviation.state), deviation.component), cause_kind)

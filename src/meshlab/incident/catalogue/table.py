@@ -31,19 +31,19 @@ class Matcher:
 
     def accepts(self, program: str, event: str, level: str, file: str) -> bool:
         """Return whether a record meets the conditions other than the patterns."""
-        wanted = self.signature
-        if (wanted.event and event not in wanted.event) or program in wanted.not_program:
+        signature = self.signature
+        if (signature.event and event not in signature.event) or program in signature.not_program:
             return False
-        if wanted.level and level not in LEVELS[LEVELS.index(wanted.level) :]:
+        if signature.level and level not in LEVELS[LEVELS.index(signature.level) :]:
             return False
-        if not wanted.program or program in wanted.program:
+        if not signature.program or program in signature.program:
             return True
         # A user's program is unknown to the parsers, so the path of its log identifies it.
         if not self.fault.group and any(
-            name.lower() in f"{program} {file}".lower() for name in wanted.program
+            name.lower() in f"{program} {file}".lower() for name in signature.program
         ):
             return True
-        return not program and bool(wanted.operation and wanted.error)
+        return not program and bool(signature.operation and signature.error)
 
 
 class Catalogue:
@@ -171,20 +171,22 @@ def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Ca
             readers.append(RuleReader.read(file))
         except InputError as error:
             problems += error.problems
-    added = {name: fault for reader in readers for name, fault in reader.faults.items()}
-    if (count := len(list(_build_matchers(added.values())))) > MAX_SIGNATURES:
+    user_faults = {name: fault for reader in readers for name, fault in reader.faults.items()}
+    if (count := len(list(_build_matchers(user_faults.values())))) > MAX_SIGNATURES:
         raise InputError.single(paths[0], f"{count} signatures exceed the limit of {MAX_SIGNATURES}")
-    entries = BUILT_IN.entries | added
-    defined = dict.fromkeys(BUILT_IN.entries, "the built-in catalogue")
+    entries = BUILT_IN.entries | user_faults
+    origin_by_id = dict.fromkeys(BUILT_IN.entries, "the built-in catalogue")
     for reader in readers:
         reader.verify(KINDS, {*KINDS, *entries, *(entry.kind for entry in entries.values())})
         for name in reader.faults:
-            if defined.setdefault(name, reader.file) != reader.file:
-                reader.report(reader.document, name, f"rule {name!r} is already defined in {defined[name]}")
+            if origin_by_id.setdefault(name, reader.file) != reader.file:
+                reader.report(
+                    reader.document, name, f"rule {name!r} is already defined in {origin_by_id[name]}"
+                )
         problems += reader.problems
     if problems:
         raise InputError(problems)
-    for name, fault in added.items():  # consequences are matched by kind
+    for name, fault in user_faults.items():  # consequences are matched by kind
         kinds = (entries[other].kind if other in entries else other for other in fault.leads_to)
         entries[name] = replace(fault, leads_to=tuple(dict.fromkeys(kinds)))
     return Catalogue(entries)

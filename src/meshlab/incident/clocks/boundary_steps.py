@@ -1,7 +1,8 @@
-"""Detect clock steps before the first or after the last event shared with other clocks.
+"""Detect clock steps (sudden adjustments) before the first or after the last event shared with other clocks.
 
-Only the clock's own logs show these. If a log jumps by exactly the clock's known offset, the clock is assumed
-to be correct on the other side of the jump.
+Only the clock's own logs show these steps. If a log jumps by exactly the clock's known offset, the clock is
+assumed to be correct on the other side of the jump. A cut is the time window that contains a step, and an era
+is the period between two steps.
 """
 
 from __future__ import annotations
@@ -31,28 +32,34 @@ def add_boundary_steps(
     ]
     if not skewed_spans:
         return clock_profile
-    first = min(start for start, _ in skewed_spans)
-    last = max(end for _, end in skewed_spans)
+    skew_start = min(start for start, _ in skewed_spans)
+    skew_end = max(end for _, end in skewed_spans)
     initial_offset = _compute_midpoint(clock_profile.intervals[0])
     final_offset = _compute_midpoint(clock_profile.intervals[-1])
-    before = (
-        [StepWindow(*jump) for jump in readings.find_matching_jumps(-initial_offset) if jump[1] <= first]
+    leading_steps = (
+        [StepWindow(*jump) for jump in readings.find_matching_jumps(-initial_offset) if jump[1] <= skew_start]
         if abs(initial_offset) > SKEW_THRESHOLD_S
         else []
     )
-    after = (
-        [StepWindow(*jump) for jump in readings.find_matching_jumps(final_offset) if jump[0] >= last]
+    trailing_steps = (
+        [StepWindow(*jump) for jump in readings.find_matching_jumps(final_offset) if jump[0] >= skew_end]
         if abs(final_offset) > SKEW_THRESHOLD_S
         else []
     )
-    before = [cut for cut in before if not clock_profile.cuts or cut.after <= clock_profile.cuts[0].before][
-        -1:
-    ]
-    after = [cut for cut in after if not clock_profile.cuts or cut.before >= clock_profile.cuts[-1].after][:1]
-    head = _estimate_offset_across(clock_profile.intervals[0], -initial_offset)
-    tail = _estimate_offset_across(clock_profile.intervals[-1], final_offset)
-    intervals = (head,) * len(before) + clock_profile.intervals + (tail,) * len(after)
-    return OffsetProfile(intervals, (*before, *clock_profile.cuts, *after))
+    leading_steps = [
+        cut for cut in leading_steps if not clock_profile.cuts or cut.after <= clock_profile.cuts[0].before
+    ][-1:]
+    trailing_steps = [
+        cut for cut in trailing_steps if not clock_profile.cuts or cut.before >= clock_profile.cuts[-1].after
+    ][:1]
+    leading_offset = _estimate_offset_across(clock_profile.intervals[0], -initial_offset)
+    trailing_offset = _estimate_offset_across(clock_profile.intervals[-1], final_offset)
+    intervals = (
+        (leading_offset,) * len(leading_steps)
+        + clock_profile.intervals
+        + (trailing_offset,) * len(trailing_steps)
+    )
+    return OffsetProfile(intervals, (*leading_steps, *clock_profile.cuts, *trailing_steps))
 
 
 def _estimate_offset_across(offset: Interval, step: float) -> Interval:
@@ -65,15 +72,15 @@ def _find_skewed_spans(
     constraint: ClockAgreement, key: ClockKey, cuts: Cuts, era_offsets: Mapping[Era, Interval]
 ) -> list[Interval]:
     """Return the constraint's span if a correct clock would violate it by more than an ordinary delay."""
-    first, other = find_linked_eras(constraint, cuts)
+    era, other_era = find_linked_eras(constraint, cuts)
     if (
         key == constraint.clock
-        and constraint.compute_cost(_compute_midpoint(era_offsets.get(other, (0.0, 0.0)))) >= 1
+        and constraint.compute_cost(_compute_midpoint(era_offsets.get(other_era, (0.0, 0.0)))) >= 1
     ):
         return [constraint.span]
     if (
         key == constraint.other
-        and constraint.compute_cost(-_compute_midpoint(era_offsets.get(first, (0.0, 0.0)))) >= 1
+        and constraint.compute_cost(-_compute_midpoint(era_offsets.get(era, (0.0, 0.0)))) >= 1
     ):
         return [constraint.other_span]
     return []

@@ -1,4 +1,8 @@
-"""Gather clock evidence from log records in one pass, then solve for the clock corrections."""
+"""Gather clock evidence from log records in one pass, then solve for the clock corrections.
+
+Timestamps are grouped into streams, one per file, machine and timestamp format. A stretch is a section of a
+stream without a backward jump or date rollover, and each stretch gets its own correction.
+"""
 
 from __future__ import annotations
 
@@ -96,28 +100,30 @@ class ClockAligner:
         import numpy as np
         import pyarrow as pa
 
-        scan = run.matches
+        line_matches = run.matches
         line = run.block.number + run.begin
-        codes = scan.codes[run.indices]
-        seconds = np.stack((scan.seconds[run.indices], scan.outer_seconds[run.indices]))
+        shape_codes = line_matches.codes[run.indices]
+        seconds = np.stack((line_matches.seconds[run.indices], line_matches.outer_seconds[run.indices]))
         # Layer 0 is the program's own timestamp, and layer 1 that of the container runtime.
         stream_masks: dict[TimestampStream, np.ndarray] = defaultdict(
-            lambda: np.zeros((len(scan.shapes), 2), bool)
+            lambda: np.zeros((len(line_matches.shapes), 2), bool)
         )
-        for first in sorted(np.unique(codes, return_index=True)[1].tolist()):
-            entry = run.build_record(run.begin + first)
+        for first_row in sorted(np.unique(shape_codes, return_index=True)[1].tolist()):
+            entry = run.build_record(run.begin + first_row)
             for layer, depth in enumerate(range(len(entry.wrappers), -1, -1)):
-                stream_masks[self._get_stream(entry, depth, source, machine)][codes[first], layer] = True
+                stream_masks[self._get_stream(entry, depth, source, machine)][
+                    shape_codes[first_row], layer
+                ] = True
         stretches: list[TimestampStretch] = []
         stretch_indices = np.full(seconds.shape, -1, np.int32)
         for stream, mask in stream_masks.items():
-            rows, layers = mask[codes].nonzero()
+            rows, layers = mask[shape_codes].nonzero()
             new_stretches, counts = stream.read_many(seconds[layers, rows], rows + line)
             stretch_indices[layers, rows] = np.repeat(np.arange(len(new_stretches)) + len(stretches), counts)
             stretches += new_stretches
 
         def build_reading(row: int, layer: int) -> ClockReading:
-            shape = scan.shapes[codes[row]]
+            shape = line_matches.shapes[shape_codes[row]]
             resolution = (shape.outer if layer and shape.outer else shape).resolution
             return ClockReading(
                 stretches[stretch_indices[layer, row]], seconds.item(layer, row), resolution, line + row
@@ -152,7 +158,7 @@ class ClockAligner:
                 windows.append(observations.classified_lines.window)
             else:
                 windows.append(0.0 if shape.level == "debug" else observations.unclassified_lines.window)
-        wanted = run.matches.seconds[run.indices] % QUARTER_S < np.array(windows)[codes]
+        is_relevant = run.matches.seconds[run.indices] % QUARTER_S < np.array(windows)[codes]
         for program, extractors in self._extractors_by_program.items():
             from_program = np.array([shape.program == program and not shape.kind for shape in shapes])[codes]
             if from_program.any():
@@ -160,8 +166,8 @@ class ClockAligner:
                 matches = compute.match_substring_regex(
                     lines, "|".join(extractor.text_pattern for extractor in extractors)
                 )
-                wanted[from_program] |= matches.to_numpy(zero_copy_only=False)
-        return np.flatnonzero(wanted)
+                is_relevant[from_program] |= matches.to_numpy(zero_copy_only=False)
+        return np.flatnonzero(is_relevant)
 
     def _extract_constraints(self, entry: LocatedRecord, reading: ClockReading) -> None:
         """Pass a timestamped record to the matching extractors and to the duplicate line index."""
@@ -197,15 +203,15 @@ class ClockAligner:
         """Return the stream of the timestamp at this depth of a record, creating it if necessary."""
         record = entry.wrappers[depth] if depth < len(entry.wrappers) else entry.record
         assert record.stamp is not None
-        _, resolution, missing = record.stamp
+        _, resolution, missing_field = record.stamp
         streams = self._streams[source, machine]
-        form = (depth, missing, resolution) if missing else depth
-        if (stream := streams.get(form)) is None:
-            host_added = bool(record.inner) or (missing == "year" and resolution == 1.0)
+        timestamp_format = (depth, missing_field, resolution) if missing_field else depth
+        if (stream := streams.get(timestamp_format)) is None:
+            host_added = bool(record.inner) or (missing_field == "year" and resolution == 1.0)
             stream = TimestampStream(
-                source, machine, self._names, missing, resolution, entry.record.program, host_added
+                source, machine, self._names, missing_field, resolution, entry.record.program, host_added
             )
-            streams[form] = stream
+            streams[timestamp_format] = stream
         return stream
 
     def solve(self, resolve_name: Callable[[str], str] = str) -> ClockCorrections:
@@ -216,6 +222,8 @@ class ClockAligner:
         resolve_name
             Maps a machine's name, address or ID to its component name.
         """
-        streams = [stream for shapes in self._streams.values() for stream in shapes.values()]
+        streams = [
+            stream for streams_by_format in self._streams.values() for stream in streams_by_format.values()
+        ]
         solver = ClockSolver(streams, self._observations, resolve_name)
         return solver.solve(DateHints(self._zone, self._year, self._now, self._header_offsets))

@@ -1,4 +1,8 @@
-"""The result of clock alignment: corrections that map each timestamp to an interval of true time."""
+"""The result of clock alignment: corrections that map each timestamp to an interval of true time.
+
+Each correction covers one stretch: consecutive timestamps of a log without a backward jump or date rollover. If
+the clock was stepped (adjusted suddenly), each period between steps, called an era, has its own offset.
+"""
 
 from __future__ import annotations
 
@@ -78,25 +82,25 @@ class ClockCorrections:
         timestamp, resolution
             The timestamp as written and its resolution, in seconds.
         """
-        shift = self.shifts.get(stream)
-        if shift is None:
+        correction = self.shifts.get(stream)
+        if correction is None:
             return UNBOUNDED
-        low, high = shift.find_offset(timestamp) if shift.cuts else shift.intervals[0]
+        low, high = correction.find_offset(timestamp) if correction.cuts else correction.intervals[0]
         return timestamp + low, timestamp + high + resolution
 
     def correct_many(self, stream: str, timestamps: Stamps, resolutions: Stamps) -> tuple[Stamps, Stamps]:
         """Apply `correct` to an array of timestamps from one stream."""
         import numpy as np
 
-        shift = self.shifts.get(stream)
-        if shift is not None and shift.cuts:
+        correction = self.shifts.get(stream)
+        if correction is not None and correction.cuts:
             pairs = [
                 self.correct(stream, *pair)
                 for pair in zip(timestamps.tolist(), resolutions.tolist(), strict=True)
             ]
             ends = np.array(pairs).reshape(-1, 2)
             return ends[:, 0], ends[:, 1]
-        low, high = shift.intervals[0] if shift is not None else UNBOUNDED
+        low, high = correction.intervals[0] if correction is not None else UNBOUNDED
         return timestamps + low, timestamps + high + resolutions
 
     def summarize(self) -> list[dict[str, Any]]:

@@ -1,6 +1,8 @@
-"""Infer the missing year, date or time zone of timestamps from related ones, with fallback assumptions.
+"""Infer the missing year, date or time zone of log timestamps from related ones, with fallback assumptions.
 
-Talos supports only UTC (siderolabs/talos#7734), and containers default to it.
+A stream holds the timestamps of one format in one log, and is split into stretches at clock jumps and date
+rollovers. The usual fallback is UTC: Talos supports only UTC (siderolabs/talos#7734), and containers default to
+it.
 """
 
 from __future__ import annotations
@@ -98,7 +100,7 @@ class DateResolver:
                 )
         self._propagate([stream for stream in self._streams if stream in self.time_bases])
         self._dated_periods = DatedPeriods(filter(self._is_dated, self._streams), self._clock)
-        guessed = [
+        streams_with_guessed_year = [
             stream
             for stream in self._iter_unresolved()
             if stream.lacks == "year" and not self._resolve_year(stream, hints)
@@ -117,7 +119,7 @@ class DateResolver:
                 self._assume_zone(stream, "assumed to be UTC")
         for stream in self._iter_unresolved():
             self._assume_zone(stream, "unknown time zone: set it with --zone", "zone")
-        for stream in guessed:
+        for stream in streams_with_guessed_year:
             reason = f"unknown year: set it with --year; {self.time_bases[stream].reason}"
             self.time_bases[stream] = self.time_bases[stream]._replace(method="assumed", reason=reason)
         return self.time_bases
@@ -149,18 +151,18 @@ class DateResolver:
     def _register(self, stream: TimestampStream, time_base: TimeBase) -> None:
         self.time_bases[stream] = time_base
         if stream.lacks != "date":
-            shape = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
-            self._streams_by_format.setdefault(shape, stream)
+            format_key = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
+            self._streams_by_format.setdefault(format_key, stream)
 
     def _assume_zone(self, stream: TimestampStream, reason: str, unknown: str = "") -> None:
         """Assume the zone of a similar stream, or UTC in a new zone group, and propagate it."""
-        day = self._infer_day_shift(stream)
-        if day is None:
-            day = 0.0
+        day_shift_s = self._infer_day_shift(stream)
+        if day_shift_s is None:
+            day_shift_s = 0.0
             reason = "unknown date"
             unknown = "date"
-        shape = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
-        similar = self._streams_by_format.get(shape)
+        format_key = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
+        similar = self._streams_by_format.get(format_key)
         if unknown == "zone" and similar is not None:
             time_base = self.time_bases[similar]._replace(
                 reason=f"assumed to have the time zone of {similar.source}"
@@ -168,20 +170,20 @@ class DateResolver:
             self._set_zone(stream, similar.stretches[-1].zone_s or 0.0, time_base)
         else:
             time_base = TimeBase(self._clock(stream), len(self.time_bases) + 1, "assumed", reason, unknown)
-            self._set_zone(stream, -day, time_base)
+            self._set_zone(stream, -day_shift_s, time_base)
         self._propagate([stream])
 
     def _apply_zone(
         self, stream: TimestampStream, zone: ZoneOffsetFunction, reason: str = "time zone set with --zone"
     ) -> None:
         """Apply a zone from the user or a file header."""
-        if stream in self.time_bases or (day := self._infer_day_shift(stream)) is None:
+        if stream in self.time_bases or (day_shift_s := self._infer_day_shift(stream)) is None:
             return
-        self._set_zone(stream, -day, TimeBase(self._clock(stream), 0, "given", reason))
+        self._set_zone(stream, -day_shift_s, TimeBase(self._clock(stream), 0, "given", reason))
         backward_jumps = 0
         for stretch in stream.stretches:
             local = stretch.low + stretch.shift
-            stretch.zone_s = zone(local, stretch.backward_jumps > backward_jumps) - day
+            stretch.zone_s = zone(local, stretch.backward_jumps > backward_jumps) - day_shift_s
             backward_jumps = stretch.backward_jumps
         self._propagate([stream])
 

@@ -1,4 +1,7 @@
-"""Guess the year or day of incomplete timestamps by placing them near the end of dated logs."""
+"""Guess the year or day of incomplete timestamps by placing them near the end of dated logs.
+
+A stream holds the timestamps of one format in one log, split into stretches at clock jumps and date rollovers.
+"""
 
 from __future__ import annotations
 
@@ -36,11 +39,13 @@ class DatedPeriods:
 
     def guess_year(self, stream: TimestampStream) -> int | None:
         """Return the likeliest start year of a stream, or None if no log has a date."""
-        first = stream.stretches[0]
-        last = stream.stretches[-1]
+        first_stretch = stream.stretches[0]
+        last_stretch = stream.stretches[-1]
 
         def span(year: int) -> Span:
-            return apply_year(first.low, year + first.rollovers), apply_year(last.high, year + last.rollovers)
+            return apply_year(first_stretch.low, year + first_stretch.rollovers), apply_year(
+                last_stretch.high, year + last_stretch.rollovers
+            )
 
         years = {
             get_year(end) + delta
@@ -52,10 +57,10 @@ class DatedPeriods:
 
     def guess_day_shift(self, stream: TimestampStream) -> float | None:
         """Return the whole days to add to a stream without dates, in seconds, or None if no log has a date."""
-        first = stream.stretches[0]
-        last = stream.stretches[-1]
-        low = first.low
-        high = last.high + last.rollovers * DAY_S
+        first_stretch = stream.stretches[0]
+        last_stretch = stream.stretches[-1]
+        low = first_stretch.low
+        high = last_stretch.high + last_stretch.rollovers * DAY_S
         days = {
             (end - high) // DAY_S * DAY_S + delta
             for period in self._find_related_periods(stream)
@@ -107,6 +112,6 @@ def infer_start_year(reading: ClockReading, instant: float) -> int:
 
 def find_latest_start_year(stream: TimestampStream, now: float) -> int:
     """Return the latest start year that does not put the stream in the future."""
-    last = stream.stretches[-1]
+    last_stretch = stream.stretches[-1]
     year = get_year(now)
-    return year - last.rollovers - (apply_year(last.high, year) > now + DAY_S)
+    return year - last_stretch.rollovers - (apply_year(last_stretch.high, year) > now + DAY_S)

@@ -1,4 +1,9 @@
-"""Store the observations that relate one clock to another, in bounded memory."""
+"""Store the observations that relate one machine's clock to another's, in bounded memory.
+
+A reading is one timestamp in a log, and a sighting is one log's report of an event. Sightings of the same event
+in two logs become a link, which limits how far apart the two clocks can be. See `streams` for streams and
+stretches.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Convert clock observations into bounds on the difference between two clock offsets."""
+"""Convert clock observations into bounds on the difference between two clock offsets.
+
+An offset is true time minus a clock's reading. Each bound applies at a position: a reading encoded so that it
+sorts correctly even if the clock was stepped backward (see `readings`).
+"""
 
 from __future__ import annotations
 

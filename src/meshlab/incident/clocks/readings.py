@@ -34,9 +34,9 @@ class ClockHistory:
         )
         reference = next(
             (
-                s.stream
-                for s in stretches
-                if s.backward_jumps == self._backward_steps and not s.stream.unordered
+                stretch.stream
+                for stretch in stretches
+                if stretch.backward_jumps == self._backward_steps and not stretch.stream.unordered
             ),
             None,
         )
@@ -79,13 +79,17 @@ class ClockHistory:
         """
         if step_s < 0:
             jumps = [
-                (a, b)
-                for a, b in self._iter_backward_jumps()
-                if a >= before - JUMP_TOLERANCE_S and b <= after + JUMP_TOLERANCE_S
+                (jump_start, jump_end)
+                for jump_start, jump_end in self._iter_backward_jumps()
+                if jump_start >= before - JUMP_TOLERANCE_S and jump_end <= after + JUMP_TOLERANCE_S
             ]
             return jumps[0] if jumps else (before + step_s, after - step_s)
         for stretch in self._stretches:
-            gaps = [(a, b) for a, b in self._find_gaps(step_s, (stretch,)) if a < after and b > before]
+            gaps = [
+                (jump_start, jump_end)
+                for jump_start, jump_end in self._find_gaps(step_s, (stretch,))
+                if jump_start < after and jump_end > before
+            ]
             if gaps:
                 before = max(before, gaps[0][0])
                 after = min(after, gaps[-1][1])
@@ -95,10 +99,10 @@ class ClockHistory:
         """Return the jumps that match a step's size, allowing for a short idle period."""
         jumps = self._iter_backward_jumps() if step_s < 0 else self._find_gaps(step_s)
         return [
-            (a, b)
-            for a, b in jumps
+            (jump_start, jump_end)
+            for jump_start, jump_end in jumps
             if -JUMP_TOLERANCE_S
-            <= (b - a - step_s + BACKWARD_STEP_SPACING / 2) % BACKWARD_STEP_SPACING
+            <= (jump_end - jump_start - step_s + BACKWARD_STEP_SPACING / 2) % BACKWARD_STEP_SPACING
             - BACKWARD_STEP_SPACING / 2
             <= MAX_IDLE_S
         ]
@@ -107,9 +111,9 @@ class ClockHistory:
         """Return the backward jumps after a position, and the gaps common to all the clock's logs."""
         logs = [stretch for stretch in self._stretches if stretch.line]
         gaps = [
-            (a, b)
-            for a, b in self._find_gaps(JUMP_TOLERANCE_S)
-            if all(self._is_idle(stretch, a, b) for stretch in logs)
+            (jump_start, jump_end)
+            for jump_start, jump_end in self._find_gaps(JUMP_TOLERANCE_S)
+            if all(self._is_idle(stretch, jump_start, jump_end) for stretch in logs)
         ]
         return sorted(jump for jump in (*self._iter_backward_jumps(), *gaps) if jump[0] >= position)
 
@@ -126,7 +130,10 @@ class ClockHistory:
         """Return whether the midpoint of a period lies outside a stretch or in one of its gaps."""
         middle = (begin + end) / 2
         within = self.locate(stretch, stretch.low) < middle < self.locate(stretch, stretch.high)
-        return not within or any(a <= middle <= b for a, b in self._find_gaps(JUMP_TOLERANCE_S, (stretch,)))
+        return not within or any(
+            jump_start <= middle <= jump_end
+            for jump_start, jump_end in self._find_gaps(JUMP_TOLERANCE_S, (stretch,))
+        )
 
     def _iter_backward_jumps(self) -> Iterator[tuple[float, float]]:
         for previous, following in pairwise(self._reference_stretches):

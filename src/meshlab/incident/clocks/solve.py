@@ -1,4 +1,8 @@
-"""Solve for true time: resolve dates and zones, find steps and offsets, then correct each stretch."""
+"""Solve for the true time of log timestamps: resolve dates and zones, then find clock offsets and steps.
+
+A step is a sudden clock adjustment, a cut is the window that contains it, and an era is the period between two
+steps. The result is one correction per stretch, a section of a log without a backward jump or date rollover.
+"""
 
 from __future__ import annotations
 
@@ -60,17 +64,19 @@ class ClockSolver:
             OffsetBoundBuilder(self._time_bases, self._histories).build_bounds(self._observations, links)
         )
         placement = find_best_placement(constraints)
-        era_offsets, widened = solve_offsets(placement, constraints)
-        unzoned = {time_base.key for time_base in self._time_bases.values() if time_base.unknown}
-        closed = {
-            era: close_open_bound(offset) for era, offset in era_offsets.items() if era[0] not in unzoned
+        era_offsets, widened_cycles = solve_offsets(placement, constraints)
+        clocks_without_zone = {time_base.key for time_base in self._time_bases.values() if time_base.unknown}
+        bounded_offsets = {
+            era: close_open_bound(offset)
+            for era, offset in era_offsets.items()
+            if era[0] not in clocks_without_zone
         }
-        assumed = [
+        assumption_warnings = [
             f"{era[0][0]}: the logs bound the clock offset on one side only; assuming {low:+.0f} s to {high:+.0f} s"
-            for era, (low, high) in sorted(closed.items())
+            for era, (low, high) in sorted(bounded_offsets.items())
             if (low, high) != era_offsets[era]
         ]
-        era_offsets |= closed
+        era_offsets |= bounded_offsets
         profiles = self._build_profiles(placement, era_offsets, constraints)
         evidence = select_best_evidence(constraints)
         possible_steps = {
@@ -81,22 +87,24 @@ class ClockSolver:
         widened_profiles = profiles | {
             key: clock_profile for key, (clock_profile, _) in possible_steps.items()
         }
-        shifts = {}
-        clocks = []
+        corrections = {}
+        summaries = []
         for stream in self._streams:
             time_base = self._time_bases[stream]
             clock_profile = resolve_profile(time_base, widened_profiles)
             if self._follows_uptime(stream):
                 clock_profile = OffsetProfile(clock_profile.intervals[-1:])
-            shifts.update(
+            corrections.update(
                 {stretch.name: self._build_correction(stretch, clock_profile) for stretch in stream.stretches}
             )
-            clocks.append(summarize_clock(stream, time_base, resolve_profile(time_base, profiles), evidence))
+            summaries.append(
+                summarize_clock(stream, time_base, resolve_profile(time_base, profiles), evidence)
+            )
         warnings = (
-            *describe_contradictions(placement, constraints, widened),
+            *describe_contradictions(placement, constraints, widened_cycles),
             *(reason for _, reason in possible_steps.values() if reason),
         )
-        return ClockCorrections(shifts, clocks, (*warnings, *assumed))
+        return ClockCorrections(corrections, summaries, (*warnings, *assumption_warnings))
 
     def _follows_uptime(self, stream: TimestampStream) -> bool:
         """Return whether a Talos log reports a clock step that its own timestamps do not show.
@@ -136,16 +144,16 @@ class ClockSolver:
                 era_offsets.get((key, number), SYNCHRONIZED_PROFILE.intervals[0])
                 for number in range(len(cuts) + 1)
             )
-            middles = [(low + high) / 2 for low, high in intervals]
-            narrowed = [
+            midpoints = [(low + high) / 2 for low, high in intervals]
+            narrowed_cuts = [
                 StepWindow(
                     *self._histories[key[0]].narrow_step_window(
-                        cut.before, cut.after, middles[n] - middles[n + 1]
+                        cut.before, cut.after, midpoints[index] - midpoints[index + 1]
                     )
                 )
-                for n, cut in enumerate(cuts)
+                for index, cut in enumerate(cuts)
             ]
-            profiles[key] = clock_profile = OffsetProfile(intervals, tuple(narrowed))
+            profiles[key] = clock_profile = OffsetProfile(intervals, tuple(narrowed_cuts))
             if not key[1]:  # with an assumed zone, the offset may just be the zone error
                 profiles[key] = add_boundary_steps(
                     key, clock_profile, self._histories[key[0]], constraints, placement.cuts, era_offsets
@@ -155,12 +163,13 @@ class ClockSolver:
     def _build_correction(self, stretch: TimestampStretch, clock_profile: OffsetProfile) -> StretchCorrection:
         """Restrict a clock's profile to one stretch and express it in that stretch's raw timestamps."""
         base = self._histories[self._time_bases[stretch.stream].clock].locate(stretch, 0.0)
-        first = sum(cut.after <= stretch.low + base for cut in clock_profile.cuts)
-        last = max(first, sum(cut.before < stretch.high + base for cut in clock_profile.cuts))
+        first_era = sum(cut.after <= stretch.low + base for cut in clock_profile.cuts)
+        last_era = max(first_era, sum(cut.before < stretch.high + base for cut in clock_profile.cuts))
         intervals = tuple(
             (low + stretch.shift, high + stretch.shift)
-            for low, high in clock_profile.intervals[first : last + 1]
+            for low, high in clock_profile.intervals[first_era : last_era + 1]
         )
         return StretchCorrection(
-            intervals, tuple((cut.before - base, cut.after - base) for cut in clock_profile.cuts[first:last])
+            intervals,
+            tuple((cut.before - base, cut.after - base) for cut in clock_profile.cuts[first_era:last_era]),
         )

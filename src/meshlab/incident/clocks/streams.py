@@ -1,4 +1,9 @@
-"""Split timestamp sequences at date rollovers and clock jumps, before their year and zone are known."""
+"""Split a log's timestamps at date rollovers and clock jumps, before their year and zone are known.
+
+A stream holds all timestamps of one format in one log. Its continuous sections are called stretches, and each
+is corrected separately. Long pauses are recorded as gaps, because the clock may have been stepped forward in
+them.
+"""
 
 from __future__ import annotations
 
@@ -144,14 +149,14 @@ class TimestampStream:
         if 0 <= delta_s < MIN_GAP_S and seconds < self.end:
             self.last = seconds
             return current
-        slack = (
+        tolerance_s = (
             OUT_OF_ORDER_S if self.host_added else OUT_OF_ORDER_BY_PROGRAM_S.get(self.program, OUT_OF_ORDER_S)
         )
-        if -slack <= delta_s < 0:
+        if -tolerance_s <= delta_s < 0:
             return self._add_out_of_order(seconds)
-        before = self._previous
-        if before is not None and abs(seconds - before.high) <= slack:
-            return before
+        previous_stretch = self._previous
+        if previous_stretch is not None and abs(seconds - previous_stretch.high) <= tolerance_s:
+            return previous_stretch
         rollover = self._detect_rollover(delta_s)
         if rollover:
             return self._start_stretch(seconds, line, current.backward_jumps, current.rollovers + rollover)

@@ -88,21 +88,29 @@ def describe_contradictions(
             if key in (constraint.clock, constraint.other)
         )
         for cut in cuts:
-            before = [last for _, end, _, last in spans if end <= cut.before]
-            after = [first for start, _, first, _ in spans if start >= cut.after]
-            if before and after and before[-1] != after[0]:
-                yield f"{before[-1]} - contradicts {after[0]}: the clock of {key[0]} was stepped in between"
+            citations_before = [last_citation for _, end, _, last_citation in spans if end <= cut.before]
+            citations_after = [first_citation for start, _, first_citation, _ in spans if start >= cut.after]
+            if citations_before and citations_after and citations_before[-1] != citations_after[0]:
+                yield (
+                    f"{citations_before[-1]} - contradicts {citations_after[0]}: "
+                    f"the clock of {key[0]} was stepped in between"
+                )
     for group in placement.groups:
         yield from _describe_ambiguous_reference(group)
     for constraint, cost in placement.violations:
         if constraint.clock != constraint.other and cost >= constraint.first_link.weight > 1:
             yield f"{_cite_link(constraint.first_link)} - contradicts the other evidence and was ignored"
-    cited = {
+    citations_by_eras = {
         find_linked_eras(constraint, placement.cuts): _cite_link(constraint.first_link)
         for constraint in constraints
     }
     for cycle, excess_s in widened:
-        lines = [cited[pair] for a, b in cycle for pair in ((a, b), (b, a)) if pair in cited]
+        lines = [
+            citations_by_eras[pair]
+            for a, b in cycle
+            for pair in ((a, b), (b, a))
+            if pair in citations_by_eras
+        ]
         if excess_s > MIN_REPORTED_CONFLICT_S and len(lines) > 1:
             yield f"{lines[0]} - contradicts {lines[1]} by {excess_s:.1f} s: either may be right"
 

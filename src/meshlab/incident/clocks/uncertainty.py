@@ -32,58 +32,64 @@ def add_possible_steps(
 ) -> tuple[OffsetProfile, str]:
     """Return a profile that allows for unconfirmed steps, and a warning if the log suggests one."""
     clock_profile = profiles[key]
-    shared = [
+    shared_constraints = [
         constraint
         for constraint in constraints
         if constraint.is_bounded
         and constraint.clock != constraint.other
         and key in (constraint.clock, constraint.other)
     ]
-    if not shared:
+    if not shared_constraints:
         return clock_profile, ""
-    spans = [constraint.span if constraint.clock == key else constraint.other_span for constraint in shared]
+    spans = [
+        constraint.span if constraint.clock == key else constraint.other_span
+        for constraint in shared_constraints
+    ]
     positions = [position for span in (*spans, *clock_profile.cuts) for position in span]
-    first = min(positions)
-    last = max(positions)
-    clock_profile = _widen_for_small_steps(key, clock_profile, profiles, shared)
+    first_position = min(positions)
+    last_position = max(positions)
+    clock_profile = _widen_for_small_steps(key, clock_profile, profiles, shared_constraints)
     if (
         not clock_profile.cuts
         and readings[key[0]].has_backward_jump
-        and (either := _widen_to_zero(clock_profile.intervals[0]))
+        and (offset_with_zero := _widen_to_zero(clock_profile.intervals[0]))
     ):
-        clock_profile = OffsetProfile((either,))
-    if head := _widen_to_zero(clock_profile.intervals[0]):
+        clock_profile = OffsetProfile((offset_with_zero,))
+    if leading_offset := _widen_to_zero(clock_profile.intervals[0]):
         clock_profile = OffsetProfile(
-            (head, *clock_profile.intervals), (StepWindow(first - _EPSILON_S, first), *clock_profile.cuts)
+            (leading_offset, *clock_profile.intervals),
+            (StepWindow(first_position - _EPSILON_S, first_position), *clock_profile.cuts),
         )
-    if tail := _widen_to_zero(clock_profile.intervals[-1]):
+    if trailing_offset := _widen_to_zero(clock_profile.intervals[-1]):
         clock_profile = OffsetProfile(
-            (*clock_profile.intervals, tail), (*clock_profile.cuts, StepWindow(last, last + _EPSILON_S))
+            (*clock_profile.intervals, trailing_offset),
+            (*clock_profile.cuts, StepWindow(last_position, last_position + _EPSILON_S)),
         )
-    others = (other for other in profiles if other[0] != key[0] and not other[1])
-    ends = [
-        readings[other[0]].end % BACKWARD_STEP_SPACING + profiles[other].intervals[-1][1] for other in others
+    other_clocks = (other for other in profiles if other[0] != key[0] and not other[1])
+    other_log_ends = [
+        readings[other[0]].end % BACKWARD_STEP_SPACING + profiles[other].intervals[-1][1]
+        for other in other_clocks
     ]
     low, high = clock_profile.intervals[-1]
-    for before, after in readings[key[0]].find_jumps_after(last):
+    for before, after in readings[key[0]].find_jumps_after(last_position):
         paused_at = before % BACKWARD_STEP_SPACING + low
         resumed_at = after % BACKWARD_STEP_SPACING + low
         if resumed_at < paused_at:
-            widened = (low, high + paused_at - resumed_at + MAX_STEP_IDLE_S)
+            widened_offset = (low, high + paused_at - resumed_at + MAX_STEP_IDLE_S)
             reason = f"jumps back by {paused_at - resumed_at:.0f} s"
-        elif len(ends) >= MIN_OTHER_LOGS and all(
-            paused_at - JUMP_TOLERANCE_S <= end < resumed_at for end in ends
+        elif len(other_log_ends) >= MIN_OTHER_LOGS and all(
+            paused_at - JUMP_TOLERANCE_S <= end < resumed_at for end in other_log_ends
         ):
-            widened = (low + paused_at - resumed_at, high)
-            reason = f"resumes {resumed_at - max(ends):.0f} s after the other logs end"
+            widened_offset = (low + paused_at - resumed_at, high)
+            reason = f"resumes {resumed_at - max(other_log_ends):.0f} s after the other logs end"
         else:
             continue
         warning = (
             f"the log of {key[0]} {reason}: its clock may have been stepped, so later times are less certain"
         )
         return OffsetProfile(
-            (*clock_profile.intervals, widened),
-            (*clock_profile.cuts, StepWindow(max(before, last + _EPSILON_S), after)),
+            (*clock_profile.intervals, widened_offset),
+            (*clock_profile.cuts, StepWindow(max(before, last_position + _EPSILON_S), after)),
         ), warning
     return clock_profile, ""
 
@@ -103,13 +109,13 @@ def _widen_for_small_steps(
     low, high = clock_profile.intervals[0]
     middle = sum(clock_profile.intervals[0]) / 2
     for constraint in shared:
-        other = profiles.get(constraint.other if constraint.clock == key else constraint.clock)
-        if other is None or other.cuts or constraint.slack > TIGHT_SLACK_S:
+        other_profile = profiles.get(constraint.other if constraint.clock == key else constraint.clock)
+        if other_profile is None or other_profile.cuts or constraint.slack > TIGHT_SLACK_S:
             continue
         sign = 1 if constraint.other == key else -1
-        difference_s = sign * (middle - sum(other.intervals[0]) / 2)
+        difference_s = sign * (middle - sum(other_profile.intervals[0]) / 2)
         step_s = sign * (constraint.estimate - difference_s)
-        early = (
+        violates_causality = (
             not constraint.low.bound - constraint.slack
             <= difference_s
             <= constraint.high.bound + constraint.slack
@@ -117,7 +123,7 @@ def _widen_for_small_steps(
         if (
             constraint.compute_cost(difference_s)
             and abs(step_s) <= MIN_GAP_S + constraint.slack
-            and (early or _widen_to_zero(clock_profile.intervals[0]))
+            and (violates_causality or _widen_to_zero(clock_profile.intervals[0]))
         ):
             low = min(low, clock_profile.intervals[0][0] + step_s)
             high = max(high, clock_profile.intervals[0][1] + step_s)

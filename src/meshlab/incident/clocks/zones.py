@@ -30,9 +30,9 @@ def parse_zone(name: str) -> ZoneOffsetFunction | None:
     if not name:
         return None
     if re.fullmatch(r"Z|UTC|[+-]\d\d:?\d\d", name):
-        fixed = parse_utc_offset(name)
-        if WESTMOST_S <= fixed <= EASTMOST_S and not fixed % QUARTER_S:
-            return lambda local, fold: fixed
+        offset_s = parse_utc_offset(name)
+        if WESTMOST_S <= offset_s <= EASTMOST_S and not offset_s % QUARTER_S:
+            return lambda local, fold: offset_s
     else:
         try:
             return _wrap_zone_info(ZoneInfo(name))

@@ -51,10 +51,13 @@ class FetchOutcome(StrEnum):
     """The outcome of a request for evidence."""
 
     GOT = "got"
+    """The data was fetched in full."""
     EMPTY = "empty"
     """The request succeeded but returned no data."""
     SILENT = "silent"
+    """The source did not respond."""
     REFUSED = "refused"
+    """The source returned an error, or the data could not be saved."""
     CUT_SHORT = "cut short"
     """The data is incomplete or truncated, or the request was skipped or interrupted."""
 
@@ -166,7 +169,7 @@ class _CollectionRun:
             reason = f"only its last {MAX_ARTIFACT_BYTES >> 20} MiB were kept"
         name = sanitize_path(artifact.file)
         size = 0
-        secrets = Counter[str]()
+        masked_counts = Counter[str]()
         if any(response.parts):
             path = self._folder / name
             try:
@@ -175,11 +178,11 @@ class _CollectionRun:
                     # Truncation may have removed the start of a secret, leaving the rest undetectable.
                     skip_bytes = MAX_SECRET_BYTES if response.truncated else 0
                     size = sum(
-                        map(file.write, _skip_prefix(skip_bytes, mask_secrets(response.parts, secrets)))
+                        map(file.write, _skip_prefix(skip_bytes, mask_secrets(response.parts, masked_counts)))
                     )
             except Exception as error:  # for example, a full disk or malformed data
                 size, outcome, reason = 0, FetchOutcome.REFUSED, f"cannot be written: {_format_error(error)}"
-        return FetchResult(source, artifact.description, name, outcome, size, reason, dict(secrets))
+        return FetchResult(source, artifact.description, name, outcome, size, reason, dict(masked_counts))
 
     def _run_request(
         self, request: Callable[[], Iterable[T]], max_bytes: float = inf
@@ -207,11 +210,11 @@ class _CollectionRun:
 
 def _skip_prefix(skip_bytes: int, parts: Iterable[bytes]) -> Iterator[bytes]:
     """Skip the first `skip_bytes` of a stream and the rest of the line they end in."""
-    for part in parts:
-        if skip_bytes >= len(part):
-            skip_bytes -= len(part)
+    for chunk in parts:
+        if skip_bytes >= len(chunk):
+            skip_bytes -= len(chunk)
             continue
-        yield part[part.find(b"\n", skip_bytes) + 1 or skip_bytes :] if skip_bytes else part
+        yield chunk[chunk.find(b"\n", skip_bytes) + 1 or skip_bytes :] if skip_bytes else chunk
         skip_bytes = 0
 
 

@@ -1,4 +1,8 @@
-"""Split rows into bursts by silence and recovery, and turn each burst into a finding."""
+"""Group log rows into bursts, and turn each burst into a finding.
+
+A burst is one occurrence of a problem: related rows that follow each other closely. It ends after a long pause,
+or at a row that shows recovery.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,11 @@ Key = TypeVar("Key")
 
 
 class RowBurst(list[EvidenceRow]):
-    """The rows of one occurrence, the row that shows its `recovery`, and whether it `lapsed` into silence first."""
+    """The log rows of one occurrence of a problem.
+
+    `recovery` is the row that shows that the problem ended. `lapsed` is true if the rows stopped without a
+    prompt recovery.
+    """
 
     recovery: EvidenceRow | None = None
     lapsed = False

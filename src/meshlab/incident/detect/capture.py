@@ -133,25 +133,29 @@ class Capture:
         """Describe the nodes and what fails, one sentence per kind of object."""
         # Controllers mostly repeat what their pods show.
         pods_fail = any(check.kind == "pod" for check in self.failing)
-        shown = [check for check in self.checks if not (pods_fail and check.kind in _CONTROLLER_CHECKS)]
-        few = sum(not check.healthy for check in shown) <= _MAX_NAMES
+        shown_checks = [
+            check for check in self.checks if not (pods_fail and check.kind in _CONTROLLER_CHECKS)
+        ]
+        list_names = sum(not check.healthy for check in shown_checks) <= _MAX_NAMES
         sentences: list[str] = []
         for kind, (noun, problem) in _FAILING_LABELS.items():
-            checks = [check for check in shown if check.kind == kind]
-            failing = [check.label for check in checks if not check.healthy]
-            passing = _PASSING_LABELS.get(kind, "healthy")
-            if not checks or (sentences and not failing):
+            checks = [check for check in shown_checks if check.kind == kind]
+            failing_names = [check.label for check in checks if not check.healthy]
+            passing_label = _PASSING_LABELS.get(kind, "healthy")
+            if not checks or (sentences and not failing_names):
                 continue
             if len(checks) == 1:
                 noun = noun if kind == "etcd" else noun[0].upper() + noun[1:]
-                sentences.append(f"{noun} {checks[0].label} is {problem if failing else passing}.")
-            elif failing:
-                count = f"{len(failing)} of {len(checks)} {noun}s {'is' if len(failing) == 1 else 'are'}"
-                names = f": {', '.join(failing)}" if few else ""
+                sentences.append(
+                    f"{noun} {checks[0].label} is {problem if failing_names else passing_label}."
+                )
+            elif failing_names:
+                count = f"{len(failing_names)} of {len(checks)} {noun}s {'is' if len(failing_names) == 1 else 'are'}"
+                names = f": {', '.join(failing_names)}" if list_names else ""
                 sentences.append(f"{count} {problem}{names}.")
             else:
-                every = "Both" if len(checks) == 2 else f"All {len(checks)}"
-                sentences.append(f"{every} {noun}s are {passing}.")
+                quantifier = "Both" if len(checks) == 2 else f"All {len(checks)}"
+                sentences.append(f"{quantifier} {noun}s are {passing_label}.")
         return " ".join(sentences)
 
     def to_dict(self) -> dict[str, Any]:
@@ -170,18 +174,18 @@ def capture_state(
     """Return the status of each object in a snapshot. `at` is the last timestamp of the evidence, or NaN."""
     if snapshot.at is not None and not at > snapshot.at:
         at = snapshot.at
-    starting = {pod for pod in snapshot.get_records("Pod") if _is_starting(pod, at)}
-    rolling_out = {_find_controller(snapshot, pod) for pod in starting}
+    starting_pods = {pod for pod in snapshot.get_records("Pod") if _is_starting(pod, at)}
+    controllers_in_rollout = {_find_controller(snapshot, pod) for pod in starting_pods}
     failed_copies = group_by(
         (copy for copy in snapshot.superseded if copy.health.state == "down"), lambda copy: copy.key
     )
     checks = []
-    undecided = []
+    undecided_records = []
     for record in _select_records(snapshot):
         health = snapshot.health(record)
-        in_rollout = health.state == "degraded" and record.key in rolling_out
-        if health.state == "unknown" or record in starting or in_rollout:
-            undecided.append(record)
+        in_rollout = health.state == "degraded" and record.key in controllers_in_rollout
+        if health.state == "unknown" or record in starting_pods or in_rollout:
+            undecided_records.append(record)
         else:
             checks.append(_build_check(record, health, failed_copies.get(record.key, ()), evidence))
     checks.sort(
@@ -194,12 +198,20 @@ def capture_state(
         )
     )
 
-    ready = (node.condition("Ready") for node in snapshot.get_records("Node") if node.health.state == "up")
+    ready_conditions = (
+        node.condition("Ready") for node in snapshot.get_records("Node") if node.health.state == "up"
+    )
     heartbeats = filter(
-        None, (_drop_implausible_time(unix_time(condition.get("lastHeartbeatTime"))) for condition in ready)
+        None,
+        (
+            _drop_implausible_time(unix_time(condition.get("lastHeartbeatTime")))
+            for condition in ready_conditions
+        ),
     )
     checked_at = snapshot.at or max(heartbeats, default=at)
-    return Capture(tuple(checks), at, checked_at, snapshot, determine_scope(snapshot, not_read, undecided))
+    return Capture(
+        tuple(checks), at, checked_at, snapshot, determine_scope(snapshot, not_read, undecided_records)
+    )
 
 
 def _select_records(snapshot: Snapshot) -> Iterator[Record]:
@@ -261,8 +273,10 @@ def _build_check(
     healthy = health.state in ("up", "finished")
     since = _drop_implausible_time(health.since)
     status = health.reason + (",SchedulingDisabled" if record.get("spec", "unschedulable") else "")
-    others = () if healthy else tuple(copy.source for copy in failed_copies[:_MAX_PROOFS])
-    return StatusCheck(kind, name, node, healthy, status, since, record.source, namespace, record, others)
+    other_proofs = () if healthy else tuple(copy.source for copy in failed_copies[:_MAX_PROOFS])
+    return StatusCheck(
+        kind, name, node, healthy, status, since, record.source, namespace, record, other_proofs
+    )
 
 
 def _find_controller(snapshot: Snapshot, pod: Record) -> Key | None:

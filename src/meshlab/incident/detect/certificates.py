@@ -20,14 +20,14 @@ from meshlab.model.units import humanize_duration
 
 def detect_expired_certificates(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Certificates rejected as expired, checked against the clock of the node that rejects them."""
-    rejected = (row for row in find_certificate_rejections(evidence, "after") if not row.keys.get("remote"))
+    rejections = (row for row in find_certificate_rejections(evidence, "after") if not row.keys.get("remote"))
     skew_by_machine = {
         row.component: skew_s
         for row in evidence.select("clock")
         if (skew_s := get_clock_skew_s(row)) and skew_s >= MIN_SKEW_S
     }
     for (machine, limit), rows in group_bursts(
-        rejected, lambda row: (get_subject(row), str(row.keys["limit"]))
+        rejections, lambda row: (get_subject(row), str(row.keys["limit"]))
     ):
         overdue_s = -max(map(get_seconds_to_validity_limit, rows))
         expiry = parse_iso_timestamp(limit)

@@ -35,14 +35,14 @@ def _detect_logged_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     Auto Scaling decisions are reported with the instance that they affect.
     """
-    changed = (
+    change_rows = (
         row
         for row in evidence.select("change", "deleted", "command", "step")
         if row.kind != "command" or row.keys.get("changes")
         if (row.kind != "step" or row.keys.get("became") == "done") and row.actor != "autoscaling"
     )
     for _, rows in group_bursts(
-        changed, lambda row: (row.component, row.actor, row.keys.get("event") or row.text)
+        change_rows, lambda row: (row.component, row.actor, row.keys.get("event") or row.text)
     ):
         component = rows[0].component
         text = rows[0].text
@@ -91,13 +91,13 @@ def _detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
     )
     for (component, actor), rows in group_by(version_rows, lambda row: (row.component, row.actor)).items():
         versions = [(str(row.keys["version"]), row) for row in rows]
-        changed = [pair for pair in pairwise(versions) if pair[0][0] != pair[1][0]]
-        if len(changed) == len({version for version, _ in versions}) - 1:
-            for (old, before), (new, after) in changed:
+        version_changes = [pair for pair in pairwise(versions) if pair[0][0] != pair[1][0]]
+        if len(version_changes) == len({version for version, _ in versions}) - 1:
+            for (old_version, old_row), (new_version, new_row) in version_changes:
                 program = {"kernel": "the kernel"}.get(actor, actor) or "it"
                 program += "" if component in ("", actor) else f" on {component}"
-                text = f"{program} went from version {old} to {new}"
-                bounds = (before.t_lo, after.t_hi)
+                text = f"{program} went from version {old_version} to {new_version}"
+                bounds = (old_row.t_lo, new_row.t_hi)
                 yield IncidentFinding(
-                    "change", CHANGES_COMPONENT, text, bounds, bounds, None, cite_rows([after, before])
+                    "change", CHANGES_COMPONENT, text, bounds, bounds, None, cite_rows([new_row, old_row])
                 )

@@ -23,12 +23,12 @@ def detect_missing_routes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     The error is normal during the first seconds of a boot, and is permanent for IPv6 on many machines.
     """
-    failed = (
+    failure_rows = (
         row
         for row in deduplicate_rows(evidence.select("timeout", "dns"))
         if _NO_ROUTE_PATTERN.search(row.text)
     )
-    for machine, rows in group_bursts(failed, get_machine_name, 2 * BOOT_GRACE_S):
+    for machine, rows in group_bursts(failure_rows, get_machine_name, 2 * BOOT_GRACE_S):
         if max(rows.seconds, *(get_float(row, "uptime") for row in rows)) >= BOOT_GRACE_S:
             text = f"{machine} has no route: connections fail with 'network is unreachable'"
             yield build_finding("no-way-out", machine, f"{text} ({format_occurrences(len(rows))})", rows)
@@ -36,22 +36,24 @@ def detect_missing_routes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 def detect_unreachable_destinations(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Destinations to which connections repeatedly fail. etcd and Vault have their own rules."""
-    failed = (
+    failure_rows = (
         row
         for row in deduplicate_rows(evidence.select("timeout", "refused"))
         if row.severity in _PROBLEM_SEVERITIES
     )
-    failed = (
-        row for row in failed if row.actor not in ("etcd", "vault") and not _NO_ROUTE_PATTERN.search(row.text)
+    failure_rows = (
+        row
+        for row in failure_rows
+        if row.actor not in ("etcd", "vault") and not _NO_ROUTE_PATTERN.search(row.text)
     )
     for (address, kind), rows in group_bursts(
-        failed, lambda row: (str(row.keys.get("peer") or ""), row.kind)
+        failure_rows, lambda row: (str(row.keys.get("peer") or ""), row.kind)
     ):
         if not address or len(rows) < 2:
             continue
         host, _, port = address.rpartition(":")
-        local = address.startswith(("127.", "localhost", "[::1]", "/"))
-        target = get_machine_name(rows[0]) if local else evidence.resolve_name(address)
+        is_local = address.startswith(("127.", "localhost", "[::1]", "/"))
+        target = get_machine_name(rows[0]) if is_local else evidence.resolve_name(address)
         # A row's component may be the node that the line is about, so the program identifies the caller.
         callers = summarize_names(sorted({row.actor for row in rows} - {""}))
         text = f"connections{f' from {callers}' * bool(callers)} to {address}"
@@ -59,7 +61,7 @@ def detect_unreachable_destinations(evidence: Evidence) -> Iterator[IncidentFind
         text += (
             f" {'were refused' if kind == 'refused' else 'got no response'} ({format_occurrences(len(rows))})"
         )
-        details = {"host": host, "port": port} if port.isdecimal() and not local else {}
+        details = {"host": host, "port": port} if port.isdecimal() and not is_local else {}
         yield build_finding("no-answer", target, text, rows, kind=kind, count=len(rows), details=details)
 
 
@@ -89,9 +91,11 @@ def detect_dns_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     A StatefulSet pod has a DNS record only while it is running and ready, unless its Service publishes
     not-ready addresses. A single failing name therefore points to that pod, not to the DNS server.
     """
-    failed = deduplicate_rows(row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure")))
+    failure_rows = deduplicate_rows(
+        row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure"))
+    )
     for client, rows in group_bursts(
-        (row for row in failed if not _NO_ROUTE_PATTERN.search(row.text)), get_subject
+        (row for row in failure_rows if not _NO_ROUTE_PATTERN.search(row.text)), get_subject
     ):
         names = collect_values(rows, "asked")
         resolvers = collect_values(rows, "resolver")

@@ -1,4 +1,8 @@
-"""The scope of the state at capture, and the unread objects that could change the verdict."""
+"""Describe how much of the cluster the captured status covers.
+
+A cluster can be called healthy only if nothing important went unread. This module lists the objects that were
+checked, those outside the evidence, and gaps: objects that should be there but could not be read.
+"""
 
 from __future__ import annotations
 
@@ -101,10 +105,10 @@ def determine_scope(
             f"{_PLURALS[kind]} that are starting or in an unknown state "
             f"({summarize_names([record.name for record in records])})"
         )
-        lost = any(
+        has_unknown_state = any(
             record.health.state == "unknown" and record.detail != Detail.REQUESTS for record in records
         )
-        if lost and kind in ("Node", "Pod"):
+        if has_unknown_state and kind in ("Node", "Pod"):
             gaps.append(text)
         else:
             not_covered.append(text)
@@ -157,38 +161,42 @@ def _describe_not_covered(snapshot: Snapshot) -> Iterator[str]:
         machines = {
             record.name for record in snapshot.get_records("Node") or snapshot.get_records("TalosMachine")
         }
-        if unread := sorted(machines - {service.node for service in snapshot.get_records("TalosService")}):
-            yield f"Talos services on {summarize_names(unread)}"
+        if unread_machines := sorted(
+            machines - {service.node for service in snapshot.get_records("TalosService")}
+        ):
+            yield f"Talos services on {summarize_names(unread_machines)}"
 
 
 def _describe_failed_reads(snapshot: Snapshot) -> Iterator[str]:
-    failed = (
+    failed_reads = (
         read
         for read in snapshot.reads
         if read.kind in CHECK_KINDS and read.outcome in (Outcome.DENIED, Outcome.FAILED)
     )
-    for reason, reads in group_by(failed, lambda read: read.detail or read.outcome.value).items():
+    for reason, reads in group_by(failed_reads, lambda read: read.detail or read.outcome.value).items():
         plurals = list(dict.fromkeys(_PLURALS[read.kind] for read in reads))
         scopes = sorted({read.scope for read in reads})
-        where = f" of {summarize_names(scopes)}" if all(scopes) else ""
-        yield f"{join_names(plurals)}{where}: {' '.join(reason.split())}"
+        scope_text = f" of {summarize_names(scopes)}" if all(scopes) else ""
+        yield f"{join_names(plurals)}{scope_text}: {' '.join(reason.split())}"
 
 
 def _describe_missing_objects(snapshot: Snapshot) -> Iterator[str]:
     """Describe the nodes and pods that other objects prove to exist, but that their lists lack."""
     pods = snapshot.get_records("Pod")
     nodes = {node.name for node in snapshot.get_records("Node")}
-    if nodes and (unlisted := {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes):
-        yield f"nodes that run pods but are not listed: {summarize_names(sorted(unlisted))}"
+    if nodes and (
+        unlisted_nodes := {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes
+    ):
+        yield f"nodes that run pods but are not listed: {summarize_names(sorted(unlisted_nodes))}"
     if all(pod.get("metadata", "namespace") for pod in pods):
-        running = {
+        active_namespaces = {
             controller.namespace
             for kind in CONTROLLERS
             for controller in snapshot.get_records(kind)
             if controller.get("metadata", "namespace") and replica_counts(kind, controller.data)[0]
         }
-        if empty := running - {pod.namespace for pod in pods}:
-            yield f"pods of {summarize_names(sorted(empty))}: their controllers are listed, but they are not"
+        if empty_namespaces := active_namespaces - {pod.namespace for pod in pods}:
+            yield f"pods of {summarize_names(sorted(empty_namespaces))}: their controllers are listed, but they are not"
 
 
 def _describe_contradictions(snapshot: Snapshot) -> Iterator[str]:

@@ -1,4 +1,9 @@
-"""The evidence that detectors read, the findings they return, and helpers for grouping rows."""
+"""The detector interface: the evidence that detectors read and the findings that they return.
+
+A row is one parsed log record, with its component and corrected time. A detector is a function that recognises
+a fault, symptom or event in the rows and reports it as a finding. Helpers for ordering and citing rows are here
+too.
+"""
 
 from __future__ import annotations
 
@@ -89,7 +94,7 @@ class IncidentFinding:
         ``from`` is the earliest possible start and ``to`` the latest possible end. ``began`` and ``ended`` are
         the best estimates. Unknown times and open ends are None.
         """
-        optional = {
+        optional_fields = {
             "dead_voters": list(self.dead_voters),
             "last": _format_midpoint(self.last),
             "count": self.count,
@@ -109,7 +114,7 @@ class IncidentFinding:
             "state": self.state.value if self.state else None,
             "proof": list(self.proof),
             "fault": self.fault,
-            **{key: value for key, value in optional.items() if value},
+            **{key: value for key, value in optional_fields.items() if value},
         }
 
     @classmethod
@@ -221,8 +226,10 @@ class Evidence:
 
     def exclude_matches(self, matches: Iterable[SignatureMatch]) -> Evidence:
         """Return the evidence without the rows of some matches."""
-        hidden = {(match.row.source, line, match.row.kind) for match in matches for line in match.lines}
-        rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in hidden)
+        excluded_lines = {
+            (match.row.source, line, match.row.kind) for match in matches for line in match.lines
+        }
+        rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in excluded_lines)
         return Evidence(rows, self.topology, self.names, self.matched) if len(rows) < len(self.rows) else self
 
     @property
@@ -261,8 +268,8 @@ class Evidence:
         rows = self.select(*kinds, by=by)
         if end is None:
             return rows
-        dated = self.select_near(start[0], BURST_GAP_S, end[1] - start[0] + BURST_GAP_S, *kinds, by=by)
-        return dated + rows[bisect_left(rows, math.inf, key=_get_sort_time) :]
+        dated_rows = self.select_near(start[0], BURST_GAP_S, end[1] - start[0] + BURST_GAP_S, *kinds, by=by)
+        return dated_rows + rows[bisect_left(rows, math.inf, key=_get_sort_time) :]
 
     def resolve_name(self, alias: object) -> str:
         """Resolve a hostname, address or id to a machine name. An unknown alias is returned unchanged."""
@@ -332,20 +339,20 @@ def measure_gap(earlier: EvidenceRow, later: EvidenceRow) -> TimeBounds:
 
 def get_time_span(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds | None]:
     """Return the time bounds of the first and last dated rows, or ``(UNKNOWN_TIME, None)`` if there are none."""
-    dated = [row for row in rows if row.dated]
-    if not dated:
+    dated_rows = [row for row in rows if row.dated]
+    if not dated_rows:
         return UNKNOWN_TIME, None
-    first = min(dated, key=lambda row: row.time)
-    last = max(dated, key=lambda row: row.time)
-    return (first.t_lo, first.t_hi), (last.t_lo, last.t_hi)
+    first_row = min(dated_rows, key=lambda row: row.time)
+    last_row = max(dated_rows, key=lambda row: row.time)
+    return (first_row.t_lo, first_row.t_hi), (last_row.t_lo, last_row.t_hi)
 
 
 def get_covered_period(rows: Iterable[EvidenceRow]) -> tuple[TimeBounds, TimeBounds]:
     """Return the start and end of the period that dated rows cover, including each row's duration."""
     rows = list(rows)
-    first = min(rows, key=lambda row: row.time)
-    last = max(rows, key=lambda row: row.time + row.took)
-    return (first.t_lo, first.t_hi), (last.t_lo + last.took, last.t_hi + last.took)
+    first_row = min(rows, key=lambda row: row.time)
+    last_row = max(rows, key=lambda row: row.time + row.took)
+    return (first_row.t_lo, first_row.t_hi), (last_row.t_lo + last_row.took, last_row.t_hi + last_row.took)
 
 
 def cite_rows(rows: Iterable[EvidenceRow], limit: int = 6) -> tuple[str, ...]:

@@ -1,4 +1,7 @@
-"""Detect KubeSpan tunnels that are down and WireGuard handshakes that time out."""
+"""Detect KubeSpan tunnels that are down and WireGuard handshakes that time out.
+
+KubeSpan is the WireGuard mesh of Talos, with one tunnel between each pair of machines.
+"""
 
 from __future__ import annotations
 
@@ -51,48 +54,54 @@ def detect_down_tunnels(evidence: Evidence) -> Iterator[IncidentFinding]:
     neither end reports it up. A machine with no working tunnel is reported once instead of once per pair.
     """
     statuses = _collect_peer_statuses(evidence)
-    latest = _get_latest_statuses(statuses)
+    latest_statuses = _get_latest_statuses(statuses)
     pair_by_row = {replace(row, kind=row.keys["state"]): pair for pair, row in statuses if row.dated}
-    definite = (row for row in pair_by_row if row.kind in ("up", "down"))
-    outages = group_bursts(definite, lambda row: _sort_pair(*pair_by_row[row]), math.inf, ("up",))
-    working = {pair: rows for pair, rows in latest.items() if any(row.keys["state"] == "up" for row in rows)}
+    definite_rows = (row for row in pair_by_row if row.kind in ("up", "down"))
+    outages = group_bursts(definite_rows, lambda row: _sort_pair(*pair_by_row[row]), math.inf, ("up",))
+    working_pairs = {
+        pair: rows for pair, rows in latest_statuses.items() if any(row.keys["state"] == "up" for row in rows)
+    }
     for group in group_concurrent(burst for _, burst in outages if burst.recovery and not burst.transient):
-        past = merge_bursts(group)
-        assert past.recovery is not None
+        past_outage = merge_bursts(group)
+        assert past_outage.recovery is not None
         for outage in _report_disconnections(
-            evidence, {**working, **_get_latest_statuses((pair_by_row[row], row) for row in past)}
+            evidence,
+            {**working_pairs, **_get_latest_statuses((pair_by_row[row], row) for row in past_outage)},
         ):
-            yield replace(outage, end=past.open_end, recovery=past.recovery.evidence)
-    yield from _report_disconnections(evidence, latest)
+            yield replace(outage, end=past_outage.open_end, recovery=past_outage.recovery.evidence)
+    yield from _report_disconnections(evidence, latest_statuses)
 
 
 def _report_disconnections(
     evidence: Evidence, latest: Mapping[Pair, Sequence[EvidenceRow]]
 ) -> Iterator[IncidentFinding]:
     """Yield the sites, machines and pairs that are disconnected according to one set of statuses."""
-    up = {pair for pair, rows in latest.items() if any(row.keys["state"] == "up" for row in rows)}
-    down = {pair: rows for pair, rows in latest.items() if pair not in up and _is_down(rows)}
-    for (left, right), pairs in _find_partitioned_sites(evidence, down, up):
-        rows = [row for pair in pairs for row in down.pop(pair)]
+    up_pairs = {pair for pair, rows in latest.items() if any(row.keys["state"] == "up" for row in rows)}
+    down_pairs = {pair: rows for pair, rows in latest.items() if pair not in up_pairs and _is_down(rows)}
+    for (left, right), pairs in _find_partitioned_sites(evidence, down_pairs, up_pairs):
+        rows = [row for pair in pairs for row in down_pairs.pop(pair)]
         text = f"{len(pairs)} KubeSpan tunnels between {left} and {right} are down, and none is reported up"
         yield build_finding(
             "cut-apart", f"{left}--{right}", text, rows, start=_estimate_outage_start(rows), state=State.DOWN
         )
-    isolated: dict[str, list[Pair]] = defaultdict(list)
-    for pair in down:
+    pairs_by_isolated_machine: dict[str, list[Pair]] = defaultdict(list)
+    for pair in down_pairs:
         for machine in pair:
-            if not any(machine in ends for ends in up) and sum(machine in ends for ends in down) > 1:
-                isolated[machine].append(pair)
-    for machine, pairs in sorted(isolated.items()):
+            if (
+                not any(machine in ends for ends in up_pairs)
+                and sum(machine in ends for ends in down_pairs) > 1
+            ):
+                pairs_by_isolated_machine[machine].append(pair)
+    for machine, pairs in sorted(pairs_by_isolated_machine.items()):
         others = sorted({name for pair in pairs for name in pair} - {machine})
-        rows = [row for pair in pairs for row in down[pair]]
+        rows = [row for pair in pairs for row in down_pairs[pair]]
         text = f"the KubeSpan tunnels from {machine} to {join_names(others)} are down"
         yield IncidentFinding(
             "mesh-down", machine, text, _estimate_outage_start(rows), None, State.DEGRADED, cite_rows(rows)
         )
-    for pair, statuses in sorted(down.items()):
+    for pair, statuses in sorted(down_pairs.items()):
         rows = list(statuses)
-        if isolated.keys() & set(pair):
+        if pairs_by_isolated_machine.keys() & set(pair):
             continue
         text = f"{join_names(pair)} have no working KubeSpan tunnel"
         text += _describe_last_handshake(rows)
@@ -100,10 +109,10 @@ def _report_disconnections(
             text += ", and neither end received anything" * (len(rows) > 1) + " (receiveBytes 0)"
         if any(_is_rotating_endpoints(row) for row in rows):
             text += "; their endpoints rotate"
-        still_up = sorted(f"{left} to {right}" for left, right in up if {left, right} & set(pair))
+        still_up = sorted(f"{left} to {right}" for left, right in up_pairs if {left, right} & set(pair))
         if still_up:
             text += f"; still up: {summarize_names(still_up)}"
-        nat = _describe_nat(latest, up, pair)
+        nat = _describe_nat(latest, up_pairs, pair)
         if nat:
             text += f"; {nat}"
         yield IncidentFinding(
@@ -124,20 +133,27 @@ def _find_partitioned_sites(
 
     Each site must have a working internal tunnel and several affected machines.
     """
-    site = {machine.name: machine.site for machine in evidence.topology.machines if evidence.has_spec}
+    site_by_machine = {
+        machine.name: machine.site for machine in evidence.topology.machines if evidence.has_spec
+    }
 
     def group_by_sites(pairs: Iterable[Pair]) -> dict[Pair, list[Pair]]:
-        known = (pair for pair in sorted(pairs) if site.keys() >= set(pair))
-        return group_by(known, lambda pair: _sort_pair(site[pair[0]], site[pair[1]]))
+        known_pairs = (pair for pair in sorted(pairs) if site_by_machine.keys() >= set(pair))
+        return group_by(
+            known_pairs, lambda pair: _sort_pair(site_by_machine[pair[0]], site_by_machine[pair[1]])
+        )
 
-    connected = group_by_sites(up)
+    connected_sites = group_by_sites(up)
     return [
         (sites, pairs)
         for sites, pairs in group_by_sites(down).items()
         if sites[0] != sites[1]
-        and sites not in connected
-        and all((side, side) in connected for side in sites)
-        if all(len({name for pair in pairs for name in pair if site[name] == side}) > 1 for side in sites)
+        and sites not in connected_sites
+        and all((side, side) in connected_sites for side in sites)
+        if all(
+            len({name for pair in pairs for name in pair if site_by_machine[name] == side}) > 1
+            for side in sites
+        )
     ]
 
 
@@ -176,8 +192,8 @@ def _collect_peer_statuses(evidence: Evidence) -> list[tuple[Pair, EvidenceRow]]
     self_entries = (
         row for row in rows if row.keys.get("peer") == row.component and row.keys["state"] != "up"
     )
-    replaced = {row.keys.get("key") for row in self_entries} - {None, ""}
-    rows = [row for row in rows if row.keys.get("key") not in replaced]
+    replaced_keys = {row.keys.get("key") for row in self_entries} - {None, ""}
+    rows = [row for row in rows if row.keys.get("key") not in replaced_keys]
     statuses: list[tuple[Pair, EvidenceRow]] = []
     for row in sorted(rows, key=lambda row: (row.dated, row.time if row.dated else 0.0)):
         # ``wg show`` identifies a peer only by its key. Use the endpoint if the key's owner is unknown.
@@ -194,10 +210,10 @@ def _get_latest_statuses(
     statuses: Iterable[tuple[Pair, EvidenceRow]],
 ) -> Mapping[Pair, Sequence[EvidenceRow]]:
     """Return the last status from each end of each pair."""
-    last = dict(statuses)
+    last_by_direction = dict(statuses)
     return {
-        pair: [last[direction] for direction in directions]
-        for pair, directions in group_by(last, lambda direction: _sort_pair(*direction)).items()
+        pair: [last_by_direction[direction] for direction in directions]
+        for pair, directions in group_by(last_by_direction, lambda direction: _sort_pair(*direction)).items()
     }
 
 
@@ -236,27 +252,42 @@ def _estimate_outage_start(rows: Sequence[EvidenceRow]) -> TimeBounds:
 
 def _is_rotating_endpoints(row: EvidenceRow) -> bool:
     """Return whether the endpoint was changed after the first one failed to complete a handshake."""
-    changed = row.keys.get("endpoint_since")
-    created = row.keys.get("created")
+    changed_at = row.keys.get("endpoint_since")
+    created_at = row.keys.get("created")
     return bool(
-        changed and created and changed - created > ROTATION_DELAY_S and not row.keys.get("handshake")
+        changed_at
+        and created_at
+        and changed_at - created_at > ROTATION_DELAY_S
+        and not row.keys.get("handshake")
     )
 
 
 def _describe_nat(latest: Mapping[Pair, Sequence[EvidenceRow]], up: set[Pair], pair: Pair) -> str:
     """Describe a neighbour that the two ends reach at different addresses, which indicates a NAT; else ""."""
-    for near, far in (pair, pair[::-1]):
+    for near_machine, far_machine in (pair, pair[::-1]):
         for far_pair in up:
-            neighbour = next((name for name in far_pair if name != far), "") if far in far_pair else ""
-            near_pair = _sort_pair(neighbour, near)
-            if not neighbour or neighbour == near or near_pair not in up:
+            neighbour = (
+                next((name for name in far_pair if name != far_machine), "")
+                if far_machine in far_pair
+                else ""
+            )
+            near_pair = _sort_pair(neighbour, near_machine)
+            if not neighbour or neighbour == near_machine or near_pair not in up:
                 continue
             endpoints = {
                 row.component: str(row.keys.get("endpoint", ""))
                 for row in (*latest[near_pair], *latest[far_pair])
             }
-            outside = endpoints.get(near, "")
-            inside = endpoints.get(far, "")
-            if outside and inside and outside != inside and not outside.endswith(f":{KUBESPAN_PORT}"):
-                return f"{near} reaches {neighbour}, a neighbour of {far}, behind a NAT ({outside}, not {inside})"
+            outside_endpoint = endpoints.get(near_machine, "")
+            inside_endpoint = endpoints.get(far_machine, "")
+            if (
+                outside_endpoint
+                and inside_endpoint
+                and outside_endpoint != inside_endpoint
+                and not outside_endpoint.endswith(f":{KUBESPAN_PORT}")
+            ):
+                return (
+                    f"{near_machine} reaches {neighbour}, a neighbour of {far_machine}, "
+                    f"behind a NAT ({outside_endpoint}, not {inside_endpoint})"
+                )
     return ""

@@ -77,27 +77,29 @@ def detect_metric_gaps(evidence: Evidence) -> Iterator[IncidentFinding]:
     change). A counter with the same value before and after shows that nothing happened in between, unless the
     value is so low that the process may have restarted.
     """
-    sampled = (
+    metric_rows = (
         row
         for row in evidence.rows
         if row.dated and row.keys.get("metric") not in (None, "", *_SCRAPE_METRICS)
     )
-    rows_by_target = group_by(sampled, lambda row: str(row.keys.get("target", "")))
+    rows_by_target = group_by(metric_rows, lambda row: str(row.keys.get("target", "")))
     gaps = [gap for target, rows in rows_by_target.items() for gap in _find_target_gaps(target, rows)]
-    for component, related in _group_gaps_by_component(evidence, rows_by_target, gaps):
-        start = max(gap.begin for gap in related)
-        end = min(gap.end for gap in related)
-        rows = [row for gap in related for row in gap.rows]
+    for component, related_gaps in _group_gaps_by_component(evidence, rows_by_target, gaps):
+        start = max(gap.begin for gap in related_gaps)
+        end = min(gap.end for gap in related_gaps)
+        rows = [row for gap in related_gaps for row in gap.rows]
         text = f"there are no samples of {component} from {format_time_of_day(start)}Z to {format_time_of_day(end)}Z"
         text += f": a gap in the data of {humanize_duration(round(end - start))}, during which its state is unknown"
-        failed_scrapes = _find_failed_scrapes(evidence, related)
+        failed_scrapes = _find_failed_scrapes(evidence, related_gaps)
         text += "; Prometheus was running, but its scrapes failed" if failed_scrapes else ""
         counter_notes = (
-            note for gap in related for note in _describe_counter_changes(gap, rows_by_target[gap.target])
+            note
+            for gap in related_gaps
+            for note in _describe_counter_changes(gap, rows_by_target[gap.target])
         )
         text += "".join(f"; {note}" for note in dict.fromkeys(counter_notes))
         alerts = _find_alerts_in_gap(
-            evidence, related, start, end, all_targets=len(related) == len(rows_by_target)
+            evidence, related_gaps, start, end, all_targets=len(related_gaps) == len(rows_by_target)
         )
         text += (
             f"; alerts that fired on missing data: {summarize_names(collect_values(alerts, 'alert'))}"
@@ -123,17 +125,21 @@ def _find_target_gaps(target: str, rows: Sequence[EvidenceRow]) -> Iterator[_Sam
     Recording rules, which by convention have a colon in their name, keep producing values for the length of
     their window. They are used only if there are no raw series.
     """
-    missing = [row for row in rows if row.keys.get("missing_s")]
-    if not missing:
+    gap_rows = [row for row in rows if row.keys.get("missing_s")]
+    if not gap_rows:
         return
     samples = [row for row in rows if "value" in row.keys]
     raw_samples = [row for row in samples if ":" not in str(row.keys["metric"])] or samples
     periods = sorted((row.time, row.time + row.took) for row in raw_samples)
     until = periods[0][1] if periods else 0.0
     for start, end in periods:
-        spanning = [row for row in missing if row.time <= until + 1 and row.time + row.took >= start - 1]
-        if spanning and start - until > GAP_STEP_FACTOR * min(get_float(row, "step_s") for row in spanning):
-            yield _SampleGap(target, until, start, spanning)
+        spanning_rows = [
+            row for row in gap_rows if row.time <= until + 1 and row.time + row.took >= start - 1
+        ]
+        if spanning_rows and start - until > GAP_STEP_FACTOR * min(
+            get_float(row, "step_s") for row in spanning_rows
+        ):
+            yield _SampleGap(target, until, start, spanning_rows)
         until = max(until, end)
 
 
@@ -154,16 +160,18 @@ def _group_gaps_by_component(
     remaining = list(gaps)
     while remaining:
         gap = remaining.pop(0)
-        related = [gap]
+        related_gaps = [gap]
         for candidate in remaining:
             if candidate.service == gap.service and all(
-                _do_gaps_overlap(candidate, other) for other in related
+                _do_gaps_overlap(candidate, other) for other in related_gaps
             ):
-                related.append(candidate)
-        covers_service = gap.service and {candidate.target for candidate in related} == targets[gap.service]
-        if covers_service or len(related) >= MIN_SHARED_GAP_TARGETS:
-            remaining = [candidate for candidate in remaining if candidate not in related]
-            yield gap.service if covers_service else f"{len(related)} targets", related
+                related_gaps.append(candidate)
+        covers_service = (
+            gap.service and {candidate.target for candidate in related_gaps} == targets[gap.service]
+        )
+        if covers_service or len(related_gaps) >= MIN_SHARED_GAP_TARGETS:
+            remaining = [candidate for candidate in remaining if candidate not in related_gaps]
+            yield gap.service if covers_service else f"{len(related_gaps)} targets", related_gaps
         else:
             yield evidence.resolve_name(gap.target) if gap.target else "prometheus", [gap]
 
@@ -186,21 +194,21 @@ def _describe_counter_changes(gap: _SampleGap, rows: Sequence[EvidenceRow]) -> I
     """Describe how each known counter changed across a gap."""
     for series in dict.fromkeys(row.keys["series"] for row in gap.rows):
         samples = [row for row in rows if row.keys["series"] == series and row.keys.get("value") is not None]
-        before = [row for row in samples if row.time + row.took <= gap.begin + 1]
-        after = [row for row in samples if row.time >= gap.end - 1]
-        if not (before and after):
+        samples_before = [row for row in samples if row.time + row.took <= gap.begin + 1]
+        samples_after = [row for row in samples if row.time >= gap.end - 1]
+        if not (samples_before and samples_after):
             continue
-        name = str(before[-1].keys["metric"])
-        old = before[-1].keys["value"]
-        new = after[0].keys["low"]
-        if name not in _UNCHANGED_COUNTER_TEXTS or new is None:
+        name = str(samples_before[-1].keys["metric"])
+        old_value = samples_before[-1].keys["value"]
+        new_value = samples_after[0].keys["low"]
+        if name not in _UNCHANGED_COUNTER_TEXTS or new_value is None:
             continue
-        if old == new >= MIN_CONCLUSIVE_COUNT:
-            yield f"{name} is {old:.12g} before and after: {_UNCHANGED_COUNTER_TEXTS[name]}"
-        elif new > old:
-            yield f"{name} went from {old:.12g} to {new:.12g} during the gap"
-        elif new < old:
-            yield f"{name} went from {old:.12g} to {new:.12g}: its process restarted during the gap"
+        if old_value == new_value >= MIN_CONCLUSIVE_COUNT:
+            yield f"{name} is {old_value:.12g} before and after: {_UNCHANGED_COUNTER_TEXTS[name]}"
+        elif new_value > old_value:
+            yield f"{name} went from {old_value:.12g} to {new_value:.12g} during the gap"
+        elif new_value < old_value:
+            yield f"{name} went from {old_value:.12g} to {new_value:.12g}: its process restarted during the gap"
 
 
 def _find_alerts_in_gap(

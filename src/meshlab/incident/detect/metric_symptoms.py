@@ -25,8 +25,8 @@ _STATE_BY_KIND = {
 
 def detect_metric_symptoms(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect symptoms that a metric shows directly, such as a missing leader or a slow fsync."""
-    measured = (row for row in evidence.select(*_STATE_BY_KIND, by="prometheus") if row.keys.get("metric"))
-    for (kind, component), group in group_by(measured, lambda row: (row.kind, row.component)).items():
+    metric_rows = (row for row in evidence.select(*_STATE_BY_KIND, by="prometheus") if row.keys.get("metric"))
+    for (kind, component), group in group_by(metric_rows, lambda row: (row.kind, row.component)).items():
         dated = [row for row in group if row.dated]
         for rows in group_overlapping(dated, lambda row: (row.time, row.time + row.took + BURST_GAP_S)) or [
             group
@@ -49,10 +49,10 @@ def detect_scrape_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     jobs = _group_scrapes_by_job(evidence)
     scrapes = [row for rows in jobs.values() for row in rows]
     machines = group_by(scrapes, get_subject)
-    scraped = {row.component for row in scrapes if row.keys.get("high")}
+    scraped_machines = {row.component for row in scrapes if row.keys.get("high")}
     for job, rows in sorted(jobs.items()):
         job_machines = {row.component for row in rows}
-        if job and not any(row.keys.get("high") for row in rows) and job_machines & scraped:
+        if job and not any(row.keys.get("high") for row in rows) and job_machines & scraped_machines:
             text = (
                 f"Prometheus never scraped {job} on {summarize_names(sorted(job_machines))}, "
                 "although other jobs there work:"
@@ -63,7 +63,9 @@ def detect_scrape_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
             )
             yield build_finding("observation-gap", job, text, rows, *rows, *alerts, state=None)
     unreachable = {
-        name: rows for name, rows in machines.items() if name in scraped and _are_all_targets_down(rows)
+        name: rows
+        for name, rows in machines.items()
+        if name in scraped_machines and _are_all_targets_down(rows)
     }
     if unreachable and len(unreachable) < len(machines):
         rows = [row for name in unreachable for row in _get_latest_by_target(unreachable[name]).values()]
@@ -103,10 +105,10 @@ def _get_latest_by_target(rows: list[EvidenceRow]) -> Mapping[str, EvidenceRow]:
 
 def _are_all_targets_down(rows: list[EvidenceRow]) -> bool:
     """Return whether a machine has several targets, and the latest scrape of each failed."""
-    last = _get_latest_by_target(rows)
-    return len(last) > 1 and not any(row.keys.get("value") for row in last.values())
+    latest_by_target = _get_latest_by_target(rows)
+    return len(latest_by_target) > 1 and not any(row.keys.get("value") for row in latest_by_target.values())
 
 
 def _group_scrapes_by_job(evidence: Evidence) -> dict[str, list[EvidenceRow]]:
-    up = (row for row in evidence.select("unhealthy", "sample") if row.keys.get("metric") == "up")
-    return group_by(up, lambda row: str(row.keys.get("job", "")))
+    scrape_rows = (row for row in evidence.select("unhealthy", "sample") if row.keys.get("metric") == "up")
+    return group_by(scrape_rows, lambda row: str(row.keys.get("job", "")))

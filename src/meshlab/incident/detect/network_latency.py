@@ -33,14 +33,14 @@ def detect_slow_network(evidence: Evidence) -> Iterator[IncidentFinding]:
         (row, pair) for pair, rows in rows_by_pair.items() for row in rows if row.kind == "slow" and row.took
     ]
     for period in group_overlapping(slow_rows, lambda entry: (entry[0].time, entry[0].time + entry[0].took)):
-        remaining: dict[Pair, list[EvidenceRow]] = {}
+        unexplained_paths: dict[Pair, list[EvidenceRow]] = {}
         for row, pair in period:
-            remaining.setdefault(pair, []).append(row)
-        normal = rows_by_pair.keys() - remaining.keys()
-        while remaining:
-            component, explained = _find_common_endpoint(remaining, normal)
+            unexplained_paths.setdefault(pair, []).append(row)
+        normal_paths = rows_by_pair.keys() - unexplained_paths.keys()
+        while unexplained_paths:
+            component, explained_pairs = _find_common_endpoint(unexplained_paths, normal_paths)
             yield _build_latency_finding(
-                component, {pair: remaining.pop(pair) for pair in explained}, rows_by_pair
+                component, {pair: unexplained_paths.pop(pair) for pair in explained_pairs}, rows_by_pair
             )
 
 
@@ -74,8 +74,8 @@ def _build_latency_finding(
         (get_float(row, "high") for pair in slow for row in rows_by_pair[pair] if row.kind != "slow"),
         default=0.0,
     )
-    between = summarize_names([f"{caller} and {callee}" for caller, callee in sorted(slow)])
-    text = f"network latency between {between} is up to {humanize_duration(round(peak_s, 3))}"
+    path_names = summarize_names([f"{caller} and {callee}" for caller, callee in sorted(slow)])
+    text = f"network latency between {path_names} is up to {humanize_duration(round(peak_s, 3))}"
     text += f", and normally at most {humanize_duration(round(usual_s, 3))}" if usual_s > 0 else ""
     return IncidentFinding(
         "slow", component, text, *get_covered_period(rows), State.DEGRADED, cite_rows(rows), "slow-way"

@@ -14,7 +14,7 @@ from meshlab.model.units import humanize_duration
 MIN_SYMPTOM_S = 2.0
 """A shorter interval may be just one or two lost probes."""
 STUCK_AFTER_S = 30.0
-"""Within this time, a learner is normally promoted and a syncing chain node makes progress."""
+"""Within this time, an etcd learner is normally promoted and a syncing blockchain node makes progress."""
 
 
 class _EventRule(NamedTuple):
@@ -89,7 +89,7 @@ def _is_primary_fault(event: Event, recording: Timeline, down_pairs: list[set[st
 
 def _convert_intervals(recording: Timeline, topology: Topology) -> Iterator[IncidentFinding]:
     machines = {machine.name for machine in topology.machines}
-    chains = {workload.name for workload in topology.workloads if workload.is_blockchain}
+    blockchain_names = {workload.name for workload in topology.workloads if workload.is_blockchain}
     for interval in recording.intervals:
         if interval.state is State.UP or interval.length <= MIN_SYMPTOM_S:
             continue
@@ -103,7 +103,7 @@ def _convert_intervals(recording: Timeline, topology: Topology) -> Iterator[Inci
             kind = "no-leader"
         elif interval.state is State.SEALED:
             kind = "sealed"
-        elif interval.state is State.DEGRADED and interval.component in chains:
+        elif interval.state is State.DEGRADED and interval.component in blockchain_names:
             kind = "chain-stands"
         elif _is_falling_behind(interval, recording):
             kind = "chain-stands"
@@ -124,7 +124,7 @@ def _convert_intervals(recording: Timeline, topology: Topology) -> Iterator[Inci
 
 
 def _is_falling_behind(interval: Interval, recording: Timeline) -> bool:
-    """Return whether the lag of a syncing chain node grows without ever shrinking."""
+    """Return whether the lag of a syncing blockchain node grows without ever shrinking."""
     if interval.state is not State.SYNCING or interval.length < STUCK_AFTER_S:
         return False
     lag_series = (

@@ -34,16 +34,16 @@ def detect_mtu_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
         row for row in evidence.select("mtu", "healthy") if row.keys.get("target") and row.keys.get("size")
     )
     for target, rows in group_by(pings, lambda row: str(row.keys["target"])).items():
-        passed = [row for row in rows if row.keys["passed"]]
-        failed = [row for row in rows if not row.keys["passed"]]
-        if not passed or not failed:
+        passed_pings = [row for row in rows if row.keys["passed"]]
+        failed_pings = [row for row in rows if not row.keys["passed"]]
+        if not passed_pings or not failed_pings:
             continue
-        largest_passed = max(passed, key=lambda row: int(row.keys["size"]))
-        smallest_failed = min(failed, key=lambda row: int(row.keys["size"]))
+        largest_passed = max(passed_pings, key=lambda row: int(row.keys["size"]))
+        smallest_failed = min(failed_pings, key=lambda row: int(row.keys["size"]))
         if largest_passed.keys["size"] >= smallest_failed.keys["size"]:
             continue
         packet_bytes = int(largest_passed.keys.get("packet", largest_passed.keys["size"] + PING_HEADER_BYTES))
-        reported_mtu = next((int(row.keys["mtu"]) for row in failed if row.keys.get("mtu")), 0)
+        reported_mtu = next((int(row.keys["mtu"]) for row in failed_pings if row.keys.get("mtu")), 0)
         text = f"the path to {evidence.resolve_name(target)} carries packets of {packet_bytes} bytes"
         text += (
             " and no larger ones"
@@ -56,7 +56,7 @@ def detect_mtu_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
             if reported_mtu
             else ", and senders receive no error"
         )
-        rtts_s = [rtt / 1000 for row in passed if (rtt := get_float(row, "rtt_ms")) > 0]
+        rtts_s = [rtt / 1000 for row in passed_pings if (rtt := get_float(row, "rtt_ms")) > 0]
         text += "; small requests work" + (f", within {humanize_duration(max(rtts_s))}" if rtts_s else "")
         text += _describe_interface_mtus(evidence, packet_bytes)
         timeouts = _find_related_timeouts(evidence, target, rows)
@@ -121,12 +121,12 @@ def detect_one_way_paths(evidence: Evidence) -> Iterator[IncidentFinding]:
     for row in evidence.select("packet"):
         ends = evidence.resolve_name(row.keys["source"]), evidence.resolve_name(row.keys["target"])
         exchanges[ends if row.keys["asks"] else ends[::-1]].append(row)
-    captured = {row.component for row in evidence.select("packet")}
+    captured_hosts = {row.component for row in evidence.select("packet")}
     for (client, server), rows in (
         (ends, burst) for ends in exchanges for burst in split_bursts(exchanges[ends])
     ):
         pair = "--".join(sorted((client, server)))
-        if loss := _find_loss_direction(client, server, rows, captured):
+        if loss := _find_loss_direction(client, server, rows, captured_hosts):
             source, target, reason = loss
             text = (
                 f"packets from {source} to {target} are lost, those from {target} to {source} pass: {reason}"

@@ -1,4 +1,8 @@
-"""Turn lines that match the catalogue's signatures into findings, one per fault, component and burst."""
+"""Turn log lines that match the fault catalogue's signatures into findings.
+
+A signature is a set of patterns that identifies a known fault. There is one finding per fault, component and
+burst, where a burst is a series of matching lines without a long pause.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ from meshlab.incident.store.search import StoredRecord, search
 MAX_UNFOLDED_MATCHES = 100
 """The number of matches of a signature per log that are stored individually."""
 FOLD_INTERVAL_S = 30.0
-"""Of further matches, only the first and last within this interval are stored."""
+"""Beyond `MAX_UNFOLDED_MATCHES`, only the first and last match within this interval are stored."""
 CONFIRMATION_WINDOW_S = 3_600.0
 """How far from a burst a line may be and still confirm it."""
 POD_MERGE_WINDOW_S = 120.0
@@ -99,11 +103,13 @@ class RecoveryIndex:
     def close(self, detected: IncidentFinding) -> IncidentFinding:
         """End a finding at the first later recovery of its component whose named groups agree with its details."""
         fault = get_fault_definition(detected)
-        last = sum(detected.last) / 2
-        if fault is None or detected.recovery or not math.isfinite(last):
+        last_seen_at = sum(detected.last) / 2
+        if fault is None or detected.recovery or not math.isfinite(last_seen_at):
             return detected
         lines = self._lines[fault.id, detected.component]
-        for row, matcher, text, _ in lines[bisect_right(lines, last, key=lambda match: match.row.time) :]:
+        for row, matcher, text, _ in lines[
+            bisect_right(lines, last_seen_at, key=lambda match: match.row.time) :
+        ]:
             sets_end = detected.end is None or row.time < detected.last[1] + BURST_GAP_S
             if not (sets_end or fault.persistent):
                 break
@@ -133,25 +139,25 @@ def detect_signature_findings(
             burst = [by_row[id(row)] for row in rows]
             if _is_significant(burst):
                 confirmation = _find_confirmation(burst, groups.get(("confirmation", fault, component), ()))
-                detected = _build_signature_finding(component, component, burst, rows, confirmation)
-                results.append((recoveries.close(detected), burst))
-    for detected, burst in sorted(results, key=lambda pair: (pair[0].start[0], pair[0].component)):
+                finding = _build_signature_finding(component, component, burst, rows, confirmation)
+                results.append((recoveries.close(finding), burst))
+    for finding, burst in sorted(results, key=lambda pair: (pair[0].start[0], pair[0].component)):
         if (
             burst[0].fault.subject != "pod"
-            or detected.recovery
-            or detected.corroborated
-            or _is_node(detected.component, burst, evidence)
+            or finding.recovery
+            or finding.corroborated
+            or _is_node(finding.component, burst, evidence)
         ):
-            yield detected
+            yield finding
             continue
-        merged = pods[burst[0].fault.id, get_pod_workload(detected.component, evidence.topology)]
-        if not merged or detected.start[0] > merged[-1][1][0].row.t_lo + POD_MERGE_WINDOW_S:
-            merged.append(([], []))
-        pod_names, pod_matches = merged[-1]
-        pod_names.append(detected.component)
+        pod_groups = pods[burst[0].fault.id, get_pod_workload(finding.component, evidence.topology)]
+        if not pod_groups or finding.start[0] > pod_groups[-1][1][0].row.t_lo + POD_MERGE_WINDOW_S:
+            pod_groups.append(([], []))
+        pod_names, pod_matches = pod_groups[-1]
+        pod_names.append(finding.component)
         pod_matches.extend(burst)
-    for (_, workload), merged in pods.items():
-        for names, burst in merged:
+    for (_, workload), pod_groups in pods.items():
+        for names, burst in pod_groups:
             component = names[0] if len(names) == 1 else workload or _PODS_COMPONENT
             yield _build_signature_finding(
                 component, summarize_names(names), burst, [match.row for match in burst]
@@ -211,12 +217,12 @@ def _build_signature_finding(
 ) -> IncidentFinding:
     fault = burst[0].fault
     count = _count_occurrences(burst)
-    decisive = min(burst, key=lambda match: fault.signatures.index(match.matcher.signature))
-    details = _extract_details(decisive)
+    decisive_match = min(burst, key=lambda match: fault.signatures.index(match.matcher.signature))
+    details = _extract_details(decisive_match)
     title = fault.describe(name, details.get("program", ""))
-    text = f"{title} ({format_occurrences(count)}): {_quote(decisive)}{_describe_variants(burst)}"
+    text = f"{title} ({format_occurrences(count)}): {_quote(decisive_match)}{_describe_variants(burst)}"
     return replace(
-        build_finding(fault, component, text, rows, decisive.row, confirmation),
+        build_finding(fault, component, text, rows, decisive_match.row, confirmation),
         last=get_time_span(rows)[1] or UNKNOWN_TIME,
         count=count,
         corroborated=confirmation is not None,

@@ -41,12 +41,12 @@ def list_leader_history(evidence: Evidence) -> list[tuple[float, str, str]]:
 def _summarize_etcd_members(evidence: Evidence) -> Iterator[dict[str, Any]]:
     memberships = list_memberships(evidence)
     if memberships:
-        last = memberships[-1]
+        latest_membership = memberships[-1]
         leader_terms = list_leader_terms(evidence)
-        voters = {evidence.resolve_name(member) for member in last.voters}
-        learners = {evidence.resolve_name(member) for member in last.learners}
+        voters = {evidence.resolve_name(member) for member in latest_membership.voters}
+        learners = {evidence.resolve_name(member) for member in latest_membership.learners}
         yield _serialize_group(
-            "etcd", voters, learners, leader_terms[-1].leader if leader_terms else "", last.rows
+            "etcd", voters, learners, leader_terms[-1].leader if leader_terms else "", latest_membership.rows
         )
 
 
@@ -74,11 +74,11 @@ def _serialize_group(
 
 def summarize_seals(evidence: Evidence) -> list[dict[str, Any]]:
     """Return the last known seal status of each Vault server, and when that status was first logged."""
-    last: dict[str, tuple[bool, EvidenceRow]] = {}
+    status_by_server: dict[str, tuple[bool, EvidenceRow]] = {}
     for row in sort_in_log_order(evidence.select("sealed", "unsealed", "healthy", "state")):
         sealed = _get_seal_status(row)
-        if sealed is not None and last.get(row.component, (None,))[0] is not sealed:
-            last[row.component] = sealed, row
+        if sealed is not None and status_by_server.get(row.component, (None,))[0] is not sealed:
+            status_by_server[row.component] = sealed, row
     return [
         {
             "server": describe_server(evidence, name),
@@ -86,7 +86,7 @@ def summarize_seals(evidence: Evidence) -> list[dict[str, Any]]:
             "since": format_rfc3339(row.time) if row.dated else None,
             "proof": [row.evidence],
         }
-        for name, (sealed, row) in sorted(last.items())
+        for name, (sealed, row) in sorted(status_by_server.items())
     ]
 
 

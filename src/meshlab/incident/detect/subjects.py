@@ -17,8 +17,8 @@ _REPORTERS = ("kernel", "talos", "systemd", "kubectl", "kubernetes", "go")
 
 def get_failing_program(row: EvidenceRow) -> str:
     """Return the program whose failure a row reports, or an empty string if the row does not identify it."""
-    if named := row.keys.get("container") or (row.actor == "talos" and row.keys.get("service")):
-        return str(named)
+    if program := row.keys.get("container") or (row.actor == "talos" and row.keys.get("service")):
+        return str(program)
     if row.actor == "talos" and row.keys.get("controller"):
         return "Talos"
     is_event = "reason" in row.keys and "object" in row.keys
@@ -45,11 +45,11 @@ def identify(component: str, evidence: Evidence) -> dict[str, str]:
     addresses = [
         alias for alias in evidence.machines.get(name, ()) if _ROUTABLE_IPV4_PATTERN.fullmatch(alias)
     ]
-    vault = find_vault_pod(evidence, name)
+    vault_pod = find_vault_pod(evidence, name)
     return {
         "node": name,
         "address": addresses[0] if len(addresses) == 1 else name,
-        **(_identify_pod(vault, evidence) if vault else {}),
+        **(_identify_pod(vault_pod, evidence) if vault_pod else {}),
     }
 
 

@@ -126,41 +126,43 @@ _NONSPECIFIC_FAULTS = ("ended", "certificate-shown", "no-answer", "killed")
 def detect_findings(evidence: Evidence, rules: Sequence[Detector] = DETECTORS) -> tuple[IncidentFinding, ...]:
     """Return the findings of the signatures and of `rules` in time order, undated ones last."""
     matches = [match for match in evidence.matched if match.role in ("fault", "harmless")]
-    visible = evidence.exclude_matches(
+    relevant_evidence = evidence.exclude_matches(
         match for match in matches if match.role == "harmless" or not match.fault.group
     )
-    unmatched = evidence.exclude_matches(match for match in matches if not match.matcher.signature.fallback)
+    unmatched_evidence = evidence.exclude_matches(
+        match for match in matches if not match.matcher.signature.fallback
+    )
     rows = {row.evidence: row for row in evidence.rows}
     recoveries = RecoveryIndex(evidence)
-    detected = [
+    findings = [
         recoveries.close(_annotate_finding(finding, rows))
         for rule in rules
-        for finding in rule(unmatched if rule in _FALLBACK_DETECTORS else visible)
+        for finding in rule(unmatched_evidence if rule in _FALLBACK_DETECTORS else relevant_evidence)
     ]
     # A Python rule that reports the same kind from the same line has seen more context than a signature.
-    covered = {
-        (finding.kind, line) for finding in detected if _is_specific(finding) for line in finding.proof
+    covered_lines = {
+        (finding.kind, line) for finding in findings if _is_specific(finding) for line in finding.proof
     }
-    excused = {
+    false_alarm_lines = {
         line
-        for finding in detected
+        for finding in findings
         if finding.kind == metric_symptoms.FALSE_ALARM_KIND
         for line in finding.proof
     }
-    detected += [
+    findings += [
         finding
-        for finding in detect_signature_findings(evidence, recoveries, excused)
-        if (finding.kind, finding.proof[0]) not in covered
+        for finding in detect_signature_findings(evidence, recoveries, false_alarm_lines)
+        if (finding.kind, finding.proof[0]) not in covered_lines
     ]
-    explained = {
-        line for finding in detected if finding.fault not in _NONSPECIFIC_FAULTS for line in finding.proof
+    explained_lines = {
+        line for finding in findings if finding.fault not in _NONSPECIFIC_FAULTS for line in finding.proof
     }
     return sort_findings(
         replace(finding, details={**identify(finding.component, evidence), **finding.details})
         if get_fault_definition(finding)
         else finding
-        for finding in detected
-        if finding.fault not in _NONSPECIFIC_FAULTS or explained.isdisjoint(finding.proof)
+        for finding in findings
+        if finding.fault not in _NONSPECIFIC_FAULTS or explained_lines.isdisjoint(finding.proof)
     )
 
 

@@ -30,11 +30,13 @@ def build_observed_timeline(
         Otherwise the epoch is the earliest timestamp.
     """
     dated_findings = [finding for finding in findings if finding.start[0] > -math.inf]
-    undated = tuple(finding.text for finding in findings if finding.start[0] == -math.inf)
+    undated_notes = tuple(finding.text for finding in findings if finding.start[0] == -math.inf)
     if recording is None:
-        dated = [row for row in rows if row.dated]
-        starts = [row.t_lo for row in dated] + [finding.start[0] for finding in dated_findings]
-        ends = [row.t_hi for row in dated] + [(finding.end or finding.start)[1] for finding in dated_findings]
+        dated_rows = [row for row in rows if row.dated]
+        starts = [row.t_lo for row in dated_rows] + [finding.start[0] for finding in dated_findings]
+        ends = [row.t_hi for row in dated_rows] + [
+            (finding.end or finding.start)[1] for finding in dated_findings
+        ]
         first, last = (min(starts), max(ends)) if starts else (0.0, 0.0)
         base = Timeline("observed", last - first, epoch=first)
         until = last - first
@@ -53,7 +55,7 @@ def build_observed_timeline(
             *base.events,
             *(event for event in log_events if recording is None or event.span[0] <= base.horizon),
         ),
-        notes=(*base.notes, *undated),
+        notes=(*base.notes, *undated_notes),
     )
 
 
@@ -89,19 +91,19 @@ def _build_intervals(findings: Iterable[IncidentFinding], epoch: float, horizon:
     intervals = []
     for component, spans in spans_by_component.items():
         boundaries = sorted({time for start, end, _ in spans for time in (start, end)})
-        starting = group_by(spans, lambda span: span[0])
-        active: list[tuple[float, float, IncidentFinding]] = []
+        spans_by_start = group_by(spans, lambda span: span[0])
+        active_spans: list[tuple[float, float, IncidentFinding]] = []
         for start, end in itertools.pairwise(boundaries):
-            active = [span for span in (*active, *starting[start]) if end <= span[1]]
-            current = [finding for _, _, finding in active]
-            if not current:
+            active_spans = [span for span in (*active_spans, *spans_by_start[start]) if end <= span[1]]
+            active_findings = [finding for _, _, finding in active_spans]
+            if not active_findings:
                 continue
-            state = reduce(pick_worse_state, (finding.state for finding in current if finding.state))
+            state = reduce(pick_worse_state, (finding.state for finding in active_findings if finding.state))
             uncertainties = (
-                max(_get_uncertainty_s(finding.start) for finding in current),
-                max(_get_uncertainty_s(finding.end) for finding in current),
+                max(_get_uncertainty_s(finding.start) for finding in active_findings),
+                max(_get_uncertainty_s(finding.end) for finding in active_findings),
             )
-            proof = tuple(dict.fromkeys(line for finding in current for line in finding.proof))
-            cause = "; ".join(dict.fromkeys(finding.text for finding in current))
+            proof = tuple(dict.fromkeys(line for finding in active_findings for line in finding.proof))
+            cause = "; ".join(dict.fromkeys(finding.text for finding in active_findings))
             intervals.append(Interval(component, state, start, end, cause, proof, *uncertainties))
     return intervals

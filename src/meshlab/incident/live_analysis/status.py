@@ -73,7 +73,7 @@ def summarize_ranking(
 def summarize_state(samples: WatchSamples, timeline: Timeline, topology: Topology) -> dict[str, Any]:
     """Return the current state for JSON. `timeline` comes from `build_timeline_without_blackouts`."""
     epoch = samples.epoch
-    do, never = (
+    recommended_actions, prohibited_actions = (
         _merge_advice(*advise_on_condition(infer_condition_from_recording(timeline, topology), topology))
         if timeline.horizon > 0
         else ([], [])
@@ -99,8 +99,8 @@ def summarize_state(samples: WatchSamples, timeline: Timeline, topology: Topolog
         ],
         "parts": len(timeline.components),
         "notes": list(describe_observer_overload(samples)),
-        "do": do,
-        "never": never,
+        "do": recommended_actions,
+        "never": prohibited_actions,
     }
 
 
@@ -135,14 +135,14 @@ def _merge_advice(
     component_advice: tuple[dict[str, str], ...], groups: tuple[Advice, ...]
 ) -> tuple[list[dict[str, str]], list[dict[str, str]]]:
     """Return the recommended and the prohibited actions without duplicates. etcd and Vault often share them."""
-    do = {entry["do"]: entry["why"] for entry in component_advice}
-    never = {entry["never"]: entry["why"] for entry in component_advice if entry["never"]}
+    recommended_actions = {entry["do"]: entry["why"] for entry in component_advice}
+    prohibited_actions = {entry["never"]: entry["why"] for entry in component_advice if entry["never"]}
     for group in groups:
         for action in group.actions[:1]:
-            do.setdefault(action.what, action.why)
+            recommended_actions.setdefault(action.what, action.why)
         for entry in group.prohibitions:
-            never.setdefault(f"do not {entry.what}", entry.why)
+            prohibited_actions.setdefault(f"do not {entry.what}", entry.why)
     return (
-        [{"do": text, "why": reason} for text, reason in do.items()],
-        [{"never": text, "why": reason} for text, reason in never.items()],
+        [{"do": text, "why": reason} for text, reason in recommended_actions.items()],
+        [{"never": text, "why": reason} for text, reason in prohibited_actions.items()],
     )

@@ -170,8 +170,12 @@ class NameResolver:
 
     def static_pod_node(self, pod: str) -> str:
         """Return the node of a control-plane static pod, or an empty string for any other pod."""
-        static = _STATIC_POD.fullmatch(pod)
-        return static[1] if static and self.pod_nodes.get(pod, static[1]) == static[1] else ""
+        static_pod_match = _STATIC_POD.fullmatch(pod)
+        return (
+            static_pod_match[1]
+            if static_pod_match and self.pod_nodes.get(pod, static_pod_match[1]) == static_pod_match[1]
+            else ""
+        )
 
     def _observe_host(self, file_owner: str, host: str) -> None:
         """Record a host name that appears in a machine's file. Pods and containers are ignored."""
@@ -196,9 +200,9 @@ class NameResolver:
                     self._seen.add(names)
                     self._merge(names)
         if fields.get("reason") == "Unhealthy" and fields.get("peer"):
-            static = _STATIC_POD.fullmatch(str(fields.get("name")))
-            if static:  # a static pod is probed at the address of its node
-                self._merge([static[1], str(fields["peer"])])
+            static_pod_match = _STATIC_POD.fullmatch(str(fields.get("name")))
+            if static_pod_match:  # a static pod is probed at the address of its node
+                self._merge([static_pod_match[1], str(fields["peer"])])
         if "learner" in fields and fields.get("name") and "capture" not in fields:
             self.roles[str(fields["name"])] = "control-plane"
         if "server" in fields:
@@ -241,7 +245,7 @@ class NameResolver:
             if "." in name and not self._rank(name):
                 roots_by_short_name[name.partition(".")[0]].add(self._find_root(name))
         self._roots_by_short_name = {
-            short: roots.pop() for short, roots in roots_by_short_name.items() if len(roots) == 1
+            short_name: roots.pop() for short_name, roots in roots_by_short_name.items() if len(roots) == 1
         }
 
     def _are_distinct_machines(self, first: str, second: str) -> bool:
@@ -258,11 +262,11 @@ class NameResolver:
     def _merge(self, names: Iterable[str]) -> None:
         """Mark names as aliases of one machine. Only the first entry of a comma-separated list counts."""
         roots = {
-            self._find_root(bare) for name in names if (bare := _extract_host(name)) not in _PLACEHOLDER_NAMES
+            self._find_root(host) for name in names if (host := _extract_host(name)) not in _PLACEHOLDER_NAMES
         }
         if len(roots) < 2 or len(roots & self._declared_names) > 1:
             return
-        best = min(
+        preferred_root = min(
             roots,
             key=lambda name: (
                 name not in self._declared_names,
@@ -272,8 +276,8 @@ class NameResolver:
             ),
         )
         for root in roots:
-            if root != best:
-                self._parents[root] = best
+            if root != preferred_root:
+                self._parents[root] = preferred_root
 
     def _find_root(self, name: str) -> str:
         while (parent := self._parents.get(name, name)) != name:
@@ -335,12 +339,15 @@ class NameResolver:
 
     def _resolve_uncached(self, subject: str, file: str, program: str) -> ResolvedName:
         name = _extract_host(subject).rpartition("/")[2]
-        static = _STATIC_POD.fullmatch(name)
-        if static and (
-            any(static[1] in known for known in (self._parents, self._declared_names, self._node_addresses))
-            or _MACHINE_NAME.fullmatch(static[1])
+        static_pod_match = _STATIC_POD.fullmatch(name)
+        if static_pod_match and (
+            any(
+                static_pod_match[1] in known
+                for known in (self._parents, self._declared_names, self._node_addresses)
+            )
+            or _MACHINE_NAME.fullmatch(static_pod_match[1])
         ):
-            name = static[1]
+            name = static_pod_match[1]
         if name not in _PLACEHOLDER_NAMES:
             root = self._find_root(name)
             if root == name and name not in self._declared_names:

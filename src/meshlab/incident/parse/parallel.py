@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from meshlab.incident.collect.files import EvidenceFile
 
 MIN_PARALLEL_BYTES = 128 << 20
-"""Remaining bytes from which worker processes repay their start, even if the lines have few shapes."""
+"""Workers start when this many bytes remain. The speedup then exceeds their startup cost, even for simple logs."""
 SLOW_INPUT_CPU_S = 5.0
 """After this much CPU time the input counts as slow to parse, and an eighth of `MIN_PARALLEL_BYTES` is enough."""
 READ_AHEAD_BYTES = 512 << 20

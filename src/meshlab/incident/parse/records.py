@@ -1,8 +1,9 @@
-"""Split a file into records.
+"""Split a log file into parsed records.
 
-Each line is accepted by a parser, joined to a multi-line record, or counted as unparsed. Wrappers such as CRI
-or journal prefixes are removed layer by layer. Routine lines take the fast path in `parsers.shapes`, which
-defers parsing their message and fields.
+Each line is accepted by a parser (a `Reader`), joined to a multi-line record, or counted as unparsed. Wrappers,
+such as the prefixes that a container runtime or the journal adds, are removed layer by layer. Routine lines
+whose layout ("shape") has been seen before take the fast path in `parsers.shapes`, which defers parsing their
+message and fields.
 """
 
 from __future__ import annotations
@@ -163,12 +164,18 @@ class LineRun(NamedTuple):
         if shape.outer:
             fields = {"stream": text.split(" ", 2)[1]}
             text = text[shape.prefix :]
-            stamp = ParsedTimestamp(matches.outer_seconds.item(index), shape.outer.resolution)
-            wrappers = (LogRecord(text, stamp, fields=fields, inner=text),)
-        stamp = ParsedTimestamp(matches.seconds.item(index), shape.resolution, shape.lacks)
-        took = matches.durations_s.item(index)
+            timestamp = ParsedTimestamp(matches.outer_seconds.item(index), shape.outer.resolution)
+            wrappers = (LogRecord(text, timestamp, fields=fields, inner=text),)
+        timestamp = ParsedTimestamp(matches.seconds.item(index), shape.resolution, shape.lacks)
+        duration_s = matches.durations_s.item(index)
         record = LogRecord(
-            text, stamp, shape.level, shape.program, shape.extract_subject(text), shape.kind, took=took
+            text,
+            timestamp,
+            shape.level,
+            shape.program,
+            shape.extract_subject(text),
+            shape.kind,
+            took=duration_s,
         )
         return LocatedRecord(
             record,
@@ -235,19 +242,27 @@ class FileParser:
                     end = next(run_ends)
         yield from self._close_block()
         yield from self._flush_pending()
-        for part in self._partial_lines.values():
-            record, wrappers, reader = self._parse_wrapped(part.text, part.wrappers, part.reader)
+        for partial_line in self._partial_lines.values():
+            record, wrappers, reader = self._parse_wrapped(
+                partial_line.text, partial_line.wrappers, partial_line.reader
+            )
             yield LocatedRecord(
-                record, wrappers, reader, part.first.number, 1, part.first.offset, part.first.length
+                record,
+                wrappers,
+                reader,
+                partial_line.first.number,
+                1,
+                partial_line.first.offset,
+                partial_line.first.length,
             )
 
     def _can_start_run(self) -> bool:
         """Return whether a fast-path line here is certain not to continue the pending record."""
-        last = self._pending
+        pending_record = self._pending
         return (
-            last is not None
-            and last.lines == 1
-            and not (last.record.more or self._partial_lines)
+            pending_record is not None
+            and pending_record.lines == 1
+            and not (pending_record.record.more or self._partial_lines)
             and (not self._pending_wrappers or "stream" in self._pending_wrappers[-1].fields)
             and self._previous_readers[len(self._pending_wrappers)].name in self._fast_path_readers
         )
@@ -263,9 +278,13 @@ class FileParser:
             yield run._replace(end=run.end - 1)
         else:
             yield from map(run.build_record, range(run.begin, run.end - 1))
-        last = run.build_record(run.end - 1)
-        self._pending, self._pending_text, self._pending_wrappers = last, last.record.text, last.wrappers
-        self._previous_readers[len(last.wrappers)] = self._fast_path_readers[last.reader]
+        last_record = run.build_record(run.end - 1)
+        self._pending, self._pending_text, self._pending_wrappers = (
+            last_record,
+            last_record.record.text,
+            last_record.wrappers,
+        )
+        self._previous_readers[len(last_record.wrappers)] = self._fast_path_readers[last_record.reader]
 
     def _feed_line(self, line: SourceLine, text: str) -> Iterator[LocatedRecord]:
         if text[-5:] == " ====" and (marker := _SECTION.search(text, max(0, len(text) - 500))):
@@ -301,8 +320,13 @@ class FileParser:
         if self._indent:  # the whole log is indented, as in a Markdown code block
             self._indent = self._indent if text.startswith(self._indent) else ""
             text = text[len(self._indent) :]
-        last = self._pending
-        if last is not None and last.record.more and not last.wrappers and last.record.more.match(text):
+        pending_record = self._pending
+        if (
+            pending_record is not None
+            and pending_record.record.more
+            and not pending_record.wrappers
+            and pending_record.record.more.match(text)
+        ):
             self._extend_pending(line, text)
             return
         results = self._parse_text(text) or (
@@ -318,7 +342,7 @@ class FileParser:
         ):
             self._extend_pending(line, text)
             return
-        block = None if alone else next(filter(None, (begin(text) for begin in LAYOUTS)), None)
+        block = None if alone else next(filter(None, (begin_block(text) for begin_block in LAYOUTS)), None)
         if block is not None:
             yield from self._flush_pending()
             self._block = block
@@ -326,13 +350,13 @@ class FileParser:
             if block.closed:
                 yield from self._close_block()
             return
-        quoted = _QUOTED.match(text)
-        results = self._parse_text(quoted[1]) if quoted else []
+        quote_match = _QUOTED.match(text)
+        results = self._parse_text(quote_match[1]) if quote_match else []
         if not results and self._pending is None and text[:1].isspace():
             results = self._parse_text(text.lstrip())
             if results:
                 self._indent = text[: -len(text.lstrip())]
-        if not results and (record := parse_bare_error(quoted[1] if quoted else text)):
+        if not results and (record := parse_bare_error(quote_match[1] if quote_match else text)):
             results = [(record, (), "errors")]
         if results:
             yield from self._accept_line(line, text, results)
@@ -349,7 +373,7 @@ class FileParser:
         self, line: SourceLine, text: str, results: list[ParseResult]
     ) -> Iterator[LocatedRecord]:
         """Flush the pending record, and hold this line's record until the next line shows whether it continues."""
-        first = line
+        first_line = line
         record, wrappers, reader = results[-1]
         if not record.text and not record.kind and len(results) == 1:
             self.counts.blank += 1
@@ -361,14 +385,14 @@ class FileParser:
                 or layers[0].cut
                 or (len(layers) > 1 and any(layer.cut for layer in layers))
             ):
-                joined = self._join_fragments(layers, reader, line)
-                if joined is None:
+                joined_line = self._join_fragments(layers, reader, line)
+                if joined_line is None:
                     self.counts.rows += 1
                     return
-                first = joined.first
-                results = [self._parse_wrapped(joined.text, joined.wrappers, joined.reader)]
-                layers = joined.wrappers
-                text = joined.text
+                first_line = joined_line.first
+                results = [self._parse_wrapped(joined_line.text, joined_line.wrappers, joined_line.reader)]
+                layers = joined_line.wrappers
+                text = joined_line.text
             elif record.inner and self._has_pending_source(layers) and self._is_continuation(record.inner):
                 self._extend_pending(line, record.inner)
                 return
@@ -376,11 +400,11 @@ class FileParser:
                 text = layers[-1].inner
         yield from self._flush_pending()
         self.counts.rows += 1
-        position = (first.number, line.number - first.number + 1)
-        length = line.offset + line.length - first.offset
+        position = (first_line.number, line.number - first_line.number + 1)
+        length = line.offset + line.length - first_line.offset
         for result in results[:-1]:
-            yield LocatedRecord(*result, *position, first.offset, length)
-        self._pending = LocatedRecord(*results[-1], *position, first.offset, length)
+            yield LocatedRecord(*result, *position, first_line.offset, length)
+        self._pending = LocatedRecord(*results[-1], *position, first_line.offset, length)
         self._pending_text = text
         self._pending_wrappers = layers
 
@@ -401,14 +425,14 @@ class FileParser:
         """Add a fragment of a split line. Return the complete line, or None if more fragments follow."""
         for depth, layer in enumerate(layers, 1):
             source = _make_source_key(layers[:depth])
-            part = self._partial_lines.pop(source, None)
-            if part is not None or layer.cut:
-                part = part or _PartialLine("", layers[:depth], reader, line)
-                part = part._replace(text=part.text + layer.inner)
-                if layer.cut and len(part.text) < MAX_LINE_BYTES:
-                    self._partial_lines[source] = part
+            partial_line = self._partial_lines.pop(source, None)
+            if partial_line is not None or layer.cut:
+                partial_line = partial_line or _PartialLine("", layers[:depth], reader, line)
+                partial_line = partial_line._replace(text=partial_line.text + layer.inner)
+                if layer.cut and len(partial_line.text) < MAX_LINE_BYTES:
+                    self._partial_lines[source] = partial_line
                     return None
-                return part
+                return partial_line
         return _PartialLine(layers[-1].inner, layers, reader, line)
 
     def _parse_wrapped(self, text: str, wrappers: tuple[LogRecord, ...], reader: str) -> ParseResult:
@@ -417,32 +441,36 @@ class FileParser:
         return results[-1] if results else (wrappers[-1]._replace(text=text), wrappers[:-1], reader)
 
     def _extend_pending(self, line: SourceLine, text: str) -> None:
-        last = self._pending
-        assert last is not None
+        pending_record = self._pending
+        assert pending_record is not None
         self.counts.rows += 1
         if len(self._pending_text) < _MAX_HEAD_CHARACTERS:
             self._pending_text += "\n" + text[:_MAX_HEAD_CHARACTERS]
         else:
             self._pending_tail.append(text[:_MAX_HEAD_CHARACTERS])
-        length = line.offset + line.length - last.offset
-        self._pending = last._replace(lines=line.number - last.line + 1, length=length)
+        length = line.offset + line.length - pending_record.offset
+        self._pending = pending_record._replace(lines=line.number - pending_record.line + 1, length=length)
 
     def _flush_pending(self) -> Iterator[LocatedRecord]:
         """Yield the pending record, parsing it again if it gained continuation lines."""
-        last, self._pending = self._pending, None
-        if last is None:
+        pending_record, self._pending = self._pending, None
+        if pending_record is None:
             return
         if "\n" in self._pending_text:
-            last = last._replace(record=last.parse_fully(), deferred_parser=None)
+            pending_record = pending_record._replace(
+                record=pending_record.parse_fully(), deferred_parser=None
+            )
             full_text = "\n".join((self._pending_text, *self._pending_tail))
             self._pending_tail.clear()
             if self._pending_wrappers:
-                record, wrappers, _ = self._parse_wrapped(full_text, self._pending_wrappers, last.reader)
-                last = last._replace(record=record, wrappers=wrappers)
+                record, wrappers, _ = self._parse_wrapped(
+                    full_text, self._pending_wrappers, pending_record.reader
+                )
+                pending_record = pending_record._replace(record=record, wrappers=wrappers)
             elif results := self._parse_text(full_text):
                 record, wrappers, _ = results[-1]
-                last = last._replace(record=record, wrappers=wrappers)
-        yield last
+                pending_record = pending_record._replace(record=record, wrappers=wrappers)
+        yield pending_record
 
     def _close_block(self) -> Iterator[LocatedRecord]:
         """Yield the records of the open multi-line block. Its leftover lines are parsed individually."""
@@ -468,13 +496,13 @@ class FileParser:
         self, record: BlockRecord, block_lines: list[SourceLine]
     ) -> Iterator[LocatedRecord]:
         """Parse a table row or document. If no parser accepts a document, parse the objects that it lists."""
-        first = block_lines[record.first]
-        last = block_lines[record.first + record.lines - 1]
+        first_line = block_lines[record.first]
+        last_line = block_lines[record.first + record.lines - 1]
         begin, end = record.span or (
-            first.offset - block_lines[0].offset,
-            last.offset + last.length - block_lines[0].offset,
+            first_line.offset - block_lines[0].offset,
+            last_line.offset + last_line.length - block_lines[0].offset,
         )
-        position = (first.number, record.lines, block_lines[0].offset + begin, end - begin)
+        position = (first_line.number, record.lines, block_lines[0].offset + begin, end - begin)
         if record.cells is not None:
             for parser in self._readers:
                 if row := parser.row(record.cells):

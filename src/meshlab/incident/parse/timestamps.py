@@ -200,8 +200,8 @@ def parse_signed_duration(text: str) -> float | None:
 
 def parse_spelled_duration(text: str) -> float | None:
     """Return the seconds of ``35 minutes, 12 seconds, 487 ms``, or None if the text has no duration."""
-    parts = re.findall(r"(\d+(?:\.\d+)?) ?(days?|hours?|minutes?|seconds?|ms|s|m|h)\b", text)
-    return sum(float(count) * _UNITS.get(name, _UNITS[name[0]]) for count, name in parts) if parts else None
+    terms = re.findall(r"(\d+(?:\.\d+)?) ?(days?|hours?|minutes?|seconds?|ms|s|m|h)\b", text)
+    return sum(float(count) * _UNITS.get(name, _UNITS[name[0]]) for count, name in terms) if terms else None
 
 
 def split_duration_unit(text: str) -> tuple[int, float] | None:

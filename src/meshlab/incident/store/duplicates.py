@@ -38,7 +38,7 @@ class DuplicateFinder:
             ):
                 tolerance = HISTORY_TOLERANCE_S if file.endswith(".state") else TOLERANCE_S
                 index = 0
-                added = []
+                new_original_times = []
                 for time, row in sorted(files[file]):
                     while index < len(original_times) and original_times[index] < time - tolerance:
                         index += 1
@@ -46,6 +46,6 @@ class DuplicateFinder:
                         copies.append(row)
                         index += 1
                     else:
-                        added.append(time)
-                original_times = sorted(original_times + added)
+                        new_original_times.append(time)
+                original_times = sorted(original_times + new_original_times)
         return sorted(copies)

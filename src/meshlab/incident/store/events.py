@@ -1,4 +1,8 @@
-"""Read stored records as evidence rows or chronological events, together with their original lines."""
+"""Read stored log records as evidence rows or chronological events, together with their original lines.
+
+For routine lines, the store holds only the shape: the timestamp, level and position, without the message. These
+lines are parsed again from the copied file when they are read.
+"""
 
 from __future__ import annotations
 
@@ -74,12 +78,12 @@ class StoredRecord(NamedTuple):
     def to_row(self, suffix: str = "") -> EvidenceRow:
         """Return the record as a row, with `suffix` appended to its text."""
         entry = self.parse_entry()
-        resolved = self.resolved
+        resolution = self.resolved
         return EvidenceRow(
-            resolved.earliest,
-            resolved.latest,
+            resolution.earliest,
+            resolution.latest,
             entry.stream,
-            resolved.component,
+            resolution.component,
             entry.kind,
             entry.text + suffix,
             entry.file,
@@ -110,15 +114,15 @@ class SourceFiles:
     def iter_records(self, batch: pa.RecordBatch, *, originals: bool = False) -> Iterator[StoredRecord]:
         """Yield the records of a batch with all columns. Without `originals`, read only the lines stored as shapes."""
         entries = map(StoredEntry._make, iter_values(batch, StoredEntry._fields))
-        for entry, resolved in zip(entries, iter_values(batch, EntryResolution._fields), strict=True):
+        for entry, resolution in zip(entries, iter_values(batch, EntryResolution._fields), strict=True):
             length = entry.length if entry.reader else min(entry.length, MAX_RAW_BYTES)
-            wanted = entry.reader or (originals and entry.form != OBJECT)
-            original = self.read_bytes(entry.file, entry.offset, length) if wanted else b""
+            needs_original = entry.reader or (originals and entry.form != OBJECT)
+            original = self.read_bytes(entry.file, entry.offset, length) if needs_original else b""
             # A Kubernetes object on one line also holds its spec and past states.
             if not entry.reader and original[:1] == b"{" and b'"metadata":' in original and entry.kind:
                 original = b""
             yield StoredRecord(
-                entry, EntryResolution._make(resolved), entry.program or infer_program(entry.file), original
+                entry, EntryResolution._make(resolution), entry.program or infer_program(entry.file), original
             )
 
     def __enter__(self) -> SourceFiles:
@@ -156,8 +160,8 @@ def iter_evidence_rows(
 
     def iter_lines() -> Iterator[FoldableLine]:
         for batch in iter_batches(("kind", "file", "text")):
-            timed = batch.append_column("time", compute_midpoints(batch))
-            yield from iter_values(timed, ("component", "kind", "file", "text", "time"))
+            timed_batch = batch.append_column("time", compute_midpoints(batch))
+            yield from iter_values(timed_batch, ("component", "kind", "file", "text", "time"))
 
     suffixes = fold_lines(iter_lines()) if fold_bursts else {}
     end = 0
@@ -223,15 +227,15 @@ def iter_events_at(folder: Path, indices: np.ndarray) -> Generator[dict[str, Any
         for begin in range(0, len(indices), _BATCH_ROWS):
             batch_indices = indices[begin : begin + _BATCH_ROWS]
             batches = entries.take(batch_indices).to_pylist(), resolutions.take(batch_indices).to_pylist()
-            for entry, resolved in zip(*batches, strict=True):
+            for entry, resolution in zip(*batches, strict=True):
                 text = entry["text"]
                 reader = entry["reader"]
                 length = entry["length"] if reader else min(entry["length"], MAX_RAW_BYTES)
                 record = sources.read_bytes(entry["file"], entry["offset"], length)
                 yield {
-                    "from": format_rfc3339(resolved["earliest"]),
-                    "to": format_rfc3339(resolved["latest"]),
-                    "component": resolved["component"],
+                    "from": format_rfc3339(resolution["earliest"]),
+                    "to": format_rfc3339(resolution["latest"]),
+                    "component": resolution["component"],
                     "kind": entry["kind"],
                     "text": reparse(reader, record, entry["line"]).text if reader else text,
                     "file": entry["file"],

@@ -116,12 +116,19 @@ def ingest(
             _store_file(records, objects[-1], metadata, writer, names, clocks)
             line_counts[source.name] = counts
     names.finalize()
-    aligned = clocks.solve(lambda name: names.resolve(name).component)
-    resolve_entries(folder, names, aligned)
+    corrections = clocks.solve(lambda name: names.resolve(name).component)
+    resolve_entries(folder, names, corrections)
     skipped = tuple(sources.not_read)
     copied = tuple(sources.copied)
     return IngestResult(
-        folder, line_counts, skipped, aligned.summarize(), names, copied, aligned.contradictions, objects
+        folder,
+        line_counts,
+        skipped,
+        corrections.summarize(),
+        names,
+        copied,
+        corrections.contradictions,
+        objects,
     )
 
 
@@ -138,35 +145,33 @@ def _store_file(
     file = source.name
     origin = infer_file_origin(metadata)
     command = metadata.get("command", "")
-    listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
-    ring_buffer = source.size > RING_BUFFER_BYTES and "program" in metadata
-    for located in records:
-        if isinstance(located, LineRun):
+    is_listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
+    is_ring_buffer = source.size > RING_BUFFER_BYTES and "program" in metadata
+    for entry in records:
+        if isinstance(entry, LineRun):
             writer.add_columns(
-                make_entry_columns(located, file, clocks.add_batch(located, file, origin.clock), origin)
+                make_entry_columns(entry, file, clocks.add_batch(entry, file, origin.clock), origin)
             )
             continue
-        if located.reader == SnapshotParser.name:
-            located = located._replace(form=OBJECT)
-        elif located.form == SECTION:
+        if entry.reader == SnapshotParser.name:
+            entry = entry._replace(form=OBJECT)
+        elif entry.form == SECTION:
             origin = (
-                infer_section_origin(located.record.fields, names)
-                if located.record.fields
+                infer_section_origin(entry.record.fields, names)
+                if entry.record.fields
                 else infer_file_origin(metadata)
             )
-        elif located.form == UNPARSED and (
-            listing or (ring_buffer and located.line == 1 and not located.record.stamp)
+        elif entry.form == UNPARSED and (
+            is_listing or (is_ring_buffer and entry.line == 1 and not entry.record.stamp)
         ):
             # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
-            located = located._replace(
-                record=LogRecord(located.record.text, level="debug" if listing else "")
-            )
-        if located.record.state is not None:
-            objects.add(located.record.state, located.line)
-        machine = _get_wrapper_host(located) if located.wrappers else ""
-        names.observe(located.record, machine, origin.subject, file)
-        clock = clocks.add_record(located, file, machine or origin.clock)
-        writer.add(make_entry(located, file, clock, origin._replace(writer=machine) if machine else origin))
+            entry = entry._replace(record=LogRecord(entry.record.text, level="debug" if is_listing else ""))
+        if entry.record.state is not None:
+            objects.add(entry.record.state, entry.line)
+        machine = _get_wrapper_host(entry) if entry.wrappers else ""
+        names.observe(entry.record, machine, origin.subject, file)
+        clock = clocks.add_record(entry, file, machine or origin.clock)
+        writer.add(make_entry(entry, file, clock, origin._replace(writer=machine) if machine else origin))
 
 
 def _get_wrapper_host(located: LocatedRecord) -> str:
@@ -193,7 +198,7 @@ def summarize_ingest(
 ) -> dict[str, Any]:
     """Return the document that `meshlab incident ingest --json` prints."""
     components, earliest, latest = read_extent(ingested.folder)
-    clipped = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
+    is_clipped = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
     earliest = max(earliest, within[0])
     latest = min(latest, within[1])
     if latest < earliest:
@@ -217,5 +222,5 @@ def summarize_ingest(
         "components": components,
         "from": format_rfc3339(earliest),
         "to": format_rfc3339(latest),
-        **({"cut": True} if clipped else {}),
+        **({"cut": True} if is_clipped else {}),
     }

@@ -42,13 +42,13 @@ def read_original_lines(folder: Path, locations: Iterable[str]) -> dict[str, str
     For a JSON or YAML object, whose first line is not informative, this is the summary of its most severe
     conditions. Places that do not exist are left out.
     """
-    wanted: dict[str, set[int]] = defaultdict(set)
+    line_numbers_by_file: dict[str, set[int]] = defaultdict(set)
     for location in locations:
         file, _, number = location.rpartition(":")
         if number.isdecimal() and file == sanitize_path(file) and (folder / SOURCES / file).is_file():
-            wanted[file].add(int(number))
+            line_numbers_by_file[file].add(int(number))
     quotes = {}
-    for file, numbers in wanted.items():
+    for file, numbers in line_numbers_by_file.items():
         remaining = sorted(numbers - {0}, reverse=True)
         with (folder / SOURCES / file).open("rb") as stream:
             for block in read_blocks(stream):

@@ -44,21 +44,21 @@ def resolve_entries(folder: Path, names: NameResolver, clocks: ClockCorrections)
     history, duplicate_rows = _resolve_talos_events(folder, names, clocks)
     history_rows = np.array(list(history), np.int64)
     times = np.array(list(history.values()))
-    first = 0
+    batch_start = 0
     with ParquetRowWriter(folder / RESOLUTIONS_FILE, EntryResolution) as output:
         for batch in read_batches(folder / ENTRIES_FILE, (*_SUBJECT_COLUMNS, *_TIME_COLUMNS, "writer")):
             components = _resolve_components([batch[name] for name in _SUBJECT_COLUMNS], names)
             earliest, latest = _compute_intervals([batch[name] for name in _TIME_COLUMNS], clocks)
-            end = first + batch.num_rows
-            in_batch = (first <= history_rows) & (history_rows < end)
-            earliest[history_rows[in_batch] - first] = times[in_batch] - _HISTORY_UNCERTAINTY_S
-            latest[history_rows[in_batch] - first] = times[in_batch] + _HISTORY_UNCERTAINTY_S
+            end = batch_start + batch.num_rows
+            in_batch = (batch_start <= history_rows) & (history_rows < end)
+            earliest[history_rows[in_batch] - batch_start] = times[in_batch] - _HISTORY_UNCERTAINTY_S
+            latest[history_rows[in_batch] - batch_start] = times[in_batch] + _HISTORY_UNCERTAINTY_S
             writers = batch["writer"].dictionary_encode()
             nodes = [name and names.resolve(name).component for name in writers.dictionary.to_pylist()]
             node = pa.array(nodes, pa.string()).dictionary_encode().take(writers.indices)
-            duplicate = np.isin(np.arange(first, end), duplicate_rows).astype(np.int64)
+            duplicate = np.isin(np.arange(batch_start, end), duplicate_rows).astype(np.int64)
             output.add_columns([components, pa.array(earliest), pa.array(latest), node, pa.array(duplicate)])
-            first = end
+            batch_start = end
 
 
 def _resolve_talos_events(
@@ -74,14 +74,16 @@ def _resolve_talos_events(
     duplicates = DuplicateFinder()
     log_end_times = dict[str, float]()
     ages = []
-    first = 0
-    for unfiltered in read_batches(
+    batch_start = 0
+    for full_batch in read_batches(
         folder / ENTRIES_FILE, (*_SUBJECT_COLUMNS, *_TIME_COLUMNS, "level", "text")
     ):
-        wanted = is_in(unfiltered["program"], "talos", "kernel") & ~is_in(unfiltered["level"], "debug")
-        rows = (np.flatnonzero(wanted) + first).tolist()
-        batch = unfiltered.filter(wanted)
-        first = first + unfiltered.num_rows
+        is_talos_event = is_in(full_batch["program"], "talos", "kernel") & ~is_in(
+            full_batch["level"], "debug"
+        )
+        rows = (np.flatnonzero(is_talos_event) + batch_start).tolist()
+        batch = full_batch.filter(is_talos_event)
+        batch_start = batch_start + full_batch.num_rows
         earliest, latest = _compute_intervals([batch[name] for name in _TIME_COLUMNS], clocks)
         candidates = zip(
             rows,
@@ -119,10 +121,10 @@ def read_extent(folder: Path) -> tuple[list[str], float, float]:
     end = -math.inf
     for batch in read_batches(folder / RESOLUTIONS_FILE, EntryResolution._fields):
         components.update(compute.unique(batch["component"]).to_pylist())
-        dated = batch.filter(compute.less(batch["latest"], math.inf))
-        if dated.num_rows:
-            begin = min(begin, compute.min(dated["earliest"]).as_py())
-            end = max(end, compute.max(dated["latest"]).as_py())
+        dated_rows = batch.filter(compute.less(batch["latest"], math.inf))
+        if dated_rows.num_rows:
+            begin = min(begin, compute.min(dated_rows["earliest"]).as_py())
+            end = max(end, compute.max(dated_rows["latest"]).as_py())
     return sorted(components - {""}), begin, end
 
 
@@ -157,14 +159,14 @@ def _compute_intervals(
     stream, seconds, resolution, duration = time_columns
     encoded = stream.dictionary_encode()
     codes = encoded.indices.to_numpy()
-    stamps, resolutions, durations_s = (
+    timestamps, resolutions, durations_s = (
         column.fill_null(0.0).to_numpy() for column in (seconds, resolution, duration)
     )
     earliest = np.empty(len(codes))
     latest = np.empty(len(codes))
     for code, name in enumerate(encoded.dictionary.to_pylist()):
         rows = np.flatnonzero(codes == code)
-        earliest[rows], latest[rows] = clocks.correct_many(name, stamps[rows], resolutions[rows])
+        earliest[rows], latest[rows] = clocks.correct_many(name, timestamps[rows], resolutions[rows])
     undated = seconds.is_null().to_numpy(zero_copy_only=False)
     earliest[undated], latest[undated] = -math.inf, math.inf
     return earliest - durations_s, latest - durations_s

@@ -27,6 +27,10 @@ class EvidenceRow:
     ----------
     clock
         The clock that produced the timestamp.
+    source, line
+        The file and line that reported the event.
+    actor
+        The program that logged it.
     raw
         The timestamp as written.
     keys
@@ -66,6 +70,7 @@ class EvidenceRow:
 
     @property
     def evidence(self) -> str:
+        """The location of the row, as ``file:line``."""
         return f"{self.source}:{self.line}" if self.line else self.source
 
     def to_dict(self) -> dict[str, Any]:

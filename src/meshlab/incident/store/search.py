@@ -29,7 +29,7 @@ def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> It
 
     with SourceFiles(folder) as sources:
         for batch in read_joined_batches(folder, StoredEntry._fields):
-            chosen = is_in(batch["kind"], *kinds)
+            is_selected = is_in(batch["kind"], *kinds)
             for name, file_rows in iter_file_ranges(batch):
                 starts = batch["offset"][file_rows].to_numpy()
                 ends = starts + batch["length"][file_rows].to_numpy()
@@ -37,9 +37,9 @@ def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> It
                     lines = _find_matching_ranges(file, int(starts.min()), int(ends.max()), expressions)
                 started_before_end = np.searchsorted(lines[:, 0], ends)
                 ended_before_start = np.searchsorted(lines[:, 1], starts, "right")
-                chosen[file_rows] |= started_before_end > ended_before_start
-            chosen &= batch["duplicate"].to_numpy() == 0
-            for record in sources.iter_records(batch.filter(chosen), originals=True):
+                is_selected[file_rows] |= started_before_end > ended_before_start
+            is_selected &= batch["duplicate"].to_numpy() == 0
+            for record in sources.iter_records(batch.filter(is_selected), originals=True):
                 # Without a kind, a signature may need the unescaped message to recognize the line.
                 yield record if record.entry.kind else record._replace(entry=record.parse_entry())
 

@@ -1,4 +1,4 @@
-"""Assemble the `Snapshot` of an incident from the objects in its files.
+"""Assemble the `Snapshot` of an incident: the last known state of each node, pod and service in its files.
 
 The log parsers find objects anywhere, also between log lines, and cite the same lines as the findings. Files of pure
 kubectl output also pass through `parse_export`, which adds their Events and determines the coverage of their lists.
@@ -46,10 +46,10 @@ class FileObjects:
 
     def add(self, record: Record, line: int) -> None:
         """Add a record. Of the versions of an object that a watch prints, only the last is kept."""
-        versioned = (
+        is_versioned = (
             record.detail == Detail.FULL and record.kind not in SYSTEM_KINDS and not self.is_saved_snapshot
         )
-        key = record.key if versioned else (record.key, line)
+        key = record.key if is_versioned else (record.key, line)
         self._records[key] = replace(record, file=self.source.name, line=line)
 
     @property
@@ -82,15 +82,15 @@ def assemble(
         record for export in exports.values() for record in export.records if _has_state(record)
     ]
     parsed_records.sort(key=lambda record: -positions.get(record.source, -1))
-    saved = _build_saved_exports(files, manifests)
-    saved_records = (record for export in saved for record in export.records if _has_state(record))
+    saved_exports = _build_saved_exports(files, manifests)
+    saved_records = (record for export in saved_exports for record in export.records if _has_state(record))
     records = [_assign_to_machine(record, names, "") for record in saved_records]
     records += [
         _assign_to_machine(record, names, writers.get(record.source, "")) for record in parsed_records
     ]
 
-    machine_reads = list(_iter_machine_coverage(records, {export.file for export in saved}))
-    reads = snapshot_from_exports([*saved, *exports.values(), Export("", reads=machine_reads)]).reads
+    machine_reads = list(_iter_machine_coverage(records, {export.file for export in saved_exports}))
+    reads = snapshot_from_exports([*saved_exports, *exports.values(), Export("", reads=machine_reads)]).reads
     name = next((manifest.name for manifest in manifests.values()), "")
     return Snapshot(records, reads, name)
 
@@ -164,8 +164,8 @@ def _read_kubectl_output(source: EvidenceFile) -> str:
         if _JSON_LOG.match(head) or not has_objects(head):
             return ""
         content = bytearray()
-        for part in without_logs(stream):
-            content += part
+        for chunk in without_logs(stream):
+            content += chunk
             if len(content) > limit:
                 return ""
     return content.decode("utf-8", "replace")

@@ -39,30 +39,36 @@ def read_log_spans(folder: Path) -> dict[str, LogSpan]:
     import numpy as np
 
     spans: dict[str, LogSpan] = {}
-    partial = set[str]()
-    booted = set[str]()
+    truncated_files = set[str]()
+    files_with_boot = set[str]()
     for batch in read_joined_batches(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
-        dated = np.isfinite(batch["latest"])
-        first_lines = batch.filter((batch["line"].to_numpy() == 1) & ~dated & is_in(batch["form"], UNPARSED))
-        partial.update(
+        is_dated = np.isfinite(batch["latest"])
+        first_lines = batch.filter(
+            (batch["line"].to_numpy() == 1) & ~is_dated & is_in(batch["form"], UNPARSED)
+        )
+        truncated_files.update(
             file for file, text in iter_values(first_lines, ("file", "text")) if text[:1] not in "{["
         )
-        booted.update(batch["file"].filter(is_in(batch["kind"], "booted")).to_pylist())
-        lines = batch.filter(dated & ~is_in(batch["form"], OBJECT))
+        files_with_boot.update(batch["file"].filter(is_in(batch["kind"], "booted")).to_pylist())
+        lines = batch.filter(is_dated & ~is_in(batch["form"], OBJECT))
         times = compute_midpoints(lines) + lines["took"].to_numpy()
         for file, file_rows in iter_file_ranges(lines):
-            first, last, _ = spans.get(file, (math.inf, -math.inf, False))
+            first_time, last_time, _ = spans.get(file, (math.inf, -math.inf, False))
             buffer_full = (
                 lines["offset"][file_rows.stop - 1].as_py() > RING_BUFFER_BYTES
                 and "program" in infer_origin(file)[0]
             )
             spans[file] = LogSpan(
-                min(first, float(times[file_rows].min())),
-                max(last, float(times[file_rows].max())),
+                min(first_time, float(times[file_rows].min())),
+                max(last_time, float(times[file_rows].max())),
                 buffer_full,
             )
-    partial.update(file for file in spans.keys() - booted if "dmesg" in file.rpartition("/")[2])
-    return {file: span._replace(wrapped=span.wrapped or file in partial) for file, span in spans.items()}
+    truncated_files.update(
+        file for file in spans.keys() - files_with_boot if "dmesg" in file.rpartition("/")[2]
+    )
+    return {
+        file: span._replace(wrapped=span.wrapped or file in truncated_files) for file, span in spans.items()
+    }
 
 
 def estimate_capture_time(folder: Path) -> float | None:
@@ -74,9 +80,11 @@ def estimate_capture_time(folder: Path) -> float | None:
 
     times: list[float] = []
     for batch in read_joined_batches(folder, ("kind", "fields")):
-        if len(dated := compute_midpoints(batch)[np.isfinite(batch["latest"])]):
-            times.append(float(dated.max()))
+        if len(dated_times := compute_midpoints(batch)[np.isfinite(batch["latest"])]):
+            times.append(float(dated_times.max()))
         for fields in batch["fields"].filter(is_in(batch["kind"], "state")).to_pylist():
-            if '"capture":"node"' in fields and isinstance(seen := orjson.loads(fields).get("seen"), float):
-                times.append(seen)
+            if '"capture":"node"' in fields and isinstance(
+                heartbeat_time := orjson.loads(fields).get("seen"), float
+            ):
+                times.append(heartbeat_time)
     return max(times, default=None)

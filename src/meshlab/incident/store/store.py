@@ -78,16 +78,16 @@ class StoredEntry(NamedTuple):
 def make_entry(located: LocatedRecord, file: str, stream: str, origin: LogOrigin) -> StoredEntry:
     """Return the row that is stored for a record."""
     record = located.record
-    deferred = located.deferred_parser is not None
-    stamp = record.stamp
+    is_deferred = located.deferred_parser is not None
+    timestamp = record.stamp
     subject = record.of
     program = record.program
     for layer in reversed(located.wrappers):
-        if stamp is None:
-            stamp = layer.stamp
+        if timestamp is None:
+            timestamp = layer.stamp
         subject = subject or layer.of
         program = program or layer.program
-    seconds, resolution, lacks = stamp if stamp is not None else (None, 0.0, "")
+    seconds, resolution, lacks = timestamp if timestamp is not None else (None, 0.0, "")
     return StoredEntry(
         file,
         located.line,
@@ -103,9 +103,9 @@ def make_entry(located: LocatedRecord, file: str, stream: str, origin: LogOrigin
         subject or origin.subject,
         record.level,
         record.kind,
-        "" if deferred else record.text,
+        "" if is_deferred else record.text,
         serialize_fields(record),
-        located.reader if deferred else "",
+        located.reader if is_deferred else "",
         located.form,
         origin.writer,
     )
@@ -242,8 +242,8 @@ class ParquetRowWriter(Generic[T]):
     def _buffer_columns(self, columns: Sequence[pa.Array]) -> None:
         import pyarrow as pa
 
-        typed = [column.cast(field.type) for column, field in zip(columns, self._schema, strict=True)]
-        self._batches.append(pa.record_batch(typed, schema=self._schema))
+        typed_columns = [column.cast(field.type) for column, field in zip(columns, self._schema, strict=True)]
+        self._batches.append(pa.record_batch(typed_columns, schema=self._schema))
         self._count += len(columns[0])
         while self._count >= _ROW_GROUP_SIZE:
             self._flush()
@@ -312,9 +312,11 @@ def read_joined_batches(folder: Path, names: Sequence[str]) -> Iterator[pa.Recor
     """Yield batches with these columns of `StoredEntry` and all columns of `EntryResolution`."""
     import pyarrow as pa
 
-    concluded = read_batches(folder / RESOLUTIONS_FILE, EntryResolution._fields)
-    for left, right in zip(read_batches(folder / ENTRIES_FILE, names), concluded, strict=True):
-        yield pa.record_batch([*left.columns, *right.columns], [*names, *EntryResolution._fields])
+    resolution_batches = read_batches(folder / RESOLUTIONS_FILE, EntryResolution._fields)
+    for entries, resolutions in zip(
+        read_batches(folder / ENTRIES_FILE, names), resolution_batches, strict=True
+    ):
+        yield pa.record_batch([*entries.columns, *resolutions.columns], [*names, *EntryResolution._fields])
 
 
 @contextmanager

@@ -148,20 +148,20 @@ def _iter_template_lines(folder: Path) -> Iterator[tuple[Any, ...]]:
     import numpy as np
 
     file = ""
-    previous = math.nan
+    previous_time = math.nan
     for batch in read_joined_batches(folder, (*_ENTRY_COLUMNS, "form", "took")):
-        objects = is_in(batch["form"], OBJECT)
-        markers = is_in(batch["form"], SECTION)
+        is_object = is_in(batch["form"], OBJECT)
+        is_marker = is_in(batch["form"], SECTION)
         times = compute_midpoints(batch) + batch["took"].to_numpy()
-        keeps_time = np.isfinite(times) | objects | markers
+        keeps_time = np.isfinite(times) | is_object | is_marker
         keeps_time[[rows.start for name, rows in iter_file_ranges(batch) if name != file]] = True
         # Forward-fill: an undated line takes the time of the preceding line in its file.
         time_sources = np.maximum.accumulate(np.where(keeps_time, np.arange(len(keeps_time)), -1))
-        times = np.append(times, previous)[time_sources]
+        times = np.append(times, previous_time)[time_sources]
         file = batch["file"][-1].as_py()
-        previous = times[-1]
-        skipped = markers | (np.asarray(batch["duplicate"]) > 0)
+        previous_time = times[-1]
+        skipped = is_marker | (np.asarray(batch["duplicate"]) > 0)
         skipped |= is_in(batch["level"], "debug") & is_in(batch["kind"], "")
-        skipped |= objects & (~is_in(batch["level"], *SEVERITY) | is_in(batch["kind"], "state"))
+        skipped |= is_object & (~is_in(batch["level"], *SEVERITY) | is_in(batch["kind"], "state"))
         selected = batch.append_column("time", times).filter(~skipped)
         yield from iter_values(selected, (*_ENTRY_COLUMNS, "node", "component", "time"))

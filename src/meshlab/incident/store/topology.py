@@ -35,7 +35,10 @@ if TYPE_CHECKING:
 ORIGIN = "derived from the evidence"
 PLACEHOLDER_ORIGIN = "the reference cluster: the evidence names no control-plane node"
 _INVENTORY = "inventory: "
-"""Prefix of the gap that marks a derived topology; unlike `origin`, gaps are saved with the spec."""
+"""The prefix of the gap (a recorded assumption) that marks a topology as derived.
+
+A gap is used because gaps are saved with the spec, while `origin` is not.
+"""
 _HEAD_BYTES = 64 << 10
 _MAX_BYTES = 16 << 20
 _RESOURCE = re.compile(
@@ -52,15 +55,15 @@ def build_provisional_topology(names: NameResolver, name: str) -> Topology:
     Without a control-plane node, return the reference cluster with `PLACEHOLDER_ORIGIN`.
     """
     name = normalize_name(name) or "incident"
-    parts = []
+    components = []
     for machine in names.machines:
         guess = "control-plane" if re.search("master|control|cp-|server", machine) else "worker"
-        parts.append(
+        components.append(
             _make_machine(machine, names.roles.get(machine) or guess, names.find_address(machine), ORIGIN)
         )
-    if not _get_control_plane_names(parts):
+    if not _get_control_plane_names(components):
         return replace(reference(), name=name, origin=PLACEHOLDER_ORIGIN)
-    return complete(PartialSpec(tuple(parts)), name, ORIGIN)
+    return complete(PartialSpec(tuple(components)), name, ORIGIN)
 
 
 def derive_topology(
@@ -75,23 +78,27 @@ def derive_topology(
         entry["group"]: tuple(normalize_name(name.rpartition(" ")[2]) for name in entry["voters"])
         for entry in groups
     }
-    partial = _add_talos_resources(ingested, _infer_from_snapshot(snapshot, voters.get("etcd", ())))
-    files = sorted({re.sub(r"(?::\d+)?: Node .*", "", part.where) for part in partial.find_all(Machine)})
+    partial_spec = _add_talos_resources(ingested, _infer_from_snapshot(snapshot, voters.get("etcd", ())))
+    files = sorted(
+        {re.sub(r"(?::\d+)?: Node .*", "", component.where) for component in partial_spec.find_all(Machine)}
+    )
     basis = f"nodes are taken from {', '.join(files[:2])}, as they were at capture"
-    if not _get_control_plane_names(partial.parts):
-        partial = merge([partial, _infer_from_logs(ingested, voters.get("etcd", ()))])
+    if not _get_control_plane_names(partial_spec.parts):
+        partial_spec = merge([partial_spec, _infer_from_logs(ingested, voters.get("etcd", ()))])
         basis = "the evidence has no complete node list; nodes that the logs do not mention are missing"
-    if not _get_control_plane_names(partial.parts):
+    if not _get_control_plane_names(partial_spec.parts):
         return provisional
-    parts = (*partial.parts, *_infer_raft_groups(partial, voters))
+    components = (*partial_spec.parts, *_infer_raft_groups(partial_spec, voters))
     plugins = {match[1] for source in ingested.sources if (match := _CNI_LOG.search(source.name))}
-    versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **partial.versions}
-    partial = replace(partial, parts=parts, versions=versions, doubts=(_INVENTORY + basis, *partial.doubts))
+    versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **partial_spec.versions}
+    partial_spec = replace(
+        partial_spec, parts=components, versions=versions, doubts=(_INVENTORY + basis, *partial_spec.doubts)
+    )
     try:
-        check_machine_limit([len(partial.find_all(Machine))], ORIGIN)
+        check_machine_limit([len(partial_spec.find_all(Machine))], ORIGIN)
         return build_valid_topology(
-            partial,
-            partial.name or normalize_name(snapshot.name) or provisional.name.partition(".")[0],
+            partial_spec,
+            partial_spec.name or normalize_name(snapshot.name) or provisional.name.partition(".")[0],
             ORIGIN,
         )
     except InputError:  # A contradictory inventory must not prevent the diagnosis.
@@ -119,7 +126,7 @@ def _make_machine(name: str, role: str, address: str, where: str, *caveats: str)
 
 
 def _get_control_plane_names(parts: Iterable[PartialComponent]) -> set[str]:
-    return {part.name for part in parts if part.get("role") == "control-plane"}
+    return {component.name for component in parts if component.get("role") == "control-plane"}
 
 
 def _infer_from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> PartialSpec:
@@ -133,18 +140,20 @@ def _infer_from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> PartialSp
     with suppress(InputError):
         nodes = import_nodes(Index(Snapshot(records)))
     # Tables and descriptions are often pasted only in part.
-    printed = all(node.detail != Detail.FULL for node in records)
-    if printed and (len(records) == 1 or len(_get_control_plane_names(nodes.parts)) < len(voters)):
+    is_from_text_output = all(node.detail != Detail.FULL for node in records)
+    if is_from_text_output and (
+        len(records) == 1 or len(_get_control_plane_names(nodes.parts)) < len(voters)
+    ):
         nodes = PartialSpec()
-    parts = [
+    components = [
         _make_machine(normalize_name(entry.name), role, as_string(entry.status.get("address")), entry.file)
         for entry in snapshot.get_records("TalosMachine")
         if not records and (role := as_string(entry.status.get("role")))
     ]
     # `wg show` also lists peers, of any WireGuard interface.
     peers = [peer for peer in snapshot.get_records("KubeSpanPeer") if "wireguard" not in peer.status]
-    parts += [PartialComponent(Overlay, "kubespan", where=peer.file) for peer in peers[:1]]
-    return merge([nodes, PartialSpec(tuple(parts))])
+    components += [PartialComponent(Overlay, "kubespan", where=peer.file) for peer in peers[:1]]
+    return merge([nodes, PartialSpec(tuple(components))])
 
 
 def _add_talos_resources(ingested: IngestResult, nodes: PartialSpec) -> PartialSpec:
@@ -158,15 +167,19 @@ def _add_talos_resources(ingested: IngestResult, nodes: PartialSpec) -> PartialS
             # Every node repeats the cluster-wide resources.
             key = kind, node if kind == "PlatformMetadatas" else as_string(metadata.get("id"))
             resources[key] = as_mapping(entry.get("spec")), source.name
-    partial = merge([nodes, *(_convert_resource(*key, *value) for key, value in resources.items())])
-    machines = {key: part for part in partial.find_all(Machine) for key in (part.name, part.get("address"))}
+    partial_spec = merge([nodes, *(_convert_resource(*key, *value) for key, value in resources.items())])
+    machines = {
+        key: component
+        for component in partial_spec.find_all(Machine)
+        for key in (component.name, component.get("address"))
+    }
     placements = [
         _convert_placement(machine.name, *value)
         for (kind, node), value in resources.items()
         if kind == "PlatformMetadatas"
         and (machine := machines.get(node) or machines.get(ingested.names.resolve(node).component))
     ]
-    return merge([partial, *placements])
+    return merge([partial_spec, *placements])
 
 
 def _read_talos_resources(source: EvidenceFile) -> list[dict[str, Any]]:
@@ -194,8 +207,10 @@ def _convert_resource(kind: str, identity: str, spec: Mapping[str, Any], file: s
             filter(None, map(normalize_address, as_strings(spec.get("addresses")))),
             key=lambda candidate: ":" in candidate,
         )
-        several = sum(":" not in address for address in addresses) > 1
-        caveats = ["address: the node has several addresses; assuming the first"] if several else []
+        has_several_addresses = sum(":" not in address for address in addresses) > 1
+        caveats = (
+            ["address: the node has several addresses; assuming the first"] if has_several_addresses else []
+        )
         version = normalize_version(
             as_string(spec.get("operatingSystem")).removeprefix("Talos (").removesuffix(")")
         )
@@ -257,5 +272,5 @@ def _infer_raft_groups(
         yield PartialComponent(
             RaftGroup, "etcd", doubts=(f"voters: {reason}; assuming one on each control-plane node",)
         )
-    if vault and {part.name for part in partial.find_all(Machine)}.issuperset(vault):
+    if vault and {component.name for component in partial.find_all(Machine)}.issuperset(vault):
         yield PartialComponent(Workload, "vault-server", {"role": "vault", "machines": vault})

@@ -1,4 +1,7 @@
-"""Run every system's read-only checks in parallel and collect the results."""
+"""The checklist of `meshlab doctor`, which tests whether a bring-up can finish before anything is created.
+
+The read-only checks of every system run in parallel, and their results are collected in a `Checklist`.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ class Checklist:
 
     @property
     def wipes(self) -> tuple[str, ...]:
-        """The occupied install disks, as an approval phrase must name them."""
+        """The install disks that hold data, in the form in which the user must name them to approve wiping them."""
         return tuple(result.disk for result in self.results if isinstance(result, OccupiedDisk))
 
     @property
@@ -96,41 +99,50 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
             f"meshlab did not create {topology.name}, so there is no bring-up to check: use status or drift"
         )
     with observe_cluster(topology, target) as observed:
-        draft = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
+        builder = PlanBuilder(topology, target, mode=observed.resolve_mode(mode))
         context = observed.context
         try:
-            plan = plan_bringup(topology, target, draft.mode, fresh=True, compare_live=False)
+            plan = plan_bringup(topology, target, builder.mode, fresh=True, compare_live=False)
         except (CannotPlan, InputError) as error:
-            skipped = "AWS, Omni and the machines were not checked"
-            refused = [
+            skip_message = "AWS, Omni and the machines were not checked"
+            planning_results = [
                 CheckResult("spec.plan", "fail", str(error), "correct the spec or the target file"),
-                CheckResult("live.unchecked", "unknown", skipped, "fix spec.plan first"),
+                CheckResult("live.unchecked", "unknown", skip_message, "fix spec.plan first"),
             ]
-            return Checklist.from_results([*refused, *_run_check_groups(_SPEC_CHECKS, context, draft)])
+            return Checklist.from_results(
+                [*planning_results, *_run_check_groups(_SPEC_CHECKS, context, builder)]
+            )
         return check_plan(plan, topology, context)
 
 
 def check_plan(plan: Plan, topology: Topology, context: OperationContext) -> Checklist:
     """Run the checks for a bring-up plan."""
-    draft = PlanBuilder(
+    builder = PlanBuilder(
         topology, context.target, list(plan), mode="omni" if plan.mode == "omni" else "direct"
     )
     groups: dict[str, CheckGroup] = {"aws.unchecked": run_aws_checks, "omni.unchecked": check_omni}
-    exists = cluster_exists(context)
-    if draft.mode == "direct" and draft.cloud_machines and context.target.real and not exists:
+    is_existing_cluster = cluster_exists(context)
+    if (
+        builder.mode == "direct"
+        and builder.cloud_machines
+        and context.target.real
+        and not is_existing_cluster
+    ):
         groups["aws.reachable"] = partial(_check_instance_reachability, plan=plan)
     for machine in topology.machines:
-        if draft.mode == "direct" and machine not in draft.cloud_machines:
+        if builder.mode == "direct" and machine not in builder.cloud_machines:
             groups[f"disk.install/{machine.name}"] = partial(check_bare_metal_machine, machine=machine)
-        if exists:
+        if is_existing_cluster:
             groups[f"volume.ready/{machine.name}"] = partial(check_user_volumes, machine=machine)
-    planned = CheckResult("spec.plan", "pass", f"{len(plan)} steps in {plan.mode} mode")
-    results = _run_check_groups(groups | _SPEC_CHECKS, context, draft)
+    plan_result = CheckResult("spec.plan", "pass", f"{len(plan)} steps in {plan.mode} mode")
+    results = _run_check_groups(groups | _SPEC_CHECKS, context, builder)
     # Only unconfigured machines have their disks inspected, and those have no volumes yet.
-    pending = {
+    inapplicable_checks = {
         f"volume.ready/{result.subject}" for result in results if result.id.startswith("disk.install/")
     }
-    return Checklist.from_results([planned, *(result for result in results if result.id not in pending)])
+    return Checklist.from_results(
+        [plan_result, *(result for result in results if result.id not in inapplicable_checks)]
+    )
 
 
 def cluster_exists(context: OperationContext) -> bool:
@@ -185,9 +197,9 @@ def _check_spec(context: OperationContext, draft: PlanBuilder) -> Iterator[Check
             name if name in ("vault", "openbao") else topology.versions.vault, format_version(version)
         )
     yield from filter(None, (check_volume_sizes(draft, machine) for machine in topology.machines))
-    for assumed in check_assumed_sizes(topology):
+    for size_result in check_assumed_sizes(topology):
         creates_volumes = context.target.real and not cluster_exists(context)
-        yield assumed if creates_volumes else replace(assumed, status="unknown")
+        yield size_result if creates_volumes else replace(size_result, status="unknown")
     if notice := describe_unencrypted_volumes(topology):
         yield CheckResult("volume.encryption", "unknown", notice, "use disks that are encrypted below Talos")
 

@@ -1,4 +1,4 @@
-"""Checks of individual machines through the Talos API."""
+"""The `meshlab doctor` checks that inspect individual machines through the Talos API."""
 
 from __future__ import annotations
 
@@ -29,37 +29,40 @@ def check_bare_metal_machine(
     context: OperationContext, draft: PlanBuilder, machine: Machine
 ) -> Iterator[CheckResult]:
     """Check the reachability, identity, version and disks of a bare-metal machine in direct mode."""
-    check = f"talos.reachable/{machine.name}"
+    check_id = f"talos.reachable/{machine.name}"
     address = machine.address
-    wanted = draft.topology.versions.talos
+    spec_version = draft.topology.versions.talos
     try:
-        authenticated, maintenance = _contact(context, address)
+        authenticated_reply, maintenance_reply = _contact(context, address)
     except StepFailed as error:
-        yield CheckResult(check, "fail", str(error), "correct `reach` in the target file")
+        yield CheckResult(check_id, "fail", str(error), "correct `reach` in the target file")
         return
-    if authenticated:
-        yield CheckResult(check, "pass", f"{address} runs Talos {authenticated.version} in this cluster")
-    elif maintenance:
-        yield CheckResult(check, "pass", f"{address} is in maintenance mode")
+    if authenticated_reply:
+        yield CheckResult(
+            check_id, "pass", f"{address} runs Talos {authenticated_reply.version} in this cluster"
+        )
+    elif maintenance_reply:
+        yield CheckResult(check_id, "pass", f"{address} is in maintenance mode")
         yield from _check_fingerprint(context, machine)
         machine_disks = call_with_retries(lambda: disks.read_maintenance_disks(context, address))
         yield _check_boot_version(
-            machine, maintenance.version, wanted, installed=any(disk.system for disk in machine_disks)
+            machine,
+            maintenance_reply.version,
+            spec_version,
+            installed=any(disk.system for disk in machine_disks),
         )
         yield from disks.check_disks(disks.build_disk_settings(draft, machine), machine_disks)
-    elif maintenance.refusal:
-        foreign = f"{address} is already configured for another cluster"
+    elif maintenance_reply.refusal:
+        other_cluster_message = f"{address} is already configured for another cluster"
         detail = (
-            explain_unreachable(context, address, authenticated, maintenance).reason
-            if authenticated.refusal
-            else foreign
+            explain_unreachable(context, address, authenticated_reply, maintenance_reply).reason
+            if authenticated_reply.refusal
+            else other_cluster_message
         )
-        yield CheckResult(check, "fail", detail, "correct `address` in the spec, or reset the machine")
+        yield CheckResult(check_id, "fail", detail, "correct `address` in the spec, or reset the machine")
     else:
-        fix = (
-            f"boot {machine.name} from Talos {wanted} media, or correct its `address` or the target's `reach`"
-        )
-        yield CheckResult(check, "fail", f"no response from {address} on TCP 50000", fix)
+        fix = f"boot {machine.name} from Talos {spec_version} media, or correct its `address` or the target's `reach`"
+        yield CheckResult(check_id, "fail", f"no response from {address} on TCP 50000", fix)
 
 
 def _contact(context: OperationContext, address: str) -> tuple[VersionReply, VersionReply]:
@@ -67,29 +70,31 @@ def _contact(context: OperationContext, address: str) -> tuple[VersionReply, Ver
     timeouts = context.target.patience
     deadline = time.monotonic() + min(CONTACT_TIMEOUT_S, timeouts.machine_maintenance)
     while True:
-        authenticated = (
+        authenticated_reply = (
             query_version(context, address, maintenance=False)
             if context.connections.talosconfig
             else VersionReply()
         )
-        maintenance = VersionReply() if authenticated else query_version(context, address, maintenance=True)
+        maintenance_reply = (
+            VersionReply() if authenticated_reply else query_version(context, address, maintenance=True)
+        )
         if (
-            authenticated
-            or maintenance
+            authenticated_reply
+            or maintenance_reply
             or time.monotonic() >= deadline
             or context.stop.wait(min(1.0, timeouts.poll))
         ):
-            return authenticated, maintenance
+            return authenticated_reply, maintenance_reply
 
 
 def _check_fingerprint(context: OperationContext, machine: Machine) -> Iterator[CheckResult]:
-    check = f"talos.fingerprint/{machine.name}"
+    check_id = f"talos.fingerprint/{machine.name}"
     expected = context.target.fingerprints.get(machine.address)
     fix = "copy the fingerprint on the machine's console (new at each boot) to `fingerprints` in the target file"
     if not expected:
         if context.target.real:
             yield CheckResult(
-                check, "unknown", f"whatever responds at {machine.address} receives cluster keys", fix
+                check_id, "unknown", f"whatever responds at {machine.address} receives cluster keys", fix
             )
         return
     try:
@@ -98,33 +103,33 @@ def _check_fingerprint(context: OperationContext, machine: Machine) -> Iterator[
         ) as client:
             client.talos_version()
     except TalosError as error:
-        yield CheckResult(check, "unknown" if error.silent else "fail", error.message, fix)
+        yield CheckResult(check_id, "unknown" if error.silent else "fail", error.message, fix)
     else:
-        yield CheckResult(check, "pass", "the certificate matches the target file")
+        yield CheckResult(check_id, "pass", "the certificate matches the target file")
 
 
 def _check_boot_version(machine: Machine, booted: str, wanted: str, *, installed: bool) -> CheckResult:
-    check = f"talos.version/{machine.name}"
+    check_id = f"talos.version/{machine.name}"
     fix = f"boot Talos {wanted}, or change `versions.talos`"
     if parse_version(booted)[:2] < parse_version(wanted)[:2]:
         return CheckResult(
-            check, "fail", f"Talos {booted} cannot load a machine config written for {wanted}", fix
+            check_id, "fail", f"Talos {booted} cannot load a machine config written for {wanted}", fix
         )
     if installed and booted != wanted:
         detail = f"Talos {booted} is running and installed, so {wanted} will not be installed"
-        return CheckResult(check, "unknown", detail, "run `meshlab apply --upgrade talos` afterwards")
+        return CheckResult(check_id, "unknown", detail, "run `meshlab apply --upgrade talos` afterwards")
     if parse_version(booted)[:2] != parse_version(wanted)[:2]:
-        return CheckResult(check, "unknown", f"installing {wanted} from Talos {booted} is untested", fix)
-    return CheckResult(check, "pass", f"booted Talos {booted}")
+        return CheckResult(check_id, "unknown", f"installing {wanted} from Talos {booted} is untested", fix)
+    return CheckResult(check_id, "pass", f"booted Talos {booted}")
 
 
 def check_user_volumes(
     context: OperationContext, draft: PlanBuilder, machine: Machine
 ) -> Iterator[CheckResult]:
     """Check that Talos has provisioned the user volumes of a cluster member."""
-    check = f"volume.ready/{machine.name}"
+    check_id = f"volume.ready/{machine.name}"
     if names := [volume["name"] for volume in disks.build_disk_settings(draft, machine)["user_volumes"]]:
         if unready := disks.describe_unready_volumes(context, machine.address, names):
-            yield CheckResult(check, "fail", "; ".join(unready), disks.VOLUME_HINT)
+            yield CheckResult(check_id, "fail", "; ".join(unready), disks.VOLUME_HINT)
         else:
-            yield CheckResult(check, "pass", f"ready: {', '.join(names)}")
+            yield CheckResult(check_id, "pass", f"ready: {', '.join(names)}")

@@ -1,4 +1,7 @@
-"""The checklist as the gate before a run, shared by the command, the Python API and the panel."""
+"""Run the `meshlab doctor` checklist before a bring-up starts, and decide which failures block it.
+
+The command line, the Python API and the web panel all use this module.
+"""
 
 from __future__ import annotations
 
@@ -68,10 +71,10 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
     InputError
         `skip` names no check of this plan.
     """
-    creates = bool({Action.CREATE, Action.WAIT} & set(plan.actions.values())) or not plan.actions
+    creates_resources = bool({Action.CREATE, Action.WAIT} & set(plan.actions.values())) or not plan.actions
     if (
         plan.purpose != "bring-up"
-        or not creates
+        or not creates_resources
         or not any(step.operation in _INSTALL_OPERATIONS for step in plan)
     ):
         return Preflight(Checklist())
@@ -82,21 +85,23 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
         if cluster_exists(context):
             return Preflight(checklist)
     skip = [skip] if isinstance(skip, str) else list(map(str, skip))
-    known = sorted({name for result in checklist.results for name in _get_skip_names(result)})
-    for name in sorted(set(skip) - set(known)):
+    known_ids = sorted({name for result in checklist.results for name in _get_skip_names(result)})
+    for name in sorted(set(skip) - set(known_ids)):
         hint = (
-            f"did you mean {near[0]}?"
-            if (near := suggest_names(name, known))
+            f"did you mean {suggestions[0]}?"
+            if (suggestions := suggest_names(name, known_ids))
             else "`meshlab doctor` lists the ids"
         )
         raise InputError.single("skipped checks", f"there is no check {name[:80]!r}", hint)
-    unbound = find_missing_clients(plan, target)  # the run refuses the steps that need these systems
-    failed = [
-        result for result in checklist.filter_by_status("fail") if result.id.partition(".")[0] not in unbound
+    unbound_systems = find_missing_clients(plan, target)  # the run refuses the steps that need these systems
+    failures = [
+        result
+        for result in checklist.filter_by_status("fail")
+        if result.id.partition(".")[0] not in unbound_systems
     ]
     blocking = (
         result
-        for result in failed
+        for result in failures
         if isinstance(result, OccupiedDisk) or _get_skip_names(result).isdisjoint(skip)
     )
     return Preflight(checklist, tuple(blocking))
@@ -107,7 +112,7 @@ def _get_skip_names(result: CheckResult) -> set[str]:
 
 
 def approve_more_wipes(plan: Plan, target: Target, typed: str) -> None:
-    """Add the disks that a phrase names to a run that has already started; a machine may join Omni mid-run.
+    """Approve wiping more disks in a run that has already started, since a machine may join Omni mid-run.
 
     Raises
     ------

@@ -48,8 +48,8 @@ def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
     region = _escape_templates(region)
     resources: Resources = {}
     for step in plan:
-        if step.intent != "remove" and (write := _EXPORTERS.get(step.operation)):
-            for type_name, name, attributes in write(step, plan):
+        if step.intent != "remove" and (exporter := _EXPORTERS.get(step.operation)):
+            for type_name, name, attributes in exporter(step, plan):
                 if resources.setdefault(type_name, {}).setdefault(name, attributes) != attributes:
                     raise CannotPlan(
                         f"{step.id}: duplicate Terraform resource {type_name}.{name}; rename it in the spec"
@@ -64,7 +64,7 @@ def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
         "filter": {"name": "name", "values": [f"talos-{preflight['talos']}-{region}-${{{architecture}}}"]},
     }
     type_query = {"instance_type": preflight["instance_type"]}
-    joins = any(step.settings.get("joins") for step in plan)
+    joins_omni = any(step.settings.get("joins") for step in plan)
     variable = {
         "type": "string",
         "sensitive": True,
@@ -73,7 +73,7 @@ def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
     return {
         "terraform": {"required_providers": {"aws": {"source": "hashicorp/aws", "version": "~> 6.0"}}},
         "provider": {"aws": {"region": region}},
-        **({"variable": {"join_config": variable}} if joins else {}),
+        **({"variable": {"join_config": variable}} if joins_omni else {}),
         "data": {"aws_ec2_instance_type": {"masters": type_query}, "aws_ami": {"talos": image}},
         "resource": resources,
     }
@@ -187,11 +187,11 @@ def _convert_rule(rule: Mapping[str, Any], peer: str) -> tuple[str, Attributes]:
     """Return the resource name of a rule for one peer, and its attributes other than group and peer."""
     if rule == ALLOW_ALL_EGRESS:
         return "everywhere", {"ip_protocol": "-1"}
-    first = rule["first"]
-    last = rule["last"]
+    first_port = rule["first"]
+    last_port = rule["last"]
     description = sanitize_description(rule["why"])
-    ports = {"ip_protocol": rule["protocol"], "from_port": first, "to_port": last}
-    port_range = first if first == last else f"{first}-{last}"
+    ports = {"ip_protocol": rule["protocol"], "from_port": first_port, "to_port": last_port}
+    port_range = first_port if first_port == last_port else f"{first_port}-{last_port}"
     name = f"{rule['protocol']}-{port_range}-{peer}"
     return name, ports | ({"description": description} if description else {})
 
@@ -208,12 +208,12 @@ def _slugify(peer: str) -> str:
 
 def _build_volume_attributes(step: Step) -> Attributes:
     volume = parse_volume_settings(step.settings)
-    fixed = {
+    fixed_attributes = {
         "encrypted": True,
         "kms_key_id": _format_reference("aws_kms_key", "disks", "arn"),
         "delete_on_termination": True,
     }
-    return {"volume_size": volume.gib, "volume_type": volume.type, **fixed, **volume.provisioned}
+    return {"volume_size": volume.gib, "volume_type": volume.type, **fixed_attributes, **volume.provisioned}
 
 
 def _build_shared_attributes(template: Step) -> Attributes:

@@ -28,11 +28,11 @@ _PLANNING_PERMISSIONS = allow_kubernetes("list", "nodes") | allow_kubernetes("li
 
 def export_policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     """Return the policies that a plan needs, by file name. A long IAM policy continues in ``iam-2.json``."""
-    needed = collect_permissions(plan, topology)
+    permissions = collect_permissions(plan, topology)
     document = build_plan_policy(plan, region)
     if lease_backends.needs_aws_lease(plan, topology):
         document["Statement"].append(build_lease_statement(plan.cluster, region).to_dict())
-    objects = build_rbac_objects(needed)
+    objects = build_rbac_objects(permissions)
     # Namespaces are not exported: `kubectl delete -f` on this file would delete everything in them.
     namespaces = {manifest["metadata"].get("namespace", "kube-system") for manifest in objects}
     # The field manager hands the namespace to meshlab, which would otherwise refuse to label it.
@@ -46,7 +46,7 @@ def export_policies(plan: Plan, topology: Topology, region: str) -> dict[str, st
     }
     files |= {
         RBAC_FILE: header + yaml_text.dump_all(objects),
-        VAULT_POLICY_FILE: "\n".join(render_vault_rules(needed)),
+        VAULT_POLICY_FILE: "\n".join(render_vault_rules(permissions)),
     }
     return {name: text for name, text in files.items() if text}
 
@@ -64,11 +64,11 @@ def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:
 
 def build_rbac_objects(needed: Collection[Permission]) -> list[dict[str, Any]]:
     """Return a service account, with roles and bindings that grant exactly the needed Kubernetes permissions."""
-    kubernetes = {permission for permission in needed if permission.system == "kubernetes"}
-    minimal = [
+    kubernetes_permissions = {permission for permission in needed if permission.system == "kubernetes"}
+    minimal_permissions = [
         permission
-        for permission in sorted(kubernetes)
-        if kubernetes.isdisjoint(_list_broader_permissions(permission))
+        for permission in sorted(kubernetes_permissions)
+        if kubernetes_permissions.isdisjoint(_list_broader_permissions(permission))
     ]
     account = {"name": RBAC_NAME, "namespace": "kube-system"}
     subjects = [
@@ -76,21 +76,24 @@ def build_rbac_objects(needed: Collection[Permission]) -> list[dict[str, Any]]:
         {"kind": "Group", "apiGroup": _RBAC_API_GROUP, "name": RBAC_NAME},
     ]
     objects: list[dict[str, Any]] = [{"apiVersion": "v1", "kind": "ServiceAccount", "metadata": account}]
-    for namespace in sorted({permission.namespace for permission in minimal}):
+    for namespace in sorted({permission.namespace for permission in minimal_permissions}):
         kind = "Role" if namespace else "ClusterRole"
-        head = {"apiVersion": f"{_RBAC_API_GROUP}/v1", "kind": kind}
+        type_meta = {"apiVersion": f"{_RBAC_API_GROUP}/v1", "kind": kind}
         metadata = {"name": RBAC_NAME} | ({"namespace": namespace} if namespace else {})
         rules = list(
-            _build_role_rules([permission for permission in minimal if permission.namespace == namespace])
+            _build_role_rules(
+                [permission for permission in minimal_permissions if permission.namespace == namespace]
+            )
         )
         role = {"apiGroup": _RBAC_API_GROUP, "kind": kind, "name": RBAC_NAME}
         objects += [
-            head | {"metadata": metadata, "rules": rules},
-            head | {"kind": f"{kind}Binding", "metadata": metadata, "roleRef": role, "subjects": subjects},
+            type_meta | {"metadata": metadata, "rules": rules},
+            type_meta
+            | {"kind": f"{kind}Binding", "metadata": metadata, "roleRef": role, "subjects": subjects},
         ]
     # Copy shared objects, which YAML would otherwise write as aliases.
-    plain: list[dict[str, Any]] = json.loads(json.dumps(objects))
-    return plain
+    copied_objects: list[dict[str, Any]] = json.loads(json.dumps(objects))
+    return copied_objects
 
 
 def _list_broader_permissions(permission: Permission) -> set[Permission]:

@@ -1,4 +1,7 @@
-"""Enforce the quorum guard just before each change, considering current outages and the steps in flight."""
+"""Enforce the quorum guard during a run, so that no step endangers an etcd or Vault Raft group.
+
+Each step is checked just before it makes a change, considering current outages and the steps in flight.
+"""
 
 from __future__ import annotations
 

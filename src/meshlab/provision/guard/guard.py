@@ -114,7 +114,7 @@ class Guard:
             for group in groups
             for substep in step.substeps
         )
-        return next((refused for refused in refusals if refused), None)
+        return next((refusal for refusal in refusals if refusal), None)
 
     def _compute_impact(self, step: Step, down: Collection[str], group: RaftGroup) -> QuorumImpact:
         return QuorumImpact(self.membership, group, self._members(group), step, down)

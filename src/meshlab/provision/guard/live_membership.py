@@ -1,4 +1,8 @@
-"""Read outages and Raft membership for the guard from the Talos API, etcd's member list and Vault's autopilot."""
+"""Supply the quorum guard with the live state of machines and Raft groups.
+
+The sources are the Talos API, etcd's member list and Vault's autopilot. A voter is called idle if its machine
+is up but it does not participate in Raft, for example because it is sealed.
+"""
 
 from __future__ import annotations
 
@@ -75,30 +79,32 @@ class MembershipObserver:
 
     def _read_etcd_members(self, group: RaftGroup) -> RaftMembers:
         """Merge the member lists of all reachable nodes. A voter on any list counts."""
-        reachable = sorted(set(group.voters) - self.down())
+        reachable_nodes = sorted(set(group.voters) - self.down())
         reports = _query_concurrently(
-            lambda name: _query_with_retries(self._query_etcd_node, name) or _EtcdReport(), reachable
+            lambda name: _query_with_retries(self._query_etcd_node, name) or _EtcdReport(), reachable_nodes
         )
-        responses = dict(zip(reachable, reports, strict=True))
-        listed = {
+        responses = dict(zip(reachable_nodes, reports, strict=True))
+        voters_by_id = {
             member.id: member
             for response in responses.values()
             for member in response.members
             if not member.is_learner
         }
-        if not listed:
-            return RaftMembers(frozenset(group.voters), frozenset(reachable))
+        if not voters_by_id:
+            return RaftMembers(frozenset(group.voters), frozenset(reachable_nodes))
         by_address = {self._topology.machine(name).address: name for name in group.voters}
-        name_by_id = {member_id: _identify_member(member, by_address) for member_id, member in listed.items()}
+        name_by_id = {
+            member_id: _identify_member(member, by_address) for member_id, member in voters_by_id.items()
+        }
         alarms = {
             (alarm.alarm, alarm.member_id) for response in responses.values() for alarm in response.alarms
         }
-        corrupt = {name_by_id.get(member, "") for kind, member in alarms if kind == _CORRUPT}
+        corrupt_members = {name_by_id.get(member, "") for kind, member in alarms if kind == _CORRUPT}
         voters = frozenset(name for name in name_by_id.values() if name in group.voters)
-        idle = {name for name, response in responses.items() if not response.serves} | corrupt
+        idle_members = {name for name, response in responses.items() if not response.serves} | corrupt_members
         return RaftMembers(
             voters,
-            voters & idle,
+            voters & idle_members,
             frozenset(name_by_id.values()) - voters,
             tuple(sorted({_ALARMS.get(kind, str(kind)) for kind, _ in alarms})),
         )
@@ -126,23 +132,30 @@ class MembershipObserver:
         """Read Vault's voters. If its pods cannot be listed, assume that every running machine's voter serves."""
         from meshlab.provision.manifests.vault import STATEFUL_SET
 
-        planned = RaftMembers.from_spec(group)
-        listed = self._list_vault_pods()
-        if listed is None:
-            return planned
-        pods = {pod.name: pod.node for pod in listed if pod.name.startswith(f"{STATEFUL_SET}-")}
-        up = sorted(pod for pod, machine in pods.items() if machine in set(group.voters) - self.down())
-        state = self._read_autopilot(up)
-        healthy = {server.node for server in state.servers if server.healthy} if state else set()
-        responses = _query_concurrently(
-            lambda pod: _query_with_retries(lambda name: self._is_unsealed(name, name in healthy), pod), up
+        spec_members = RaftMembers.from_spec(group)
+        pod_records = self._list_vault_pods()
+        if pod_records is None:
+            return spec_members
+        machine_by_pod = {
+            pod.name: pod.node for pod in pod_records if pod.name.startswith(f"{STATEFUL_SET}-")
+        }
+        reachable_pods = sorted(
+            pod for pod, machine in machine_by_pod.items() if machine in set(group.voters) - self.down()
         )
-        serving = {pods[pod] for pod, serves in zip(up, responses, strict=True) if serves}
-        idle = frozenset(group.voters) - self.down() - serving
-        if state is None or not state.voters:
-            return RaftMembers(planned.voters, idle)
-        voters = frozenset(pods.get(pod, pod) for pod in state.voters)
-        return RaftMembers(voters & planned.voters, idle & voters, voters - planned.voters)
+        autopilot = self._read_autopilot(reachable_pods)
+        healthy_pods = {server.node for server in autopilot.servers if server.healthy} if autopilot else set()
+        responses = _query_concurrently(
+            lambda pod: _query_with_retries(lambda name: self._is_unsealed(name, name in healthy_pods), pod),
+            reachable_pods,
+        )
+        serving_machines = {
+            machine_by_pod[pod] for pod, serves in zip(reachable_pods, responses, strict=True) if serves
+        }
+        idle_voters = frozenset(group.voters) - self.down() - serving_machines
+        if autopilot is None or not autopilot.voters:
+            return RaftMembers(spec_members.voters, idle_voters)
+        voters = frozenset(machine_by_pod.get(pod, pod) for pod in autopilot.voters)
+        return RaftMembers(voters & spec_members.voters, idle_voters & voters, voters - spec_members.voters)
 
     def _list_vault_pods(self) -> list[Record] | None:
         """List Vault's pods, with retries so that one lost response cannot hide a sealed pod."""
@@ -208,14 +221,14 @@ class MembershipObserver:
         from meshlab.provision.systems.vault import keys
 
         clients = self._connections.target.clients
-        bound = clients is not None and clients.vault is not None
-        if not bound and keys.INIT_REPLY not in self._connections.secret_store:
+        has_bound_client = clients is not None and clients.vault is not None
+        if not has_bound_client and keys.INIT_REPLY not in self._connections.secret_store:
             return None
         token = keys.get_token(self._connections.target, self._connections.secret_store)
         for pod in pods:
             try:
                 with self._connections.vault(pod, token) as client:
-                    if bound or client.health().active:  # a standby forwards the request
+                    if has_bound_client or client.health().active:  # a standby forwards the request
                         return client.autopilot()
             except (VaultError, KubernetesError):
                 continue

@@ -84,18 +84,18 @@ class VoterPlacement:
 
     def filter_up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:
         """Return the machines that stay up while the `down` components are down."""
-        dead = set(down)
-        return frozenset(name for name in machines if not self._failure_domains[name] & dead)
+        down_names = set(down)
+        return frozenset(name for name in machines if not self._failure_domains[name] & down_names)
 
     def find_concurrent_steps(self, step: Step, candidates: Iterable[Step], plan: Plan) -> tuple[Step, ...]:
         """Return the candidates that affect one of this step's groups and are ordered neither before nor after it."""
         groups = set(self.find_affected_groups(step))
-        later = plan.descendants(step.id)
+        descendants = plan.descendants(step.id)
         return tuple(
             other
             for other in candidates
             if other.id != step.id
-            and other.id not in later
+            and other.id not in descendants
             and step.id not in plan.descendants(other.id)
             and groups & set(self.find_affected_groups(other))
         )

@@ -29,11 +29,13 @@ def find_bootstrap_steps(plan: Plan, topology: Topology) -> dict[str, str]:
     """Return the id of the step that bootstraps each Raft group. Groups without one already exist."""
     if plan.purpose != "bring-up":
         return {}
-    by_engine = {_get_bootstrapped_engine(step): step.id for step in plan if _get_bootstrapped_engine(step)}
+    step_by_engine = {
+        _get_bootstrapped_engine(step): step.id for step in plan if _get_bootstrapped_engine(step)
+    }
     return {
-        group.name: by_engine[group.engine]
+        group.name: step_by_engine[group.engine]
         for group in list_guarded_groups(topology)
-        if group.engine in by_engine
+        if group.engine in step_by_engine
     }
 
 
@@ -45,13 +47,13 @@ def _get_bootstrapped_engine(step: Step) -> str:
 
 def find_bootstrapped_groups(plan: Plan, topology: Topology, done: Collection[str] = ()) -> frozenset[str]:
     """Return the Raft groups that exist after the `done` steps. Only these can lose quorum."""
-    by_group = find_bootstrap_steps(plan, topology)
+    bootstrap_steps = find_bootstrap_steps(plan, topology)
     return frozenset(
         group.name
         for group in list_guarded_groups(topology)
-        if group.name not in by_group
-        or by_group[group.name] in done
-        or plan.actions.get(by_group[group.name], Action.CREATE) is not Action.CREATE
+        if group.name not in bootstrap_steps
+        or bootstrap_steps[group.name] in done
+        or plan.actions.get(bootstrap_steps[group.name], Action.CREATE) is not Action.CREATE
     )
 
 
@@ -127,8 +129,8 @@ class PlanEvaluator:
             step.id: step for step in self._changes if membership.find_affected_groups(step)
         }
         self._initially_down = set(find_uncreated_components(plan))
-        guarded = (self._find_existing_groups(step) for step in self._disruptive_steps.values())
-        if any(group.name not in self._teardown_groups for groups in guarded for group in groups):
+        groups_per_step = (self._find_existing_groups(step) for step in self._disruptive_steps.values())
+        if any(group.name not in self._teardown_groups for groups in groups_per_step for group in groups):
             self._initially_down |= set(down())
 
     def verdicts(self) -> tuple[GuardVerdict, ...]:
@@ -137,11 +139,11 @@ class PlanEvaluator:
 
     def _find_existing_groups(self, step: Step) -> tuple[RaftGroup, ...]:
         """Return the groups that a step affects, except those that are certain to be bootstrapped after it."""
-        later = self._plan.descendants(step.id)
+        descendants = self._plan.descendants(step.id)
         return tuple(
             group
             for group in self._membership.find_affected_groups(step)
-            if group.name in self._bootstrapped_groups or self._bootstrap_steps[group.name] not in later
+            if group.name in self._bootstrapped_groups or self._bootstrap_steps[group.name] not in descendants
         )
 
     def _compute_worst_case_down(self, step: Step) -> set[str]:
@@ -150,45 +152,51 @@ class PlanEvaluator:
         Any step that is not a descendant may have taken components down. Only ancestors are sure to have
         restored them.
         """
-        before = self._plan.ancestors(step.id)
-        later = self._plan.descendants(step.id)
-        down = set(self._initially_down)
+        ancestors = self._plan.ancestors(step.id)
+        descendants = self._plan.descendants(step.id)
+        down_components = set(self._initially_down)
         for other in self._changes:
-            if other.id != step.id and other.id not in later:
-                changed = apply_effects(other, down)
-                down = changed if other.id in before else down | changed
-        return down
+            if other.id != step.id and other.id not in descendants:
+                down_after_step = apply_effects(other, down_components)
+                down_components = (
+                    down_after_step if other.id in ancestors else down_components | down_after_step
+                )
+        return down_components
 
     def _evaluate_step(self, step: Step) -> GuardVerdict:
         groups = self._membership.find_affected_groups(step) if step.id in self._disruptive_steps else ()
         if not groups:
             return GuardVerdict(step.id, "untouched", "untouched: no voter goes down")
-        existing = self._find_existing_groups(step)
-        if not existing:
+        existing_groups = self._find_existing_groups(step)
+        if not existing_groups:
             names = join_names(sorted(group.name for group in groups))
             return GuardVerdict(step.id, "not-founded", f"not bootstrapped yet: {names} cannot lose quorum")
-        down = self._compute_worst_case_down(step).union(
+        down_components = self._compute_worst_case_down(step).union(
             *(get_disrupted_components(other) for other in self._find_concurrent_steps(step))
         )
         substeps = self._split_rollout(step)
         impacts = [
-            self._apply_earlier_unseals(step, self._compute_impact(substep, down, group))
-            for group in existing
+            self._apply_earlier_unseals(step, self._compute_impact(substep, down_components, group))
+            for group in existing_groups
             for substep in substeps
         ]
-        guarded = [impact for impact in impacts if impact.group.name not in self._teardown_groups]
-        refused = next(filter(None, map(find_refusal, guarded)), None)
+        guarded_impacts = [impact for impact in impacts if impact.group.name not in self._teardown_groups]
+        refusal = next(filter(None, map(find_refusal, guarded_impacts)), None)
         worst_impacts = []
-        for group in existing:
+        for group in existing_groups:
             group_impacts = [impact for impact in impacts if impact.group == group]
             worst_impacts.append(min(group_impacts, key=lambda impact: len(impact.serving_during)))
         margins = tuple(map(compute_margin, worst_impacts))
-        if refused:
-            return GuardVerdict(step.id, "refused", f"refused: {refused.reason}", refused.group, margins)
+        if refusal:
+            return GuardVerdict(step.id, "refused", f"refused: {refusal.reason}", refusal.group, margins)
         summaries = [_describe_voter_count(impact) for impact in worst_impacts]
-        ruling: Ruling = "safe" if guarded else "declared"
+        ruling: Ruling = "safe" if guarded_impacts else "declared"
         return GuardVerdict(
-            step.id, ruling, f"{format_ruling(ruling)}: {'; '.join(summaries)}", existing[0].name, margins
+            step.id,
+            ruling,
+            f"{format_ruling(ruling)}: {'; '.join(summaries)}",
+            existing_groups[0].name,
+            margins,
         )
 
     def _compute_impact(self, step: Step, down: Collection[str], group: RaftGroup) -> QuorumImpact:

@@ -79,22 +79,25 @@ def compute_quorum_loss_probability(
         {domain for machine in machines for domain in (machine.host, machine.zone, machine.site) if domain}
     )
     total = 0.0
-    for failed, probability in _enumerate_outcomes(
+    for failure_flags, probability in _enumerate_outcomes(
         [_compute_failure_probability(topology[domain], duration_s) for domain in domains]
     ):
-        failed_domains = {domain for domain, lost in zip(domains, failed, strict=True) if lost}
-        up = [1.0]  # up[n] is the probability that exactly n voters are up
+        failed_domains = {
+            domain for domain, has_failed in zip(domains, failure_flags, strict=True) if has_failed
+        }
+        survivor_distribution = [1.0]  # Entry n is the probability that exactly n voters are up.
         for machine in machines:
             survival = (
                 0.0
                 if {machine.host, machine.zone, machine.site} & failed_domains
                 else 1.0 - _compute_failure_probability(machine, duration_s)
             )
-            up = [
-                (up[n] if n < len(up) else 0.0) * (1 - survival) + (up[n - 1] if n else 0.0) * survival
-                for n in range(len(up) + 1)
+            survivor_distribution = [
+                (survivor_distribution[n] if n < len(survivor_distribution) else 0.0) * (1 - survival)
+                + (survivor_distribution[n - 1] if n else 0.0) * survival
+                for n in range(len(survivor_distribution) + 1)
             ]
-        total += probability * sum(up[:quorum])
+        total += probability * sum(survivor_distribution[:quorum])
     return total
 
 

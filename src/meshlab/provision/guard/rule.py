@@ -1,4 +1,7 @@
-"""The safety rule: enough voters must keep serving during a step, and the last copy of the data must survive."""
+"""The quorum guard's safety rule for etcd and Vault Raft groups, and the verdicts that it produces.
+
+Enough voters must keep serving during a step, and the last copy of the group's data must survive.
+"""
 
 from __future__ import annotations
 
@@ -68,11 +71,11 @@ def find_refusal(impact: QuorumImpact) -> QuorumRefusal | None:
 def _describe_violation(impact: QuorumImpact) -> str:
     members = impact.members
     remaining = len(impact.serving_during)
-    lost = impact.serving_before - impact.serving_during
-    if lost and remaining < members.min_serving:
+    stopped_voters = impact.serving_before - impact.serving_during
+    if stopped_voters and remaining < members.min_serving:
         if remaining >= members.quorum:
-            return _describe_thin_margin(impact, lost)
-        return _describe_quorum_loss(impact, lost)
+            return _describe_thin_margin(impact, stopped_voters)
+        return _describe_quorum_loss(impact, stopped_voters)
     if impact.wiped and remaining < members.quorum:
         return (
             f"the step wipes {join_names(sorted(impact.wiped))} while {impact.group.name} has no quorum ({remaining} of"
@@ -110,10 +113,10 @@ def _describe_outages(impact: QuorumImpact, lost: Collection[str]) -> str:
     """Describe the voters that the step takes down and those that are already unavailable."""
     group = impact.group.name
     members = impact.members
-    down = sorted(members.voters - impact.data_holders)
+    down_names = sorted(members.voters - impact.data_holders)
     idle = sorted(impact.data_holders & members.idle)
     non_voters = sorted(set(impact.group.voters) - members.voters)
-    clauses = [f"{join_names(down)} {_choose_verb(down)} already down"] if down else []
+    clauses = [f"{join_names(down_names)} {_choose_verb(down_names)} already down"] if down_names else []
     clauses += (
         [f"{join_names(idle)} {_choose_verb(idle)} up but not participating in {group}"] if idle else []
     )
@@ -146,5 +149,7 @@ def _choose_verb(names: Collection[str]) -> str:
 
 def join_names(names: Iterable[str]) -> str:
     """Join names as in "a, b and c"."""
-    listed = list(names)
-    return " and ".join(listed) if len(listed) < 3 else ", ".join(listed[:-1]) + " and " + listed[-1]
+    name_list = list(names)
+    return (
+        " and ".join(name_list) if len(name_list) < 3 else ", ".join(name_list[:-1]) + " and " + name_list[-1]
+    )

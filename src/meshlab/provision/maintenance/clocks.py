@@ -41,18 +41,18 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
     last_steps = list[str]()
     for machine in draft.topology.machines:
         if machine.name in health and health[machine.name].has_clock_skew:
-            recorded = add_workload_baseline(draft, [machine], *last_steps, repair=True)
-            synced = draft.add(
+            baseline_step = add_workload_baseline(draft, [machine], *last_steps, repair=True)
+            sync_step = draft.add(
                 f"talos/clock-{machine.name}",
                 "talos.clock",
                 f"Wait for the clock of {machine.name} to synchronise",
                 f"The clock is {health[machine.name].clock_description}, which affects leases and certificates."
                 " Talos sets it at boot.",
                 CALL_DURATION,
-                add_reboot_step(draft, machine, [recorded]),
+                add_reboot_step(draft, machine, [baseline_step]),
                 settings={"address": machine.address},
             )
-            last_steps = [add_recovery_waits(draft, machine, synced)]
+            last_steps = [add_recovery_waits(draft, machine, sync_step)]
     if last_steps:
         return
     if without_ntp := [name for name, report in health.items() if report.clock_offset_s is None]:

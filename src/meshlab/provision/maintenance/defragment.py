@@ -69,15 +69,15 @@ def _require_reclaimable_space(
             f"etcd is unreachable on {', '.join(unreachable)}. Run `meshlab apply` first: defragmentation blocks each"
             " member in turn, so the others must keep quorum"
         )
-    reachable = {name: usage for name, usage in usages.items() if usage is not None}
-    if any(usage.is_fragmented for usage in reachable.values()):
-        return reachable
-    largest = max(reachable.values(), key=lambda usage: usage.file_bytes)
-    if any(usage.nospace_alarm for usage in reachable.values()):
+    known_usages = {name: usage for name, usage in usages.items() if usage is not None}
+    if any(usage.is_fragmented for usage in known_usages.values()):
+        return known_usages
+    largest = max(known_usages.values(), key=lambda usage: usage.file_bytes)
+    if any(usage.nospace_alarm for usage in known_usages.values()):
         if (
             largest.file_bytes < DEFRAGMENT_THRESHOLD * quota_bytes
         ):  # the quota was raised, or etcd was defragmented manually
-            return reachable
+            return known_usages
         raise CannotPlan(
             f"etcd is full of live data ({largest}), so defragmenting will not help. Delete objects (count them with"
             " `kubectl get --raw /metrics | grep '^apiserver_.*_objects'`) or raise `quota` in the spec. Compacted"
@@ -88,56 +88,56 @@ def _require_reclaimable_space(
 
 
 def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdDatabaseUsage]) -> None:
-    last: list[str] = []
+    last_steps: list[str] = []
     to_defragment = usages if any(usage.is_fragmented for usage in usages.values()) else {}
     for name, usage in to_defragment.items():
         address = draft.topology.machine(name).address
         if len(usages) > 1:
-            last = [
+            last_steps = [
                 draft.add(
                     f"talos/forfeit-{name}",
                     "talos.forfeit",
                     f"Move etcd leadership off {name}",
                     "Defragmenting the leader would stall all of etcd. Skipped on a follower.",
                     CALL_DURATION,
-                    *last,
+                    *last_steps,
                     settings={"address": address},
                 )
             ]
-        defragmented = draft.add(
+        defragment_step = draft.add(
             f"etcd/defragment-{name}",
             "talos.defragment",
             f"Defragment etcd on {name}",
             f"The database is {usage}. The member blocks requests for a few seconds per GB.",
             DEFRAGMENT_DURATION,
-            *last,
+            *last_steps,
             system="talos",
             settings={"address": address},
             # With fewer than three members a stall is unavoidable, so the quorum guard must not block it.
             effects=(Effect(name, during=State.UNREACHABLE),) if len(usages) > 2 else (),
             only="etcd",
         )
-        last = [
+        last_steps = [
             draft.add(
                 f"etcd/voters-after-{name}",
                 "talos.etcd-voters",
                 f"Wait for {len(usages)} etcd voter{'s' if len(usages) > 1 else ''}",
                 "This etcd member must be healthy before the next one is defragmented.",
                 ETCD_VOTERS_DURATION,
-                defragmented,
+                defragment_step,
                 system="talos",
                 settings={"control_plane": draft.control_plane},
             )
         ]
     if any(usage.nospace_alarm for usage in usages.values()):
-        last = [
+        last_steps = [
             draft.add(
                 "etcd/disarm",
                 "talos.disarm",
                 "Clear etcd's NOSPACE alarm",
                 "etcd rejects writes until the alarm is cleared, even after space is freed.",
                 CALL_DURATION,
-                *last,
+                *last_steps,
                 system="talos",
                 settings={"address": draft.control_plane[0]},
             )
@@ -148,6 +148,6 @@ def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdData
         "Verify that the Kubernetes API accepts writes",
         "A test write fails if etcd is still full.",
         CALL_DURATION,
-        *last,
+        *last_steps,
         intent="check",
     )

@@ -39,7 +39,7 @@ def plan_ephemeral_wipe(topology: Topology, target: Target, name: str) -> Plan:
         topology,
         target,
         f"Wipe EPHEMERAL on {name}",
-        lambda draft, observed: _add_steps(draft, observed, machine),
+        lambda builder, observed: _add_steps(builder, observed, machine),
         matches=lambda plan: get_wiped_machine(plan) == name,
     )
 
@@ -56,14 +56,14 @@ def require_safe_to_wipe(observed: ObservedState, name: str) -> None:
     user_mounts = tuple(
         f"{mount}/" for mount in observed.node_health[name].volume_usage if mount != EPHEMERAL_MOUNT
     )
-    lost = [
+    volumes = [
         volume
         for volume, path in observed.list_local_volumes(name).items()
         if not f"{path}/".startswith(user_mounts)
     ]
-    if lost:
+    if volumes:
         raise CannotPlan(
-            f"wiping EPHEMERAL on {name} would destroy the PersistentVolumes {', '.join(lost)}: move their data to a"
+            f"wiping EPHEMERAL on {name} would destroy the PersistentVolumes {', '.join(volumes)}: move their data to a"
             " user volume first"
         )
 
@@ -71,41 +71,41 @@ def require_safe_to_wipe(observed: ObservedState, name: str) -> None:
 def _add_steps(draft: PlanBuilder, observed: ObservedState, machine: Machine) -> None:
     name = machine.name
     require_safe_to_wipe(observed, name)
-    used = observed.node_health[name].volume_usage
-    if used.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
-        full = [mount for mount, fraction in used.items() if fraction >= VOLUME_FULL_THRESHOLD]
+    usage = observed.node_health[name].volume_usage
+    if usage.get(EPHEMERAL_MOUNT, 0.0) < VOLUME_FULL_THRESHOLD:
+        full_mounts = [mount for mount, fraction in usage.items() if fraction >= VOLUME_FULL_THRESHOLD]
         raise CannotPlan(
-            f"{', '.join(full)} is full on {name}, not EPHEMERAL: {USER_VOLUME_FULL_HINT}"
-            if full
-            else f"no wipe is needed: the fullest volume on {name} is at {max(used.values(), default=0.0):.0%}"
+            f"{', '.join(full_mounts)} is full on {name}, not EPHEMERAL: {USER_VOLUME_FULL_HINT}"
+            if full_mounts
+            else f"no wipe is needed: the fullest volume on {name} is at {max(usage.values(), default=0.0):.0%}"
         )
     if draft.mode == "omni":
         raise CannotPlan(
             f"only Omni can wipe this node: use `--retire {name}`, then `meshlab apply` to rejoin it"
         )
     settings: dict[str, object] = {"address": machine.address}
-    before = []
+    prerequisites = []
     if machine.role == "control-plane":
         voters = observed.etcd.voters if observed.etcd else ()
-        others = [address for address in voters if address != machine.address]
-        if len(others) < 2:
+        other_voters = [address for address in voters if address != machine.address]
+        if len(other_voters) < 2:
             raise CannotPlan(
                 f"cannot wipe etcd data on {name}: fewer than two other voters would remain in etcd"
             )
-        settings |= {"machine": name, "control_plane": others}
-        before = [add_etcd_snapshot(draft, others[0])]
-    last = draft.add(
+        settings |= {"machine": name, "control_plane": other_voters}
+        prerequisites = [add_etcd_snapshot(draft, other_voters[0])]
+    wipe_step = draft.add(
         f"talos/empty-{name}",
         "talos.empty",
-        f"Wipe EPHEMERAL{', including etcd data,' if before else ''} on {name} and reboot",
-        f"The volume is {used[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
+        f"Wipe EPHEMERAL{', including etcd data,' if prerequisites else ''} on {name} and reboot",
+        f"The volume is {usage[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
         " peers. User volumes are kept.",
         REBOOT_DURATION,
-        add_workload_baseline(draft, [machine], *before, repair=True),
+        add_workload_baseline(draft, [machine], *prerequisites, repair=True),
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
         caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
     )
-    add_recovery_waits(draft, machine, last, alone=True)
+    add_recovery_waits(draft, machine, wipe_step, alone=True)

@@ -60,11 +60,13 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
     non_voters = [node for node in draft.topology.control_plane if node.address not in membership.voters]
     _require_repairable(draft, observed, membership, non_voters)
-    last = add_etcd_snapshot(draft, membership.source_address)
+    last_step = add_etcd_snapshot(draft, membership.source_address)
     for member in membership.unknown_members:
-        last = _add_member_removal(draft, membership, member, last)
+        last_step = _add_member_removal(draft, membership, member, last_step)
     # The workloads are awaited once, at the end: the waits for etcd and Vault need all these nodes.
-    last_steps = [add_workload_baseline(draft, non_voters, last, repair=True) if non_voters else last]
+    last_steps = [
+        add_workload_baseline(draft, non_voters, last_step, repair=True) if non_voters else last_step
+    ]
     for node in non_voters:
         last_steps = [add_machine_wait(draft, node, _add_rejoin(draft, membership, node, last_steps))]
     if not non_voters:
@@ -77,7 +79,7 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
             title,
             reason,
             ETCD_VOTERS_DURATION,
-            last,
+            last_step,
             settings=settings,
         )
     for node in non_voters:

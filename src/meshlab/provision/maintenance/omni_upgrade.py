@@ -56,9 +56,9 @@ def add_omni_talos_upgrade(
         "machines": {machine.name: machine.address for machine in machines},
     }
     workload = draft.find_vault()
-    before = [_add_account_check(draft)]
+    prerequisites = [_add_account_check(draft)]
     if workload:
-        before += [
+        prerequisites += [
             add_apply_step(
                 draft,
                 "vault-budget",
@@ -74,13 +74,13 @@ def add_omni_talos_upgrade(
     caution = _ORDER_WARNING
     if workload and workload.seal != "awskms":
         caution += f" {_SEALED_WARNING}{_DRAIN_BLOCKED_WARNING if all_staged else _DRAIN_TIMEOUT_WARNING}"
-    requested = draft.add(
+    request_step = draft.add(
         "omni/talos-version",
         "omni.version",
         f"Upgrade Talos to {desired} through Omni",
         "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
         CALL_DURATION,
-        add_workload_baseline(draft, machines, *before),
+        add_workload_baseline(draft, machines, *prerequisites),
         settings={"software": "talos", "version": desired},
         natural_key=f"the cluster {draft.topology.name} in Omni",
         preconditions=("etcd and Vault keep quorum with any one node down",),
@@ -95,24 +95,24 @@ def add_omni_talos_upgrade(
             f"Wait for Omni to upgrade {count} node{'' if count == 1 else 's'}",
             "Reports a Talos version that fails to boot, which Omni would retry indefinitely.",
             StepDuration(count * NODE_UPGRADE_S, 0.3, count * EMULATED_NODE_UPGRADE_S),
-            requested,
+            request_step,
             intent="check",
             settings=tracking_settings,
         )
     ]
     if workload:
         pods = vault.list_pod_names(workload.replicas)
-        unsealed = draft.add(
+        unseal_step = draft.add(
             "vault/kept-unsealed",
             "vault.kept-unsealed",
             "Unseal each Vault pod as it restarts",
             "Omni reboots the next control-plane node without checking that Vault is unsealed.",
             StepDuration(count * NODE_UPGRADE_S, 0.3, count * EMULATED_NODE_UPGRADE_S),
-            requested,
+            request_step,
             settings=tracking_settings | {"pods": pods},
         )
         reason = "Confirms that every Vault pod is a healthy voter again."
-        last_steps.append(_add_vault_voters_wait(draft, "after", reason, (*last_steps, unsealed)))
+        last_steps.append(_add_vault_voters_wait(draft, "after", reason, (*last_steps, unseal_step)))
     _add_health_waits(draft, last_steps)
     add_workload_wait(draft, machines, *draft.leaf_steps)
 
@@ -122,7 +122,7 @@ def add_omni_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine],
     if not machines:
         return
     addresses = {machine.name: machine.address for machine in draft.topology.machines}
-    requested = draft.add(
+    request_step = draft.add(
         "omni/kubernetes-version",
         "omni.version",
         f"Upgrade Kubernetes to {desired} through Omni",
@@ -133,13 +133,13 @@ def add_omni_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine],
         natural_key=f"the cluster {draft.topology.name} in Omni",
     )
     component_count = 3 * len(draft.control_plane) + len(addresses)
-    completed = draft.add(
+    completion_step = draft.add(
         "omni/kubernetes-upgraded",
         "omni.upgraded",
         "Wait for Omni to upgrade all Kubernetes components",
         "Pods keep running; each API server is down for a few seconds.",
         StepDuration(component_count * COMPONENT_UPGRADE_S, 0.3, component_count * 3.0),
-        requested,
+        request_step,
         intent="check",
         settings={"software": "kubernetes", "version": desired, "machines": addresses},
     )
@@ -149,7 +149,7 @@ def add_omni_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine],
         f"Upgrade kube-proxy to {desired}",
         "Omni updates the machine configs but not the kube-proxy DaemonSet.",
         CALL_DURATION,
-        completed,
+        completion_step,
         settings={"version": desired},
         natural_key="DaemonSet kube-system/kube-proxy",
     )

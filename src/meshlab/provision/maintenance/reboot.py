@@ -48,31 +48,33 @@ def plan_reboot(
         if name in machines[:number]:
             raise InputError.single("--reboot", f"{name} is listed twice", "list each machine once")
 
-    selected = [topology.machine(name) for name in machines]
-    alone = len(selected) == 1
+    selected_machines = [topology.machine(name) for name in machines]
+    is_only_machine = len(selected_machines) == 1
 
     def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        if alone and _only_talos_is_bound(observed):
-            _add_talos_only_reboot(draft, selected[0])
-        elif at_once and not alone:
-            _add_parallel_reboots(draft, selected)
+        if is_only_machine and _only_talos_is_bound(observed):
+            _add_talos_only_reboot(draft, selected_machines[0])
+        elif at_once and not is_only_machine:
+            _add_parallel_reboots(draft, selected_machines)
         else:
-            before: list[str] = []
-            for machine in selected:
-                recorded = add_workload_baseline(draft, [machine], *before, repair=alone)
-                reboot = add_reboot_step(draft, machine, [recorded])
-                before = [add_recovery_waits(draft, machine, reboot, alone=alone)]
+            prerequisites: list[str] = []
+            for machine in selected_machines:
+                baseline_step = add_workload_baseline(
+                    draft, [machine], *prerequisites, repair=is_only_machine
+                )
+                reboot = add_reboot_step(draft, machine, [baseline_step])
+                prerequisites = [add_recovery_waits(draft, machine, reboot, alone=is_only_machine)]
 
     def matches_request(plan: Plan) -> bool:
         """Compare only the reboots, because plans of earlier releases have fewer waits."""
         reboots = [step for step in plan if step.operation == "talos.reboot"]
         expected = PlanBuilder(topology, target)
-        for machine in selected:
+        for machine in selected_machines:
             add_reboot_step(expected, machine, ())
-        together = len({step.needs for step in reboots}) == 1
+        is_parallel = len({step.needs for step in reboots}) == 1
         return (
             [replace(step, needs=()).work for step in reboots] == [step.work for step in expected.steps]
-            and together == (at_once or alone)
+            and is_parallel == (at_once or is_only_machine)
             and not any(step.operation == "talos.clock" for step in plan)
         )
 
@@ -89,18 +91,20 @@ def _only_talos_is_bound(observed: ObservedState) -> bool:
 
 
 def _add_talos_only_reboot(draft: PlanBuilder, machine: Machine) -> None:
-    last = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, ()))
+    last_step = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, ()))
     add_vault_and_chain_recovery(
-        draft, machine, add_machine_wait(draft, machine, last, alone=True, kubernetes=False)
+        draft, machine, add_machine_wait(draft, machine, last_step, alone=True, kubernetes=False)
     )
 
 
 def _add_parallel_reboots(draft: PlanBuilder, machines: Sequence[Machine]) -> None:
-    recorded = add_workload_baseline(draft, machines, repair=True)
+    baseline_step = add_workload_baseline(draft, machines, repair=True)
     last_steps: list[str] = []
     for machine in machines:
-        last = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, [recorded]))
-        last_steps += add_vault_and_chain_recovery(draft, machine, add_machine_wait(draft, machine, last))
+        last_step = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, [baseline_step]))
+        last_steps += add_vault_and_chain_recovery(
+            draft, machine, add_machine_wait(draft, machine, last_step)
+        )
     add_workload_wait(draft, machines, *last_steps)
 
 

@@ -1,4 +1,8 @@
-"""The steps that keep a rolling operation from taking the next machine down before the last one has recovered."""
+"""The steps that keep a rolling operation from taking the next machine down before the last one has recovered.
+
+A baseline step records which workloads are Ready beforehand. Afterwards the run waits for etcd, the Node,
+Vault, the blockchain ("chain") nodes and the recorded workloads.
+"""
 
 from __future__ import annotations
 
@@ -78,9 +82,9 @@ def add_workload_wait(draft: PlanBuilder, machines: Sequence[Machine], *needs: s
 
 def add_recovery_waits(draft: PlanBuilder, machine: Machine, last: str, *, alone: bool = False) -> str:
     """Add all the waits that follow a reboot, and return the step after which the next machine may go down."""
-    ready = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, last), alone=alone)
+    ready_step = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, last), alone=alone)
     return add_workload_wait(
-        draft, [machine], *add_vault_and_chain_recovery(draft, machine, ready), ready=ready
+        draft, [machine], *add_vault_and_chain_recovery(draft, machine, ready_step), ready=ready_step
     )
 
 
@@ -138,7 +142,7 @@ def add_vault_and_chain_recovery(draft: PlanBuilder, machine: Machine, last: str
     if workload and name in workload.machines:
         pods = vault.list_pod_names(workload.replicas)
         reason = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
-        unsealed = add_unseal_steps(draft, pods, reason, last, id_suffix=f"-after-{name}")
+        unseal_steps = add_unseal_steps(draft, pods, reason, last, id_suffix=f"-after-{name}")
         last_steps = [
             draft.add(
                 f"vault/voters-after-{name}",
@@ -146,7 +150,7 @@ def add_vault_and_chain_recovery(draft: PlanBuilder, machine: Machine, last: str
                 f"Wait for {workload.replicas} Vault voters",
                 "Taking the next node down before all Vault voters are healthy could lose quorum.",
                 VOTERS_DURATION,
-                *unsealed,
+                *unseal_steps,
                 settings={"pods": pods},
             )
         ]

@@ -46,19 +46,21 @@ def plan_retirement(
         return (get_retired_machines(plan), frozenset(get_lost_machines(plan))) == request and bool(machines)
 
     def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        leaving = [topology.machine(name) for name in machines]
-        _validate_request(topology, leaving, lost)
+        retiring_machines = [topology.machine(name) for name in machines]
+        _validate_request(topology, retiring_machines, lost)
         _check_reachability(observed.unreachable_machines, machines, lost)
         etcd_addresses = (
             _require_etcd_members(observed)
-            if any(machine.role == "control-plane" for machine in leaving)
+            if any(machine.role == "control-plane" for machine in retiring_machines)
             else ()
         )
-        before: Sequence[str] = ()
-        for machine in leaving:
-            rolling = machine is not leaving[-1]
-            before = [
-                _add_retirement(draft, machine, machine.name in lost, etcd_addresses, before, rolling=rolling)
+        prerequisites: Sequence[str] = ()
+        for machine in retiring_machines:
+            rolling = machine is not retiring_machines[-1]
+            prerequisites = [
+                _add_retirement(
+                    draft, machine, machine.name in lost, etcd_addresses, prerequisites, rolling=rolling
+                )
             ]
 
     return build_plan(topology, target, f"Retire {', '.join(machines)}", add_steps, matches=matches_request)
@@ -66,14 +68,14 @@ def plan_retirement(
 
 def _check_reachability(unreachable: Iterable[str], leaving: Sequence[str], lost: Collection[str]) -> None:
     """Raise `CannotPlan` unless exactly the unreachable machines are declared lost."""
-    down = set(unreachable)
+    down_machines = set(unreachable)
     for name in leaving:
-        if name in down and name not in lost:
+        if name in down_machines and name not in lost:
             raise CannotPlan(
                 f"{name} is unreachable and cannot be drained or wiped. Start it, or pass --lost {name} if it is"
                 " permanently lost; the cluster's keys then remain on its disk"
             )
-        if name in lost and name not in down:
+        if name in lost and name not in down_machines:
             raise CannotPlan(f"{name} is still reachable, so not lost; remove --lost {name}")
 
 
@@ -129,50 +131,50 @@ def _add_retirement(
 ) -> str:
     """Add one machine's steps and return the last ID. With `rolling`, wait for its workloads after the drain."""
     name = machine.name
-    last = list(before)
-    others = [address for address in etcd_addresses if address != machine.address]
+    last_steps = list(before)
+    other_members = [address for address in etcd_addresses if address != machine.address]
     if machine.role == "control-plane" and draft.cloud_machines and get_managed_dns_name(draft):
-        last = [add_dns_removal_step(draft, machine, others, *last)]
+        last_steps = [add_dns_removal_step(draft, machine, other_members, *last_steps)]
     if rolling and not lost:
-        drained = _add_drain(draft, machine, [add_workload_baseline(draft, [machine], *last)])
-        last = [add_workload_wait(draft, [machine], drained)]
+        drain_step = _add_drain(draft, machine, [add_workload_baseline(draft, [machine], *last_steps)])
+        last_steps = [add_workload_wait(draft, [machine], drain_step)]
     elif not lost:
-        last = [_add_drain(draft, machine, last)]
+        last_steps = [_add_drain(draft, machine, last_steps)]
     if draft.mode == "omni":
-        last = [_add_omni_release(draft, machine, lost, last)]
+        last_steps = [_add_omni_release(draft, machine, lost, last_steps)]
     elif not lost:
-        last = [_add_wipe(draft, machine, last)]
+        last_steps = [_add_wipe(draft, machine, last_steps)]
     if machine.role == "control-plane":
         if draft.mode == "direct":
-            last = [_add_etcd_member_removal(draft, machine, others, last)]
-        last = [
+            last_steps = [_add_etcd_member_removal(draft, machine, other_members, last_steps)]
+        last_steps = [
             draft.add(
                 f"talos/etcd-without-{name}",
                 "talos.etcd-voters",
-                f"Wait for {len(others)} etcd voters",
+                f"Wait for {len(other_members)} etcd voters",
                 "The remaining etcd members must be healthy before the run continues.",
                 ETCD_VOTERS_DURATION,
-                *last,
-                settings={"control_plane": others, "without": [machine.name, machine.address]},
+                *last_steps,
+                settings={"control_plane": other_members, "without": [machine.name, machine.address]},
             )
         ]
-    last = [
+    last_steps = [
         draft.add(
             f"kubernetes/node-{name}",
             "kubernetes.node",
             f"Delete the Node object {name}",
             "Until the Node is deleted, Kubernetes keeps its pods, waiting for the kubelet to return.",
             CALL_DURATION,
-            *last,
+            *last_steps,
             intent="remove",
             settings={"node": name},
             natural_key=f"Node {name}",
         )
     ]
     if machine not in draft.cloud_machines:
-        return last[0]
-    terminated = add_instance_removal_steps(draft, machine, *last)
-    return _add_omni_unlink(draft, machine, terminated) if draft.mode == "omni" else terminated
+        return last_steps[0]
+    termination_step = add_instance_removal_steps(draft, machine, *last_steps)
+    return _add_omni_unlink(draft, machine, termination_step) if draft.mode == "omni" else termination_step
 
 
 def _add_omni_release(draft: PlanBuilder, machine: Machine, lost: bool, before: Sequence[str]) -> str:
@@ -238,16 +240,16 @@ def _add_drain(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> s
 
 def _add_wipe(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
     name = machine.name
-    last = list(before)
+    last_steps = list(before)
     if machine.role == "control-plane":
-        last = [
+        last_steps = [
             draft.add(
                 f"talos/forfeit-{name}",
                 "talos.forfeit",
                 f"Move etcd leadership off {name}",
                 "A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
                 CALL_DURATION,
-                *last,
+                *last_steps,
                 settings={"address": machine.address},
             )
         ]
@@ -257,7 +259,7 @@ def _add_wipe(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> st
         f"Wipe {name}",
         "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes are kept.",
         RESET_DURATION,
-        *last,
+        *last_steps,
         intent="remove",
         settings={"address": machine.address},
         natural_key=f"{machine.address} accepts the cluster's client certificate",

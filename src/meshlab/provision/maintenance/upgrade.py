@@ -77,11 +77,11 @@ def plan_upgrade(
     LiveError
         A machine is unreachable.
     """
-    desired = topology.versions.talos if software == "talos" else topology.versions.kubernetes
+    target_version = topology.versions.talos if software == "talos" else topology.versions.kubernetes
     images = parse_installer_images(topology, installer_images)
 
     def build_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        refuse_unmanaged(software, desired)
+        refuse_unmanaged(software, target_version)
         if images and draft.mode == "omni":
             raise CannotPlan("Omni selects the installer image: omit --installer-image")
         if not compare_live:
@@ -91,33 +91,35 @@ def plan_upgrade(
             read_running_versions(observed.context, topology) if compare_live else RunningVersions({}, {})
         )
         machines = (
-            _select_outdated_machines(topology, versions, software, desired)
+            _select_outdated_machines(topology, versions, software, target_version)
             if compare_live
             else topology.machines
         )
         if software == "kubernetes":
             add_upgrade = add_omni_kubernetes_upgrade if draft.mode == "omni" else _add_kubernetes_upgrade
-            add_upgrade(draft, machines, desired)
+            add_upgrade(draft, machines, target_version)
             return
         installations = read_installations(observed.context, machines, draft.mode) if compare_live else {}
-        refuse_lost_extensions(installations, images, desired, draft.mode)
+        refuse_lost_extensions(installations, images, target_version, draft.mode)
         if draft.mode == "omni":
-            add_omni_talos_upgrade(draft, machines, versions.talos, desired)
+            add_omni_talos_upgrade(draft, machines, versions.talos, target_version)
             return
-        last: list[str] = []
+        last_steps: list[str] = []
         for machine in machines:
-            last = _add_talos_upgrade(
-                draft, machine, installations.get(machine.name), images.get(machine.name, ""), last
+            last_steps = _add_talos_upgrade(
+                draft, machine, installations.get(machine.name), images.get(machine.name, ""), last_steps
             )
 
     def matches_request(plan: Plan) -> bool:
         # Without the option, an unfinished run resumes with the images that were approved.
-        return get_upgrade_target(plan) == (software, desired) and (not images or _uses_images(plan, images))
+        return get_upgrade_target(plan) == (software, target_version) and (
+            not images or _uses_images(plan, images)
+        )
 
     return build_plan(
         topology,
         target,
-        f"Upgrade {software.capitalize()} to {desired}",
+        f"Upgrade {software.capitalize()} to {target_version}",
         build_steps,
         matches=matches_request,
         fresh=fresh,
@@ -163,85 +165,85 @@ def _add_talos_upgrade(
 ) -> list[str]:
     """Add one machine's steps, and return the IDs that the next machine must wait for."""
     name = machine.name
-    desired = draft.topology.versions.talos
-    settings = {"address": machine.address, "version": desired}
+    target_version = draft.topology.versions.talos
+    settings = {"address": machine.address, "version": target_version}
     if explicit:
         settings["image"] = explicit
     image = explicit or (
-        installation.select_image(desired) if installation else "an image with the same extensions"
+        installation.select_image(target_version) if installation else "an image with the same extensions"
     )
-    installed = draft.add(
+    install_step = draft.add(
         f"talos/install-{name}",
         "talos.install",
-        f"Install Talos {desired} on {name} for the next boot",
+        f"Install Talos {target_version} on {name} for the next boot",
         f"Installs {image} while the node keeps running. The current version is kept for rollback.",
         PULL_DURATION,
         *before,
         settings=settings,
         caution=format_extension_warning(name, installation, explicit),
     )
-    last = draft.add(
+    last_step = draft.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
         f"Drain {name}",
         "Stops pods gracefully: a chain node that is killed loses unflushed data and must replay it.",
         DRAIN_DURATION,
-        add_workload_baseline(draft, [machine], installed),
+        add_workload_baseline(draft, [machine], install_step),
         settings={"node": name},
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.DOWN),),
     )
     if machine.role == "control-plane":
-        last = draft.add(
+        last_step = draft.add(
             f"talos/forfeit-{name}",
             "talos.forfeit",
             f"Move etcd leadership off {name}",
             "A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
             CALL_DURATION,
-            last,
+            last_step,
             settings={"address": machine.address},
         )
-    last = draft.add(
+    last_step = draft.add(
         f"talos/upgrade-{name}",
         "talos.upgrade",
-        f"Reboot {name} into Talos {desired}",
+        f"Reboot {name} into Talos {target_version}",
         "If the new version fails to boot, the node rolls back and the run stops.",
         REBOOT_DURATION,
-        last,
+        last_step,
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
         effects=(Effect(name, during=State.BOOTING),),
     )
-    config_updated = draft.add(
+    config_step = draft.add(
         f"talos/installer-{name}",
         "talos.image",
         f"Update the installer image in the machine config of {name}",
         "With the old image, the config would differ from the spec and a reinstall would use the old Talos version.",
         CALL_DURATION,
-        last,
-        settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": desired},
+        last_step,
+        settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": target_version},
     )
-    last = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, config_updated))
-    last = draft.add(
+    last_step = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, config_step))
+    last_step = draft.add(
         f"kubernetes/uncordon-{name}",
         "kubernetes.uncordon",
         f"Uncordon {name}",
         "Pods with local volumes on this node stay Pending until it is uncordoned.",
         CALL_DURATION,
-        last,
+        last_step,
         settings={"node": name},
     )
-    return [add_workload_wait(draft, [machine], *add_vault_and_chain_recovery(draft, machine, last))]
+    return [add_workload_wait(draft, [machine], *add_vault_and_chain_recovery(draft, machine, last_step))]
 
 
 def _add_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], desired: str) -> None:
     """Add a step per component and machine. API servers go first, because no component may be newer than they are."""
     control_plane = [machine for machine in machines if machine.role == "control-plane"]
-    before: list[str] = []
+    prerequisites: list[str] = []
     for component, config_path in IMAGE_CONFIG_PATHS.items():
         for machine in machines if component == "kubelet" else control_plane:
             is_api_server = component == "kube-apiserver"
-            last = draft.add(
+            last_step = draft.add(
                 f"kubernetes/{component}-{machine.name}",
                 "kubernetes.version",
                 f"Upgrade {component} on {machine.name} to {desired}",
@@ -250,7 +252,7 @@ def _add_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], des
                     "This component is upgraded one node at a time; another replica takes over as leader.",
                 ),
                 COMPONENT_DURATION,
-                *before,
+                *prerequisites,
                 settings={
                     "address": machine.address,
                     "node": machine.name,
@@ -260,16 +262,16 @@ def _add_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], des
                 },
             )
             if is_api_server:
-                last = draft.add(
+                last_step = draft.add(
                     f"kubernetes/api-after-{machine.name}",
                     "kubernetes.api",
                     "Wait for all Kubernetes API servers",
                     "This API server must be ready before the next one is upgraded.",
                     COMPONENT_DURATION,
-                    last,
+                    last_step,
                     settings={"control_plane": draft.control_plane},
                 )
-            before = [last]
+            prerequisites = [last_step]
 
 
 _COMPONENT_EXPLANATIONS = {

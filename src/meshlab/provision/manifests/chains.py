@@ -1,4 +1,6 @@
-"""Kubernetes manifests for a chain node: one replica on a dedicated worker, with its data on a local volume.
+"""Kubernetes manifests for a blockchain ("chain") node: Solana, Ethereum or Tron.
+
+Each node is one replica on a dedicated worker, with its data on a local volume. Its "head" is its latest block.
 
 The commands follow the vendors' guides. A test compares them with `data/programs.csv` and `data/images.csv`.
 """
@@ -13,7 +15,10 @@ NAMESPACE = "chains"
 JWT_SECRET = "ethereum-jwt"
 CONSENSUS_IMAGE = "sigp/lighthouse:v8.2.0"
 MAX_HEAD_AGE_S = 120
-"""A node with an older head is out of sync. Its own status is unreliable: an isolated node reports being synced."""
+"""A node whose latest block is older than this is out of sync.
+
+The node's own sync status is unreliable, because an isolated node reports being synced.
+"""
 _STARTUP_TIMEOUT_S = 7 * 86400
 """A first start may download a snapshot for hours, and restarting it would not help."""
 
@@ -242,8 +247,9 @@ def build_stateful_set(
             "podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": anti_affinity},
         },
         "containers": [
-            _build_container(program, program.image or image, cores, memory) | {"volumeMounts": mounts}
-            for program in chain.programs
+            _build_container(container_spec, container_spec.image or image, cores, memory)
+            | {"volumeMounts": mounts}
+            for container_spec in chain.programs
         ],
         "volumes": volumes,
     }

@@ -1,4 +1,4 @@
-"""Ingress NetworkPolicies for Vault and the chain nodes.
+"""Ingress NetworkPolicies for Vault and the blockchain nodes.
 
 The rules filter mostly by port. Sync status is queried through the API server proxy, and a standard policy
 cannot select the API servers as a source (cilium/cilium#14724; with Calico they use pod network addresses). So

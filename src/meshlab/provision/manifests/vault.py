@@ -354,12 +354,12 @@ def adapt_for_seal_migration(original: Manifest, seal: str) -> Manifest:
 
     A migrated OpenBao standby fails `sys/health` until a migrated pod becomes the leader.
     """
-    changed = copy.deepcopy(original)
-    template = changed["spec"]["template"]
+    stateful_set = copy.deepcopy(original)
+    template = stateful_set["spec"]["template"]
     template["metadata"]["annotations"] = {MIGRATION_ANNOTATION: seal}
     # Delay the probe instead of omitting it: server-side apply keeps fields that another manager also owns.
     template["spec"]["containers"][0]["livenessProbe"]["initialDelaySeconds"] = 30 * 86400
-    return changed
+    return stateful_set
 
 
 def _build_environment() -> list[Manifest]:

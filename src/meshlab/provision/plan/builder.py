@@ -1,4 +1,7 @@
-"""The builder to which each system adds its steps."""
+"""`PlanBuilder`, which collects steps while a plan is being built.
+
+Each system (AWS, Omni, Talos, Kubernetes, Vault) adds its steps with `add`, passing the ids of their prerequisites.
+"""
 
 from __future__ import annotations
 

@@ -10,11 +10,10 @@ from meshlab.model import Distribution
 
 @dataclass(frozen=True)
 class StepDuration:
-    """A log-normal duration in seconds: `median` and `sigma` on real systems, and the `embedded` median when
-    emulated.
+    """The estimated duration of a step, as a log-normal distribution in seconds.
 
-    The values are estimates, marked [E]. The Talos docs guarantee no durations; AWS figures draw on the SDK's
-    waiters.
+    `median` and `sigma` apply to real systems; `embedded` is the median on the emulated cluster. The tag [E]
+    marks the values as estimates. The Talos docs guarantee no durations; AWS figures draw on the SDK's waiters.
     """
 
     median: float

@@ -206,7 +206,7 @@ class Plan:
 
     def descendants(self, step: str) -> frozenset[str]:
         """Return the steps that depend on this one, directly or transitively."""
-        return frozenset(later for later, before in self._ancestors_by_id.items() if step in before)
+        return frozenset(step_id for step_id, ancestors in self._ancestors_by_id.items() if step in ancestors)
 
     def ancestors(self, step: str) -> frozenset[str]:
         """Return the steps that this one depends on, directly or transitively."""
@@ -337,15 +337,17 @@ def sort_topologically(steps: tuple[Step, ...]) -> tuple[Step, ...]:
         There is a dependency cycle, or a dependency is not in the plan.
     """
     by_id = {step.id: step for step in steps}
-    placed: dict[str, Step] = {}
-    waiting = list(steps)
-    while waiting:
-        ready = [step for step in waiting if all(need in placed for need in step.needs)]
-        if not ready:
-            missing = next((need for step in waiting for need in step.needs if need not in by_id), None)
+    sorted_steps: dict[str, Step] = {}
+    remaining_steps = list(steps)
+    while remaining_steps:
+        ready_steps = [step for step in remaining_steps if all(need in sorted_steps for need in step.needs)]
+        if not ready_steps:
+            missing = next(
+                (need for step in remaining_steps for need in step.needs if need not in by_id), None
+            )
             if missing:
                 raise BadPlan(f"the plan is invalid: a step needs {missing!r}, which is not in the plan")
-            raise BadPlan(f"dependency cycle between steps: {', '.join(step.id for step in waiting)}")
-        placed[ready[0].id] = ready[0]
-        waiting.remove(ready[0])
-    return tuple(placed.values())
+            raise BadPlan(f"dependency cycle between steps: {', '.join(step.id for step in remaining_steps)}")
+        sorted_steps[ready_steps[0].id] = ready_steps[0]
+        remaining_steps.remove(ready_steps[0])
+    return tuple(sorted_steps.values())

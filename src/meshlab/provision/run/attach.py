@@ -1,4 +1,9 @@
-"""Start, attach to, watch, pause and resume a run from a notebook or the command line."""
+"""Start, attach to, watch, pause and resume a run from a notebook or the command line.
+
+A run is one execution of a plan. A separate runner process or thread executes it and records its progress in
+the journal. A run pauses at a stop point, which is a step chosen in advance, or when the operator sets the hold
+flag.
+"""
 
 from __future__ import annotations
 
@@ -102,13 +107,13 @@ def start_or_attach(
     """
     check_stop(plan, until, step)
     stops = StopPoints(until, pause_before_irreversible, requested=(until,) if until else ())
-    if step and (first := next_steps(plan, ())):
-        stops = replace(stops, until=first[-1].id, confirmed=(first[0].id,))
+    if step and (first_steps := next_steps(plan, ())):
+        stops = replace(stops, until=first_steps[-1].id, confirmed=(first_steps[0].id,))
     handle = RunHandle(plan, topology, target, runner)
     workspace = Workspace.locate(target, plan.cluster)
     with workspace.open_journal() as journal:
-        existing = journal.run(plan.run)
-        if existing is None:
+        existing_run = journal.run(plan.run)
+        if existing_run is None:
             plan.check_executable()
             require_clients(plan, target, StopPoints(stops.until).allowed_steps(plan, ()))
             store = SecretStore.for_workspace(workspace)
@@ -126,9 +131,9 @@ def start_or_attach(
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:
             consume(override, plan, journal, plan.run)
-    if existing is not None and existing.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
+    if existing_run is not None and existing_run.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
         return handle
-    if existing is None or stops == StopPoints():
+    if existing_run is None or stops == StopPoints():
         handle.release_hold()
     else:
         handle.reattach(until, pause_before_irreversible, step=step)
@@ -252,13 +257,13 @@ class RunHandle:
                 self._directory, self.plan, lambda stops: replace(stops, requested=(*stops.requested, until))
             )
         elif status.open and not (status.held or status.paused):
-            upcoming = self.next_steps if step else ()
-            limit = upcoming[-1].id if upcoming else until
-            wanted = StopPoints(limit).allowed_steps(self.plan, status.completed_steps)
-            allowed = status.stops.allowed_steps(self.plan, status.completed_steps)
+            upcoming_steps = self.next_steps if step else ()
+            limit = upcoming_steps[-1].id if upcoming_steps else until
+            requested_steps = StopPoints(limit).allowed_steps(self.plan, status.completed_steps)
+            allowed_steps = status.stops.allowed_steps(self.plan, status.completed_steps)
             self._check_clients()
-            require_clients(self.plan, self.target, allowed & wanted)
-            if allowed - wanted and not self._is_working():
+            require_clients(self.plan, self.target, allowed_steps & requested_steps)
+            if allowed_steps - requested_steps and not self._is_working():
                 update_stops(self._directory, self.plan, lambda stops: replace(stops, until=limit))
             self._ensure_runner()
 
@@ -286,13 +291,13 @@ class RunHandle:
         ):
             self.end()  # the waiting runner has other credentials than the ones bound now
         # Continuing confirms only the step that the run has stopped in front of.
-        confirmed: set[str] = set()
+        confirmed_steps: set[str] = set()
         if status.next_step and (status.paused or (single and not status.alive)):
-            confirmed = {status.next_step.id} & status.stops.unconfirmed_steps(self.plan) & steps
+            confirmed_steps = {status.next_step.id} & status.stops.unconfirmed_steps(self.plan) & steps
         update_stops(
             self._directory,
             self.plan,
-            lambda stops: replace(stops, until=until, confirmed=(*stops.confirmed, *confirmed)),
+            lambda stops: replace(stops, until=until, confirmed=(*stops.confirmed, *confirmed_steps)),
         )
         self.release_hold()
 
@@ -391,14 +396,19 @@ class RunHandle:
         timeout_s
             Raise `TimeoutError` after this many seconds. The run is not affected.
         """
-        replaced = False
-        started = time.monotonic()
+        runner_replaced = False
+        started_at = time.monotonic()
         while True:
             # Check for the end before reading records, so that none is missed. A lease that expires after this
             # check is noticed in the next iteration.
             finished = not self.alive
-            if finished and not replaced and is_runner_hung(self._workspace) and not self.outcome.final:
-                replaced = True
+            if (
+                finished
+                and not runner_replaced
+                and is_runner_hung(self._workspace)
+                and not self.outcome.final
+            ):
+                runner_replaced = True
                 self._ensure_runner()
                 continue
             finished = finished or self._is_idle(stop_on_hold)
@@ -408,7 +418,7 @@ class RunHandle:
                 yield ProgressEvent.from_record(record)
             if finished and not records:
                 return
-            if not finished and timeout_s is not None and time.monotonic() - started >= timeout_s:
+            if not finished and timeout_s is not None and time.monotonic() - started_at >= timeout_s:
                 raise TimeoutError(f"run {self.plan.run} is still running after {timeout_s:g} s")
             if not records:
                 time.sleep(POLL_S)
@@ -527,8 +537,8 @@ def _write_run_directory(directory: RunDirectory, plan: Plan, topology: Topology
         target.save(scratch.target)
     else:
         mark_in_process(scratch)
-    for written in (*scratch.path.iterdir(), scratch.path):
-        sync(written)
+    for path in (*scratch.path.iterdir(), scratch.path):
+        sync(path)
     try:
         scratch.path.rename(directory.path)
     except OSError:

@@ -1,4 +1,9 @@
-"""Execute one step exactly once: consult the journal, probe the live system, and only then act."""
+"""Execute one step exactly once: consult the journal, probe the live system, and only then act.
+
+An intent record is journaled before each side effect, and a result record after it. An intent without a result
+means that the outcome is unknown, so the live system is checked before an unsafe repeat. A step whose result
+already exists is "adopted": it completes without acting.
+"""
 
 from __future__ import annotations
 
@@ -64,14 +69,14 @@ class StepAttempt:
             self._record_failure(error)
             raise
         except (SecretStoreError, LiveError) as error:  # meshlab's own errors already mask secrets
-            failed = StepFailed(f"{self._step.title}: {error}")
-            self._record_failure(failed)
-            raise failed from None
+            failure = StepFailed(f"{self._step.title}: {error}")
+            self._record_failure(failure)
+            raise failure from None
         except Exception as error:
             # A third-party message may quote secrets, so only the exception's type and location are recorded.
-            failed = StepFailed(f"{self._step.title}: {_describe_unexpected_error(error)}")
-            self._record_failure(failed)
-            raise failed from None
+            failure = StepFailed(f"{self._step.title}: {_describe_unexpected_error(error)}")
+            self._record_failure(failure)
+            raise failure from None
 
     def try_adopt_early(self) -> Result | None:
         """Adopt a resource that already matches, before the step's dependencies finish. Otherwise return None."""
@@ -167,11 +172,11 @@ class StepAttempt:
         """Refuse to repeat an irreversible step that the journal records as done, regardless of the live state."""
         if not self._step.irreversible or self._step.intent == "remove":
             return
-        done = [record for record in history if record.kind in SETTLED]
-        if done:
-            timestamp = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(done[-1].time))
+        completions = [record for record in history if record.kind in SETTLED]
+        if completions:
+            timestamp = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(completions[-1].time))
             raise StepFailed(
-                f"{self._step.title}: the journal records this step as done at {timestamp} (run {done[-1].run}),"
+                f"{self._step.title}: the journal records this step as done at {timestamp} (run {completions[-1].run}),"
                 " but its result is missing. The step cannot be repeated. If the cluster is lost, destroy it first",
                 "needs-you",
             )
@@ -208,7 +213,7 @@ class StepAttempt:
     def _perform_once(self) -> Result:
         self._attempts += 1
         context = self._make_context()
-        marks = self._operation.marks_resources and self._step.intent == "ensure"
+        marks_resources = self._operation.marks_resources and self._step.intent == "ensure"
         self._boundary("before-intent", self._step.id)
         self._journal.add(
             self._run,
@@ -218,7 +223,7 @@ class StepAttempt:
             attempt=self._attempts,
             token=context.token,
             natural_key=self._step.natural_key,
-            data={"owner": context.ownership.owner_id()} if marks else {},
+            data={"owner": context.ownership.owner_id()} if marks_resources else {},
         )
         self._boundary("after-intent", self._step.id)
         if self._step.intent == "remove":

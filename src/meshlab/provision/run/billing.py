@@ -90,29 +90,39 @@ def compute_billing(
     failed_launch = _find_failed_launch(history.get("aws/running", []))
     for name in dict.fromkeys([*steps, *history]):
         rows = history.get(name, [])
-        last = next((row for row in reversed(rows) if row.kind in SETTLED), None)
-        pending = find_open_intent(rows)
-        exists = last is not None and last.step == name and "of_others" not in last.data
-        if name in steps and steps[name].id not in plan.unlooked and (last is None or last.run != plan.run):
+        last_completion = next((row for row in reversed(rows) if row.kind in SETTLED), None)
+        open_intent = find_open_intent(rows)
+        exists = (
+            last_completion is not None
+            and last_completion.step == name
+            and "of_others" not in last_completion.data
+        )
+        if (
+            name in steps
+            and steps[name].id not in plan.unlooked
+            and (last_completion is None or last_completion.run != plan.run)
+        ):
             exists = _existed_at_plan_time(plan, steps[name], exists)
-        if not (exists or pending):
+        if not (exists or open_intent):
             continue
         # Price a resource from the plan that created it: this plan may change or omit it.
-        source_plan = load_plan(last.run) if last else plan
+        source_plan = load_plan(last_completion.run) if last_completion else plan
         step = next((candidate for candidate in source_plan if candidate.id == name), steps.get(name))
         if step is not None and step.operation in _RESOURCES:
             cost = Cost(load_prices()["public-ipv4"].mid) if step.operation == "aws.address" else step.cost
             resource = _RESOURCES[step.operation].format(**step.settings)
-            resource_id = str(last.data.get("id", "")) if last and exists else ""
-            confirmed = exists and (pending is None or pending.step == name)
-            if step.operation == "aws.instance" and last and last.seq < failed_launch:
+            resource_id = str(last_completion.data.get("id", "")) if last_completion and exists else ""
+            confirmed = exists and (open_intent is None or open_intent.step == name)
+            if step.operation == "aws.instance" and last_completion and last_completion.seq < failed_launch:
                 confirmed = False
             charges[name] = Charge(name, resource, resource_id, cost.monthly, confirmed, cost.missing)
-    included = {name.replace("aws/", "aws/address-", 1) for name in charges}  # priced with their instances
-    billed = tuple(charge for name, charge in charges.items() if name not in included)
+    bundled_addresses = {
+        name.replace("aws/", "aws/address-", 1) for name in charges
+    }  # priced with their instances
+    billed_charges = tuple(charge for name, charge in charges.items() if name not in bundled_addresses)
     emulated = plan.target == "embedded"
     return Billing(
-        billed,
+        billed_charges,
         emulated,
         _describe_how_to_stop(plan, runner_alive) + ("" if emulated else f" {DESTROY_POLICY_HINT}"),
     )
@@ -153,13 +163,13 @@ def _existed_at_plan_time(plan: Plan, step: Step, default: bool) -> bool:
 def _describe_how_to_stop(plan: Plan, runner_alive: bool) -> str:
     if plan.aws_only:
         return "To stop the charges, continue this destroy."
-    first = "`meshlab pause --stop`, then " if runner_alive else ""
+    prefix = "`meshlab pause --stop`, then " if runner_alive else ""
     if plan.purpose == "destroy":
         return (
-            f"To stop the charges, continue this destroy. If Omni or a machine blocks it, run {first}`meshlab destroy"
+            f"To stop the charges, continue this destroy. If Omni or a machine blocks it, run {prefix}`meshlab destroy"
             " --aws-only` with the same spec and target (Python: plan(destroy=True, aws_only=True))."
         )
     return (
-        f"To stop the charges and delete the cluster with its data, run {first}`meshlab destroy` with the same spec"
+        f"To stop the charges and delete the cluster with its data, run {prefix}`meshlab destroy` with the same spec"
         " and target (Python: plan(destroy=True)); add --aws-only if Omni or a machine is unreachable."
     )

@@ -61,17 +61,19 @@ def follow_lease(
     renewal_seen_at = clock()
     while True:
         leases = list(_read_leases(backends))
-        active = next(filter(_get_holder, leases), None)
-        if active is None and leases:
+        active_lease = next(filter(_get_holder, leases), None)
+        if active_lease is None and leases:
             if last_status:
-                last = max(leases, key=lambda lease: str((lease.get("spec") or {}).get("renewTime", "")))
-                yield f"no run is active; last status: {_get_plan_status(last) or 'none'}"
+                latest_lease = max(
+                    leases, key=lambda lease: str((lease.get("spec") or {}).get("renewTime", ""))
+                )
+                yield f"no run is active; last status: {_get_plan_status(latest_lease) or 'none'}"
             return
-        if active is not None and active["spec"]["renewTime"] != last_renewal:
-            last_renewal = active["spec"]["renewTime"]
+        if active_lease is not None and active_lease["spec"]["renewTime"] != last_renewal:
+            last_renewal = active_lease["spec"]["renewTime"]
             renewal_seen_at = clock()
-            if _describe_activity(active) != last_status:
-                last_status = _describe_activity(active)
+            if _describe_activity(active_lease) != last_status:
+                last_status = _describe_activity(active_lease)
                 yield last_status
         elif clock() - renewal_seen_at > LEASE_S:
             problem = (

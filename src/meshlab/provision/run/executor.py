@@ -220,8 +220,8 @@ class Executor:
             except StepRefused as error:
                 self._fail(step, Outcome.REFUSED, error)
             except StepFailed as error:
-                needs_you = error.reaction == "needs-you"
-                self._fail(step, Outcome.NEEDS_YOU if needs_you else Outcome.FAILED, error)
+                needs_operator = error.reaction == "needs-you"
+                self._fail(step, Outcome.NEEDS_YOU if needs_operator else Outcome.FAILED, error)
             except MeshlabError as error:
                 self._fail(step, Outcome.FAILED, error)
 

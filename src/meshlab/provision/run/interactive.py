@@ -137,9 +137,9 @@ def start_if_new(
         elif offered == format_approval_phrase(plan):
             approval = approve(plan, format_approval_phrase(plan), journal)
     for run in list_open_runs(target, plan.cluster) if replace_paused else ():
-        other = attach(target, plan.cluster, run)
-        if other.paused:
-            other.end()
+        other_handle = attach(target, plan.cluster, run)
+        if other_handle.paused:
+            other_handle.end()
     start_or_attach(
         plan,
         topology,

@@ -78,24 +78,28 @@ class ProgressReporter:
     def _is_new_wait(self, event: ProgressEvent) -> bool:
         if event.kind is not RecordKind.PROGRESS or event.text.startswith(PASSED_PREFIX):
             return False
-        new = (event.step, event.text) not in self._reported_waits
+        is_new = (event.step, event.text) not in self._reported_waits
         self._reported_waits.add((event.step, event.text))
-        return new
+        return is_new
 
     def flush(self) -> None:
         """Report the steps adopted since the last line."""
-        adopted, self._adopted = self._adopted, []
-        if not adopted:
+        adopted_steps, self._adopted = self._adopted, []
+        if not adopted_steps:
             return
-        checks = sum(format_step_status(step, "adopted") == "passed" for step in adopted)
-        others = len(adopted) - checks
-        state = "removed" if any(step.intent == "remove" for step in adopted) else "in place"
-        if len(adopted) == 1:
-            parts = [f"{adopted[0].title}: " + ("passed" if checks else f"already {state}")]
+        check_count = sum(format_step_status(step, "adopted") == "passed" for step in adopted_steps)
+        other_count = len(adopted_steps) - check_count
+        state = "removed" if any(step.intent == "remove" for step in adopted_steps) else "in place"
+        if len(adopted_steps) == 1:
+            clauses = [f"{adopted_steps[0].title}: " + ("passed" if check_count else f"already {state}")]
         else:
-            parts = [f"{others} step{'' if others == 1 else 's'} already {state}"] if others else []
-            parts += [f"{checks} check{'' if checks == 1 else 's'} passed"] if checks else []
-        self._report(f"{self.progress_label}  {', '.join(parts)}")
+            clauses = (
+                [f"{other_count} step{'' if other_count == 1 else 's'} already {state}"]
+                if other_count
+                else []
+            )
+            clauses += [f"{check_count} check{'' if check_count == 1 else 's'} passed"] if check_count else []
+        self._report(f"{self.progress_label}  {', '.join(clauses)}")
 
     @property
     def progress_label(self) -> str:

@@ -42,7 +42,7 @@ def resolve(
     StepFailed
         The live system stays unreachable. The run stops and can be resumed.
     """
-    remove = operation.step.intent == "remove"
+    is_removal = operation.step.intent == "remove"
     timeouts = context.target.patience
     lag_s = timeouts.read_lag if operation.eventually_consistent else 0.0
     lag_deadline = clock() + lag_s
@@ -63,7 +63,7 @@ def resolve(
             context.say(f"cannot check the current state yet: {probe.reason}")
             _pause(context)
             continue
-        if isinstance(probe, Found) and not probe.differs and not remove:
+        if isinstance(probe, Found) and not probe.differs and not is_removal:
             return Resolution(
                 "adopted", "found by " + (operation.step.natural_key or "looking"), probe.result
             )
@@ -72,7 +72,7 @@ def resolve(
         if probe_started >= lag_deadline:
             break
         _pause(context)
-    if remove:
+    if is_removal:
         return Resolution("adopted", "the resource was removed", {})
     if isinstance(probe, Unclear):
         return Resolution("needs-you", probe.reason)

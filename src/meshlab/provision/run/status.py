@@ -151,11 +151,11 @@ class RunStatus:
         """Describe the next step and the warnings of a paused run, and the charges of any stopped run."""
         if not self.paused:
             return self.format_billing_notes()
-        first, *rest = next_steps(self.plan, self.completed_steps)
-        irreversible = is_irreversible(self.plan, first)
-        line = f"next step: {first.id} ({first.title})" + (", irreversible" if irreversible else "")
-        if rest:
-            line += f"; time-critical, continues without a pause through {rest[-1].id}"
+        first_step, *later_steps = next_steps(self.plan, self.completed_steps)
+        irreversible = is_irreversible(self.plan, first_step)
+        line = f"next step: {first_step.id} ({first_step.title})" + (", irreversible" if irreversible else "")
+        if later_steps:
+            line += f"; time-critical, continues without a pause through {later_steps[-1].id}"
         return [line, *(f"warning: {text}" for text in self.warnings), *self.format_billing_notes()]
 
     @property
@@ -175,18 +175,20 @@ class RunStatus:
     def describe(self) -> str:
         """Describe the status in one line."""
         run = f"run {self.plan.run}"
-        by = f" by {self.held_by}" if self.held_by else ""
+        user_suffix = f" by {self.held_by}" if self.held_by else ""
         if not self.open:
             return f"{run} is {self.outcome}: {self.progress_label} steps"
         if self.held:
             runner_state = "its runner is waiting" if self.alive else "no runner is active"
-            return f"{run} is paused at {self.progress_label}{by}; {runner_state}"
+            return f"{run} is paused at {self.progress_label}{user_suffix}; {runner_state}"
         if self.paused:
             return f"{run} is paused after {self.progress_label} steps"
         if self.alive:
-            active = [self.plan[step].title for step, state in self.steps.items() if state == "working"]
+            active_titles = [
+                self.plan[step].title for step, state in self.steps.items() if state == "working"
+            ]
             return f"{run} is running, {self.progress_label} done" + (
-                f"; now: {', '.join(active)}" if active else ""
+                f"; now: {', '.join(active_titles)}" if active_titles else ""
             )
         if self.outcome.final:
             return f"{run} stopped at {self.progress_label} ({self.outcome})" + (

@@ -98,13 +98,13 @@ class StopPoints:
                 )
             case {
                 "until": until,
-                "before_irreversible": bool(before),
+                "before_irreversible": bool(before_irreversible),
                 "confirmed": list(confirmed),
                 "requested": list(requested),
             }:
-                known = [None, *(step.id for step in plan)]
-                if all(name in known for name in (until, *confirmed, *requested)):
-                    return cls(until, before, tuple(confirmed), tuple(requested))
+                valid_ids = [None, *(step.id for step in plan)]
+                if all(name in valid_ids for name in (until, *confirmed, *requested)):
+                    return cls(until, before_irreversible, tuple(confirmed), tuple(requested))
         raise InputError.single(directory.stops, "the run's stop points are damaged", hint)
 
 
@@ -140,16 +140,19 @@ _CRITICAL = (
         "while peers.json is in place, any Vault pod that restarts resets the Raft membership",
     ),
 )
-"""First step, last step (None: the end of the plan) and reason. A field of `Step` would change plan hashes."""
+"""The first step, last step and reason of each sequence. A last step of None means the end of the plan.
+
+The sequences are listed here because a new field of `Step` would change plan hashes.
+"""
 
 
 def find_critical_sequences(plan: Plan) -> list[CriticalSequence]:
     """Return the parts of a plan that run without a pause once their first step is done."""
     ids = tuple(step.id for step in plan)
     return [
-        CriticalSequence(ids[ids.index(first) : ids.index(last) + 1 if last else None], reason)
-        for first, last, reason in _CRITICAL
-        if first in ids and (last is None or last in ids)
+        CriticalSequence(ids[ids.index(first_id) : ids.index(last_id) + 1 if last_id else None], reason)
+        for first_id, last_id, reason in _CRITICAL
+        if first_id in ids and (last_id is None or last_id in ids)
     ]
 
 
@@ -184,10 +187,14 @@ def find_step(plan: Plan, name: str, where: str = "step") -> Step:
     if name in ids:
         return plan[name]
     text = str(name)
-    exact = [step_id for step_id in ids if step_id.endswith(f"/{text}") or plan[step_id].title == text]
-    near = exact or suggest_names(text, ids)
+    exact_matches = [
+        step_id for step_id in ids if step_id.endswith(f"/{text}") or plan[step_id].title == text
+    ]
+    suggestions = exact_matches or suggest_names(text, ids)
     hint = (
-        f"did you mean {near[0]!r}?" if near else "`meshlab plan --all` and plan.to_frame() list the step ids"
+        f"did you mean {suggestions[0]!r}?"
+        if suggestions
+        else "`meshlab plan --all` and plan.to_frame() list the step ids"
     )
     raise InputError.single(where, f"the plan has no step {text[:80]!r}", hint)
 
@@ -212,10 +219,10 @@ def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "
 
 def format_pause_warnings(plan: Plan, completed: Collection[str]) -> list[str]:
     """Warn about anything that stays degraded or exposed while the run is paused here."""
-    pending = [step for step in plan if step.id not in completed]
+    pending_steps = [step for step in plan if step.id not in completed]
     warnings = [
         f"{step.settings['node']} stays cordoned until {step.id} has run"
-        for step in pending
+        for step in pending_steps
         if step.operation == "kubernetes.uncordon"
         and f"kubernetes/drain-{step.settings['node']}" in completed
     ]
@@ -223,11 +230,11 @@ def format_pause_warnings(plan: Plan, completed: Collection[str]) -> list[str]:
     for machine in dict.fromkeys(effect.component for effect in effects if effect.disturbs):
         unseal = [
             step.id
-            for step in pending
+            for step in pending_steps
             if step.operation == "vault.unseal" and step.id.endswith(f"-after-{machine}")
         ]
         if unseal:
             warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")
-    if "omni/join-token" in completed and any(step.id == "omni/token-revoked" for step in pending):
+    if "omni/join-token" in completed and any(step.id == "omni/token-revoked" for step in pending_steps):
         warnings.append("the Omni join token stays valid until omni/token-revoked has run")
     return warnings

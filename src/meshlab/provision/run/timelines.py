@@ -1,4 +1,7 @@
-"""Planned timelines from step durations, and executed timelines from the journal."""
+"""Build timelines that show each component's state during a run.
+
+A planned timeline is estimated from the steps' durations. An executed timeline is read from the run's journal.
+"""
 
 from __future__ import annotations
 
@@ -76,10 +79,10 @@ def build_executed_timeline(plan: Plan, topology: Topology, records: Iterable[Re
         events.append(
             Event(time, row.step, row.text or str(row.kind), str(row.kind), (f"journal:{row.seq}",))
         )
-    lanes = tuple(
+    intervals = tuple(
         _build_state_intervals(plan, topology, list(_split_rolling_spans(spans, downtime)), horizon)
     )
-    return Timeline("executed", horizon, lanes, tuple(events), epoch=epoch)
+    return Timeline("executed", horizon, intervals, tuple(events), epoch=epoch)
 
 
 def _split_rolling_spans(
@@ -99,11 +102,11 @@ def _split_rolling_spans(
         if not step.until:
             yield step, start, end
             continue
-        share = (ends.get(step.until, end) - start) / len(step.substeps)
+        substep_duration_s = (ends.get(step.until, end) - start) / len(step.substeps)
         for number, substep in enumerate(step.substeps):
             name = substep.effects[0].component
             if downtime is None:
-                yield substep, start + number * share, start + (number + 1) * share
+                yield substep, start + number * substep_duration_s, start + (number + 1) * substep_duration_s
             elif name in downtime:
                 yield substep, *downtime[name]
 

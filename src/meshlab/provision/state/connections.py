@@ -1,4 +1,8 @@
-"""The API clients of one cluster, created on first use and closed together."""
+"""The API clients of one cluster, created on first use and closed together.
+
+Credentials come from the cluster's secret store or the target file. "Bound" clients are those that the user
+passed to `bind()`.
+"""
 
 from __future__ import annotations
 
@@ -330,13 +334,17 @@ class Connections:
         from meshlab.live.talos.pki import compute_fingerprints
 
         try:
-            stored = Kubeconfig.read(self.secret_store.require(KUBECONFIG))
-            named = set(
+            stored_kubeconfig = Kubeconfig.read(self.secret_store.require(KUBECONFIG))
+            target_fingerprints = set(
                 compute_fingerprints(Kubeconfig.read(_read_kubeconfig_file(self.target.kubeconfig)).authority)
             )
         except (KubernetesError, ValueError):  # connecting reports an unusable file
             return False
-        return not stored.token and bool(named) and named <= set(compute_fingerprints(stored.authority))
+        return (
+            not stored_kubeconfig.token
+            and bool(target_fingerprints)
+            and target_fingerprints <= set(compute_fingerprints(stored_kubeconfig.authority))
+        )
 
     @property
     def _timeouts(self) -> Timeouts:
@@ -391,15 +399,20 @@ class Connections:
             from meshlab.live.vault.bound import BoundVaultClient
 
             timeout = self.target.patience.call
-            with self.vault(pod) as direct, BoundVaultClient(self._bound.vault, timeout_s=timeout) as bound:
-                ids = {direct.health().cluster, bound.health().cluster}
-                if "" in ids:
+            with (
+                self.vault(pod) as pod_client,
+                BoundVaultClient(self._bound.vault, timeout_s=timeout) as bound_client,
+            ):
+                cluster_ids = {pod_client.health().cluster, bound_client.health().cluster}
+                if "" in cluster_ids:
                     raise VaultError(
-                        "sealed", f"Vault identity check failed: this server or {pod} is sealed", bound.name
+                        "sealed",
+                        f"Vault identity check failed: this server or {pod} is sealed",
+                        bound_client.name,
                     )
-                if len(ids) > 1:
-                    raise VaultError("invalid", f"this is not the Vault cluster of {pod}", bound.name)
-                yield bound
+                if len(cluster_ids) > 1:
+                    raise VaultError("invalid", f"this is not the Vault cluster of {pod}", bound_client.name)
+                yield bound_client
             return
         breaker = self._breaker
         if breaker is not None:
@@ -411,13 +424,13 @@ class Connections:
         def dial(proven: bool) -> ssl.SSLSocket:
             if not proven:
                 return open_pod_tls(api, NAMESPACE, pod, PORT, None)
-            stored = self.secret_store.get(VAULT_AUTHORITY)
-            if stored is None:
+            stored_ca = self.secret_store.get(VAULT_AUTHORITY)
+            if stored_ca is None:
                 raise UntrustedServerError(
                     "the Vault CA certificate is not in the secret store, so Vault's TLS cannot be verified"
                 )
             return open_pod_tls(
-                api, NAMESPACE, pod, PORT, (stored.reveal_text().partition("\0")[0], get_pod_hostname(pod))
+                api, NAMESPACE, pod, PORT, (stored_ca.reveal_text().partition("\0")[0], get_pod_hostname(pod))
             )
 
         url = f"https://{get_pod_hostname(pod)}:{PORT}"

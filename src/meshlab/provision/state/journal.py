@@ -1,7 +1,8 @@
 """The write-ahead journal of a cluster's runs.
 
 A step's intent is made durable before its API call, and its result afterwards. Storage is SQLite in WAL mode
-with synchronous=FULL.
+with synchronous=FULL. In the schema, `life` is the cluster's generation (its number of complete destroys), and
+`fence` is the fencing token that stops a replaced runner from writing.
 """
 
 from __future__ import annotations
@@ -425,10 +426,10 @@ class Journal:
         if verdict != [("ok",)]:
             raise JournalDamaged(f"the journal {self.path.name} is damaged: {verdict[0][0]}")
         with self._transaction() as db:  # blocks other writers
-            broken = hash_chain.find_first_break(db, sealed_head)
+            first_break = hash_chain.find_first_break(db, sealed_head)
             head = hash_chain.read_head(db)
-        if broken:
-            raise JournalDamaged(f"the journal {self.path.name}: {broken}")
+        if first_break:
+            raise JournalDamaged(f"the journal {self.path.name}: {first_break}")
         self.records()
         return head
 

@@ -1,4 +1,4 @@
-"""Proof that this state created or adopted a live resource.
+"""Proof that a live resource was created or adopted from this local state (a journal and a secret store).
 
 Resources are marked with a random owner id in the call that creates them. The unique ids of adopted resources are
 recorded instead. Both are kept in the secret store, which backups contain, and in the journal, which survives a lost
@@ -72,11 +72,11 @@ class Ownership:
     def record(self, uids: Iterable[str]) -> str:
         """Durably record resources as owned, and return the owner id."""
         with _WRITE_LOCK:
-            before = self._read()
-            owner = str(before["owner"] or secrets.token_hex(8))
-            after = {"owner": owner, "uids": sorted({*before["uids"], *uids})}
-            if after != before:
-                self._secret_store.put(ENTRY, Secret(json.dumps(after), name=ENTRY), replace=True)
+            old_entry = self._read()
+            owner = str(old_entry["owner"] or secrets.token_hex(8))
+            new_entry = {"owner": owner, "uids": sorted({*old_entry["uids"], *uids})}
+            if new_entry != old_entry:
+                self._secret_store.put(ENTRY, Secret(json.dumps(new_entry), name=ENTRY), replace=True)
         return owner
 
     def classify(self, description: str, uid: str, owner: str = "", *, legacy: bool = False) -> LiveResource:

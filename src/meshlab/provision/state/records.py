@@ -11,7 +11,12 @@ from typing import Any
 
 
 class RecordKind(StrEnum):
-    """The type of a journal record."""
+    """The type of a journal record.
+
+    `INTENT` precedes a side effect, and `RESULT` follows it. `ADOPTED` completes a step whose result already
+    existed. `NEVER_HAPPENED` closes an intent whose call had no effect. `NEEDS_YOU` asks the operator to
+    intervene, and `REFUSED` is a refusal by the quorum guard.
+    """
 
     INTENT = "intent"
     RESULT = "result"
@@ -25,7 +30,7 @@ class RecordKind(StrEnum):
 
 
 class Outcome(StrEnum):
-    """The state of a run."""
+    """The state of a run. `HELD` means paused, and `NEEDS_YOU` means that the operator must intervene."""
 
     PENDING = "pending"
     RUNNING = "running"
@@ -52,6 +57,8 @@ class Record:
     """An immutable journal row, ordered by `seq`.
 
     `time` is Unix time. `life` is the cluster's generation: the number of complete destroys before this record.
+    `token` is the call's idempotency token, and `fence` is the writer's fencing token. `natural_key` is the
+    tag, name or address that identifies the resource.
     """
 
     seq: int

@@ -36,9 +36,9 @@ def verify(journal: Journal, secret_store: SecretStore) -> bool:
     JournalDamaged
         The journal was modified. The message names the first bad entry.
     """
-    sealed = _read_seal(secret_store)
-    journal.check(sealed)
-    return bool(sealed)
+    sealed_head = _read_seal(secret_store)
+    journal.check(sealed_head)
+    return bool(sealed_head)
 
 
 def _read_seal(secret_store: SecretStore) -> str:

@@ -57,13 +57,17 @@ def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Pat
         return destination
 
     # The source is read first: a concurrent move removes it only after the destination exists.
-    original = _read_trusted(source)
+    source_key = _read_trusted(source)
     key = next(
-        (candidate for candidate in (original, _read_copy(destination)) if candidate and decrypts(candidate)),
+        (
+            candidate
+            for candidate in (source_key, _read_copy(destination))
+            if candidate and decrypts(candidate)
+        ),
         None,
     )
     if key is None:
-        raise KeyUnavailable(_explain(workspace, source, destination, trusted=original is not None))
+        raise KeyUnavailable(_explain(workspace, source, destination, trusted=source_key is not None))
     try:
         _copy(key, destination)
         if is_lock_held(workspace):  # a runner of an earlier release keeps reading the source
@@ -75,8 +79,8 @@ def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Pat
             f" ({error.strerror or error}): run `meshlab backup` now, and set $MESHLAB_KEYS to a permanent,"
             " writable folder"
         )
-        return source if key == original else destination
-    if key == original:
+        return source if key == source_key else destination
+    if key == source_key:
         with suppress(OSError):
             source.unlink()
     _log_once(f"moved the secret store key from the temporary folder {source.parent} to {destination}")

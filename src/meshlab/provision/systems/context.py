@@ -40,6 +40,8 @@ class OperationContext:
     ----------
     cluster
         The cluster name, with which all resources are tagged.
+    strongbox
+        The cluster's encrypted secret store.
     absent
         While a plan is compared with live state: the ids of the steps whose resource is known not to exist.
     token
@@ -72,13 +74,13 @@ class OperationContext:
         return compute() if self.look is None else self.look.get_or_compute(key, compute)
 
     def require_result(self, step: str) -> Result:
-        """Return the result of an earlier step, or raise `MissingPrerequisite` if it has none yet."""
+        """Return the result of an earlier step, or raise `MissingPrerequisiteError` if it has none yet."""
         if step not in self.results:
             raise MissingPrerequisiteError(step)
         return self.results[step]
 
     def require_present(self, *steps: str) -> None:
-        """Raise `MissingPrerequisite` if the resource of any of these steps is known to be absent.
+        """Raise `MissingPrerequisiteError` if the resource of any of these steps is known to be absent.
 
         This saves a probe from waiting for a reply that cannot come.
         """

@@ -1,7 +1,8 @@
-"""The components of a cluster that a step's effects refer to.
+"""Resolve the component names in a step's effects to the components of a cluster.
 
-Stored plans name raft groups, services and chain nodes by what they are (``etcd``, ``mesh``, ``solana``), whatever
-the spec calls them.
+An effect states that a step changes a component's state, for example by rebooting it. Stored plans refer to
+Raft groups, services and blockchain nodes by generic names (``etcd``, ``mesh``, ``solana``), which the spec may
+not use.
 """
 
 from __future__ import annotations

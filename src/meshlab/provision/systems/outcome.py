@@ -64,8 +64,7 @@ class StepFailed(LiveError):
     reaction
         How the executor responds. ``retry``: nothing changed, so repeat the call after a pause.
         ``unknown``: the call may have taken effect, so find out first. ``stop``: stop the run, which stays
-        resumable.
-        ``needs-you``: the user must make the decision that the message describes.
+        resumable. ``needs-you``: the user must make the decision that the message describes.
     spent
         The client token is used up, so the next attempt needs a new one.
     silent

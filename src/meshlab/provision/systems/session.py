@@ -18,7 +18,7 @@ def open_context(
 ) -> Iterator[OperationContext]:
     """Yield a context for a cluster. Local state is created only if its journal or secret store is written."""
     workspace = Workspace.locate(target, cluster)
-    strongbox = SecretStore.for_workspace(workspace)
-    with workspace.open_journal() as journal, Connections(target, cluster, strongbox) as connections:
-        context = OperationContext(target, cluster, strongbox, connections, journal)
+    secret_store = SecretStore.for_workspace(workspace)
+    with workspace.open_journal() as journal, Connections(target, cluster, secret_store) as connections:
+        context = OperationContext(target, cluster, secret_store, connections, journal)
         yield context.with_changes(say=say) if say else context

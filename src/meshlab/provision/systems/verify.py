@@ -36,9 +36,11 @@ class VerifyCluster(Operation):
     repeatable = True
 
     def permissions(self) -> set[Permission]:
-        parts = self.settings["parts"]
+        expectations = self.settings["parts"]
         read_permissions = {
-            permission for system in SYSTEMS for permission in system.check_permissions(parts[system.name])
+            permission
+            for system in SYSTEMS
+            for permission in system.check_permissions(expectations[system.name])
         }
         return (
             read_permissions | probe_pods.get_permissions(self.settings["probe"])
@@ -93,8 +95,8 @@ def list_checks(result: Mapping[str, Any]) -> list[dict[str, Any]]:
 def summarize_checks(result: Mapping[str, Any]) -> str:
     """Count the checks of a verification result, and name those that failed or did not run."""
     rows = list_checks(result)
-    ran = [row for row in rows if row["status"] != "not run"]
-    text = f"{sum(row['holds'] for row in ran)} of {len(ran)} checks passed"
+    executed_checks = [row for row in rows if row["status"] != "not run"]
+    text = f"{sum(row['holds'] for row in executed_checks)} of {len(executed_checks)} checks passed"
     for status in ("failed", "not run"):
         if names := [row["claim"] for row in rows if row["status"] == status]:
             text += f"; {len(names)} {status}: {'; '.join(names)}"
@@ -121,12 +123,12 @@ def verify(context: OperationContext, subject: VerificationSubject) -> list[Veri
     # A slow first pass must not use up the time for retries.
     deadline = time.monotonic() + context.target.patience.retries
     while time.monotonic() < deadline:
-        failing = [
+        failing_checks = [
             check for check, results in results_by_check.items() if any(result.blocks for result in results)
         ]
-        if not failing or context.stop.wait(context.target.patience.poll):
+        if not failing_checks or context.stop.wait(context.target.patience.poll):
             break
-        results_by_check |= {check: _run_check(context, subject, check) for check in failing}
+        results_by_check |= {check: _run_check(context, subject, check) for check in failing_checks}
     return [result for results in results_by_check.values() for result in results]
 
 

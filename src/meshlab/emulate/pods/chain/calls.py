@@ -173,7 +173,7 @@ _ETHEREUM_METHODS: dict[str, Callable[[SyncState], object]] = {
 }
 
 _BEACON_GENESIS = 1_606_824_023
-"""Unix time of slot 0 of the beacon chain [K]."""
+"""Unix time of slot 0 of the beacon chain."""
 
 
 def _handle_beacon(view: SyncState, call: str) -> HttpReply:

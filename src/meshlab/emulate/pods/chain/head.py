@@ -65,13 +65,13 @@ class ChainParameters:
 CHAINS = {
     chain.name: chain
     for chain in (
-        # slot 398 664 619 on 2026-02-07 [S H.solana observed slot]; replay 5 slots/s, warm start 10 min [E];
+        # slot 398 664 619 on 2026-02-07 [S H.solana observed slot]; replay 5 slots/s, warm start 10 min (estimated);
         # unhealthy at 128 slots [S health_behind_slots]
         ChainParameters("solana", 0.4, 398_664_619, 1_770_422_400, 5.0, 600.0, 600.0, 0, 128),
-        # first block after the Merge [K]; catch-up 20 blocks/s, warm start 2 min [E]; geth keeps dirty state
-        # in memory and rewinds up to 128 blocks after an unclean shutdown [K]
+        # first block after the Merge; catch-up 20 blocks/s, warm start 2 min (estimated); geth keeps dirty state
+        # in memory and rewinds up to 128 blocks after an unclean shutdown
         ChainParameters("ethereum", 12.0, 15_537_394, 1_663_224_179, 20.0, 120.0, 600.0, 128, 8),
-        # genesis of the main network [K]; catch-up 30 blocks/s [E], warm start 3 min [E]
+        # genesis of the main network; catch-up 30 blocks/s (estimated), warm start 3 min (estimated)
         ChainParameters("tron", 3.0, 0, 1_529_891_469, 30.0, 180.0, 600.0, 0, 20),
     )
 }

@@ -20,7 +20,10 @@ COMPACTION_WINDOW_S = 5.0
 REPLAY_WINDOW_S = 60.0
 """Membership changes this soon after startup, or after the start of the log, may be replays."""
 COMPACTIONS_PER_THINNING = 10_000
-"""About a month's worth. After each such batch, sample ten times fewer, by revision so that all logs agree."""
+"""After this many compactions (about a month), the sampling rate drops tenfold.
+
+Compactions are sampled by revision number, so that all logs keep the same ones.
+"""
 _COMPACTION = re.compile(r"(compact tree index|store\.index: compact|finished scheduled compaction)\D*(\d+)")
 _MAX_PREFIX_LENGTH = len("finished scheduled ")
 """Starting the search this far before the word "compact" is much faster than scanning the line."""

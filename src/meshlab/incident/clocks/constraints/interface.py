@@ -1,4 +1,7 @@
-"""The interface for extracting clock constraints from log records."""
+"""The interface for extracting clock constraints from log records.
+
+A constraint limits how far two machines' clocks can differ. For example, a Raft vote cannot precede its request.
+"""
 
 from __future__ import annotations
 

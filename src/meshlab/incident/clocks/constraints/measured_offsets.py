@@ -34,12 +34,12 @@ class MeasuredOffsetExtractor(ConstraintExtractor):
 
     def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
         fields = record.fields
-        node = parse_seconds(fields.get("node_time"))
-        server = parse_seconds(fields.get("server_time"))
-        if node is not None and server is not None:
+        node_time = parse_seconds(fields.get("node_time"))
+        server_time = parse_seconds(fields.get("server_time"))
+        if node_time is not None and server_time is not None:
             self._add_ntp_offset(
-                observations.add_quoted_time(observations.get_writer_clock(reading), node, reading.line),
-                server - node,
+                observations.add_quoted_time(observations.get_writer_clock(reading), node_time, reading.line),
+                server_time - node_time,
                 observations,
             )
         elif record.stamp is None:

@@ -1,4 +1,9 @@
-"""Merge consistent bounds on a pair of clocks into weighted constraints, called agreements."""
+"""Merge consistent bounds on the offset between two clocks into weighted constraints, called agreements.
+
+Each bound comes from an event that both clocks timestamped. An agreement weighs more if it was observed on
+several independent occasions. A position is a clock reading encoded to sort chronologically (see
+`clocks.readings`).
+"""
 
 from __future__ import annotations
 

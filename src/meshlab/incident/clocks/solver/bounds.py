@@ -26,13 +26,13 @@ def make_consistent(edges: Edges[Node]) -> tuple[Edges[Node], list[WidenedCycle[
     Any bound in a cycle could be the wrong one, so each is widened by the whole deficit.
     """
     edges = dict(edges)
-    widened = []
+    widened_cycles = []
     while cycle := _find_negative_cycle(edges):
         deficit_s = -sum(edges[edge] for edge in cycle)
-        widened.append(WidenedCycle(tuple(cycle), deficit_s))
-        for edge in cycle if len(widened) < MAX_CYCLES else edges:
+        widened_cycles.append(WidenedCycle(tuple(cycle), deficit_s))
+        for edge in cycle if len(widened_cycles) < MAX_CYCLES else edges:
             edges[edge] += deficit_s + EPSILON_S
-    return edges, widened
+    return edges, widened_cycles
 
 
 def solve_bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, float]]:
@@ -47,7 +47,9 @@ def solve_bounds(edges: Edges[Node], root: Node) -> dict[Node, tuple[float, floa
     """
     start = {node: math.inf for edge in edges for node in edge} | {root: 0.0}
     upper, _, _ = _run_bellman_ford(edges, start)
-    lower, _, _ = _run_bellman_ford({(b, a): length for (a, b), length in edges.items()}, start)
+    lower, _, _ = _run_bellman_ford(
+        {(target, source): length for (source, target), length in edges.items()}, start
+    )
     return {node: (0.0 - lower[node], upper[node]) for node in start}
 
 
@@ -75,11 +77,11 @@ def _run_bellman_ford(
     last_relaxed = None
     for _ in range(len(distance) + 1):
         last_relaxed = None
-        for (a, b), length in edges.items():
-            if distance[a] + length < distance[b] - EPSILON_S / 10:
-                distance[b] = distance[a] + length
-                predecessor[b] = a
-                last_relaxed = b
+        for (source, target), length in edges.items():
+            if distance[source] + length < distance[target] - EPSILON_S / 10:
+                distance[target] = distance[source] + length
+                predecessor[target] = source
+                last_relaxed = target
         if last_relaxed is None:
             break
     return distance, predecessor, last_relaxed

@@ -1,4 +1,8 @@
-"""Compute absolute clock offsets from relative constraints and a choice of reference clocks."""
+"""Compute absolute clock offsets from relative constraints and a choice of reference clocks.
+
+An offset is true time minus a clock's reading. It is computed per era, the period between two sudden
+adjustments of a clock. Eras are the nodes of a graph whose edges bound the difference between two offsets.
+"""
 
 from __future__ import annotations
 
@@ -30,14 +34,14 @@ def solve_offsets(
     """Return each era's offset interval (true time = reading + offset) and the conflicts that were widened."""
     edges = _build_edges(placement, constraints)
     era_offsets: dict[Era, Interval] = {}
-    widened: list[WidenedCycle[Era]] = []
+    widened_cycles: list[WidenedCycle[Era]] = []
     for group in placement.groups:
         group_edges, cycles = make_consistent(
             {pair: limit for pair, limit in edges.items() if pair[0] in group}
         )
-        widened += cycles
+        widened_cycles += cycles
         era_offsets |= solve_bounds(_anchor_to_true_time(group_edges, group), TRUE_TIME)
-    return era_offsets, widened
+    return era_offsets, widened_cycles
 
 
 def close_open_bound(offset: Interval) -> Interval:
@@ -68,22 +72,22 @@ def _anchor_to_true_time(edges: Edges[Era], group: Mapping[Era, float]) -> Edges
     ranked = sorted((abs(offset - reference), clock) for clock, offset in group.items() if clock != TRUE_TIME)
     candidates = [clock for distance, clock in ranked if distance <= SKEW_THRESHOLD_S] or [ranked[0][1]]
     for limit in (AGREEING_CLOCK_ERROR_S, DEFAULT_CLOCK_ERROR_S, SKEW_THRESHOLD_S):
-        anchored = _limit_offsets(edges, candidates, limit)
-        trusted = candidates
-        if make_consistent(anchored)[1]:
-            anchored = edges
-            trusted = []
+        anchored_edges = _limit_offsets(edges, candidates, limit)
+        trusted_clocks = candidates
+        if make_consistent(anchored_edges)[1]:
+            anchored_edges = edges
+            trusted_clocks = []
             for clock in candidates:
-                trial = _limit_offsets(anchored, [clock], limit)
+                trial = _limit_offsets(anchored_edges, [clock], limit)
                 if not make_consistent(trial)[1]:
-                    anchored = trial
-                    trusted = [*trusted, clock]
+                    anchored_edges = trial
+                    trusted_clocks = [*trusted_clocks, clock]
         if (
-            len({name for (name, _), _ in trusted}) > 1
+            len({name for (name, _), _ in trusted_clocks}) > 1
             or TRUE_TIME in group
-            or (trusted and limit > AGREEING_CLOCK_ERROR_S)
+            or (trusted_clocks and limit > AGREEING_CLOCK_ERROR_S)
         ):
-            return anchored
+            return anchored_edges
     return edges
 
 
@@ -98,19 +102,19 @@ def _build_edges(placement: ClockPlacement, constraints: Sequence[ClockAgreement
     relative_offsets = {clock: offset for group in placement.groups for clock, offset in group.items()}
     pairs: dict[tuple[Era, Era], list[ClockAgreement]] = defaultdict(list)
     for constraint in constraints:
-        first, other = find_linked_eras(constraint, placement.cuts)
+        era, other_era = find_linked_eras(constraint, placement.cuts)
         if (
-            first != other
-            and first in relative_offsets
-            and other in relative_offsets
-            and not constraint.compute_cost(relative_offsets[other] - relative_offsets[first])
+            era != other_era
+            and era in relative_offsets
+            and other_era in relative_offsets
+            and not constraint.compute_cost(relative_offsets[other_era] - relative_offsets[era])
         ):
-            pairs[first, other].append(constraint)
+            pairs[era, other_era].append(constraint)
     edges: Edges[Era] = {}
-    for (first, other), satisfied in pairs.items():
+    for (era, other_era), satisfied in pairs.items():
         low, high = _estimate_difference(satisfied)
-        edges[first, other] = high
-        edges[other, first] = -low
+        edges[era, other_era] = high
+        edges[other_era, era] = -low
     return edges
 
 

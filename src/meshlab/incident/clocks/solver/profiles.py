@@ -17,7 +17,10 @@ _MAX_ZONE_CANDIDATES = 4
 
 @dataclass(frozen=True)
 class OffsetProfile:
-    """A clock's offset over time (true time = reading + offset): one interval per era, separated by cuts."""
+    """A clock's offset over time (true time = reading + offset).
+
+    `cuts` are the windows in which the clock was stepped. `intervals` bounds the offset in each era between them.
+    """
 
     intervals: tuple[Interval, ...]
     cuts: tuple[StepWindow, ...] = ()
@@ -85,7 +88,8 @@ def _find_candidate_zones(stream_profile: OffsetProfile, clock: OffsetProfile) -
 def _intersect_profiles(first: OffsetProfile, other: OffsetProfile) -> OffsetProfile:
     """Intersect two profiles era by era, keeping the first profile's interval where they are disjoint."""
     overlaps = [
-        (max(a, c), min(b, d)) for (a, b), (c, d) in zip(first.intervals, other.intervals, strict=True)
+        (max(low, other_low), min(high, other_high))
+        for (low, high), (other_low, other_high) in zip(first.intervals, other.intervals, strict=True)
     ]
     return OffsetProfile(
         tuple(new if new[0] <= new[1] else old for new, old in zip(overlaps, first.intervals, strict=True)),

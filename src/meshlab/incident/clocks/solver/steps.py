@@ -1,4 +1,8 @@
-"""Find the relative clock offsets and the fewest clock steps that best satisfy the constraints."""
+"""Find the relative clock offsets and the fewest clock steps that best satisfy the constraints.
+
+A step is a sudden adjustment of a clock, a cut is the window that contains it, and an era is the period between
+two steps. A placement is a candidate solution: a set of cuts and a relative offset for each era.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +65,7 @@ def place_clocks(constraints: Sequence[ClockAgreement], cuts: Cuts) -> ClockPlac
     pairs: dict[tuple[Era, Era], list[ClockAgreement]] = defaultdict(list)
     for constraint in constraints:
         pairs[find_linked_eras(constraint, cuts)].append(constraint)
-    best = {
+    best_fit_by_pair = {
         pair: min(
             (sum(constraint.compute_cost(guess) for constraint in pair_constraints), abs(guess), guess)
             for guess in _list_candidate_offsets(pair_constraints)
@@ -69,10 +73,10 @@ def place_clocks(constraints: Sequence[ClockAgreement], cuts: Cuts) -> ClockPlac
         for pair, pair_constraints in pairs.items()
         if pair[0] != pair[1]
     }
-    ranked = []
+    ranked_pairs = []
     heuristics = []
-    for (first, other), (cost, _, offset) in best.items():
-        pair_constraints = pairs[first, other]
+    for (era, other_era), (cost, _, offset) in best_fit_by_pair.items():
+        pair_constraints = pairs[era, other_era]
         weight = (
             sum(
                 max(side.weight * side.occasions for side in (constraint.low, constraint.high))
@@ -80,13 +84,13 @@ def place_clocks(constraints: Sequence[ClockAgreement], cuts: Cuts) -> ClockPlac
             )
             - cost
         )
-        if weight > 1 or abs(offset) <= SLACK_S or _could_be_zone(first, other, offset):
-            ranked.append(
+        if weight > 1 or abs(offset) <= SLACK_S or _could_be_zone(era, other_era, offset):
+            ranked_pairs.append(
                 (
                     not any(constraint.is_bounded for constraint in pair_constraints),
                     -weight,
-                    first,
-                    other,
+                    era,
+                    other_era,
                     offset,
                 )
             )
@@ -95,30 +99,32 @@ def place_clocks(constraints: Sequence[ClockAgreement], cuts: Cuts) -> ClockPlac
             heuristics.append(
                 (
                     max_delay_s if max_delay_s < math.inf else 0.0,
-                    first,
-                    other,
+                    era,
+                    other_era,
                     offset,
                     pair_constraints[0].first_link.reason,
                 )
             )
-    group: dict[Era, dict[Era, float]] = {}
-    for _, _, first, other, offset in sorted(ranked):
-        _merge_groups(group, first, other, offset)
-    for first, other, offset in list(_find_corroborated_offsets(group, heuristics)):
-        _merge_groups(group, first, other, offset)
+    group_by_era: dict[Era, dict[Era, float]] = {}
+    for _, _, era, other_era, offset in sorted(ranked_pairs):
+        _merge_groups(group_by_era, era, other_era, offset)
+    for era, other_era, offset in list(_find_corroborated_offsets(group_by_era, heuristics)):
+        _merge_groups(group_by_era, era, other_era, offset)
     violations = []
-    total = sum(map(len, cuts.values())) * STEP_COST
-    for (first, other), pair_constraints in pairs.items():
-        if first != other and (first not in group or group[first] is not group.get(other)):
-            total += best[first, other][0]
+    total_cost = sum(map(len, cuts.values())) * STEP_COST
+    for (era, other_era), pair_constraints in pairs.items():
+        if era != other_era and (
+            era not in group_by_era or group_by_era[era] is not group_by_era.get(other_era)
+        ):
+            total_cost += best_fit_by_pair[era, other_era][0]
             continue
-        offset = group[other][other] - group[first][first] if first != other else 0.0
+        offset = group_by_era[other_era][other_era] - group_by_era[era][era] if era != other_era else 0.0
         costs = [(constraint, constraint.compute_cost(offset)) for constraint in pair_constraints]
         violations += [pair for pair in costs if pair[1]]
-        total += sum(cost for _, cost in costs)
-    groups = tuple({id(members): members for members in group.values()}.values())
-    total += SKEW_COST * sum(rank_reference_offsets(members)[0][0] for members in groups)
-    return ClockPlacement(cuts, groups, tuple(violations), total)
+        total_cost += sum(cost for _, cost in costs)
+    groups = tuple({id(members): members for members in group_by_era.values()}.values())
+    total_cost += SKEW_COST * sum(rank_reference_offsets(members)[0][0] for members in groups)
+    return ClockPlacement(cuts, groups, tuple(violations), total_cost)
 
 
 def _list_candidate_offsets(constraints: Sequence[ClockAgreement]) -> set[float]:
@@ -132,13 +138,13 @@ def _list_candidate_offsets(constraints: Sequence[ClockAgreement]) -> set[float]
 
 def _merge_groups(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: float) -> None:
     """Merge the groups of two eras so that their offsets differ by `offset`."""
-    first_group = group.setdefault(first, {first: 0.0})
+    era_group = group.setdefault(first, {first: 0.0})
     other_group = group.setdefault(other, {other: 0.0})
-    if first_group is not other_group:
-        shift = first_group[first] + offset - other_group[other]
+    if era_group is not other_group:
+        shift = era_group[first] + offset - other_group[other]
         for member, member_offset in other_group.items():
-            first_group[member] = member_offset + shift
-            group[member] = first_group
+            era_group[member] = member_offset + shift
+            group[member] = era_group
 
 
 def _find_corroborated_offsets(
@@ -152,18 +158,18 @@ def _find_corroborated_offsets(
         Tuples of maximum delay, first era, second era, second offset minus first, and reason.
     """
     estimates: dict[tuple[Era, Era], list[tuple[float, str, tuple[Era, Era, float]]]] = defaultdict(list)
-    for max_delay_s, first, other, offset, new_reason in sorted(heuristics):
-        first_group = group.get(first, {first: 0.0})
-        other_group = group.get(other, {other: 0.0})
-        pair = min(first_group), min(other_group)
-        shift = offset + first_group[first] - first_group[pair[0]] - other_group[other] + other_group[pair[1]]
+    for max_delay_s, era, other_era, offset, new_reason in sorted(heuristics):
+        era_group = group.get(era, {era: 0.0})
+        other_group = group.get(other_era, {other_era: 0.0})
+        pair = min(era_group), min(other_group)
+        shift = offset + era_group[era] - era_group[pair[0]] - other_group[other_era] + other_group[pair[1]]
         if pair[0] > pair[1]:
             pair = (pair[1], pair[0])
             shift = -shift
         for known_shift, reason, tighter_estimate in estimates[pair]:
             if abs(shift - known_shift) <= max_delay_s + SLACK_S and new_reason != reason:
                 yield tighter_estimate
-        estimates[pair].append((shift, new_reason, (first, other, offset)))
+        estimates[pair].append((shift, new_reason, (era, other_era, offset)))
 
 
 def _could_be_zone(first: Era, other: Era, offset: float) -> bool:
@@ -218,14 +224,18 @@ def _widen_cuts(constraints: Sequence[ClockAgreement], placement: ClockPlacement
             for direction in (-1, 1):
                 index = gaps.index(cut) + direction if cut in gaps else -1
                 while 0 <= index < len(gaps):
-                    tried = {**placement.cuts, key: (*cuts[:number], gaps[index], *cuts[number + 1 :])}
-                    if place_clocks(constraints, tried).cost > placement.cost + COST_TOLERANCE:
+                    trial_cuts = {**placement.cuts, key: (*cuts[:number], gaps[index], *cuts[number + 1 :])}
+                    if place_clocks(constraints, trial_cuts).cost > placement.cost + COST_TOLERANCE:
                         break
                     current = placement.cuts[key][number]
-                    wider = StepWindow(
+                    wider_cut = StepWindow(
                         min(current.before, gaps[index].before), max(current.after, gaps[index].after)
                     )
-                    clock_cuts = (*placement.cuts[key][:number], wider, *placement.cuts[key][number + 1 :])
+                    clock_cuts = (
+                        *placement.cuts[key][:number],
+                        wider_cut,
+                        *placement.cuts[key][number + 1 :],
+                    )
                     placement = replace(placement, cuts={**placement.cuts, key: clock_cuts})
                     index += direction
     return placement

@@ -13,9 +13,9 @@ T = TypeVar("T")
 
 
 class StreamedResponse(Generic[T]):
-    """The parts of a response received so far.
+    """The chunks of a response received so far.
 
-    `ended` is true once the stream has finished, and `error` holds the exception if it failed. When the parts
+    `ended` is true once the stream has finished, and `error` holds the exception if it failed. When the chunks
     exceed `max_bytes`, the oldest are dropped and `truncated` is set.
     """
 
@@ -30,14 +30,14 @@ class StreamedResponse(Generic[T]):
         self._done = threading.Event()
 
     def receive(self, request: Callable[[], Iterable[T]]) -> None:
-        """Store the parts of a response until it ends or `stop` is called."""
+        """Store the chunks of a response until it ends or `stop` is called."""
         error = None
         try:
-            for part in request():
+            for chunk in request():
                 with self._lock:
                     if self._done.is_set():
                         return
-                    self._append(part)
+                    self._append(chunk)
         except Exception as raised:  # one client's failure must not affect other requests
             error = raised
         with self._lock:
@@ -55,7 +55,7 @@ class StreamedResponse(Generic[T]):
                 self.truncated = True
 
     def wait(self, timeout_s: float) -> None:
-        """Wait until the response ends or the timeout expires. Later parts are discarded."""
+        """Wait until the response ends or the timeout expires. Later chunks are discarded."""
         self._done.wait(max(0.0, timeout_s))
         self.stop()
 

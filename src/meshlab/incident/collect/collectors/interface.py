@@ -62,11 +62,11 @@ class LiveSources:
     ----------
     since, until
         The period of interest in Unix time, for sources that can filter by time.
-    quiet
+    unresponsive_machines
         Machines to skip because they are known to be unresponsive.
     talos
         Creates a Talos client for a machine name.
-    door
+    api_client
         Returns the Kubernetes API client.
     etcd
         Two functions: one returns the etcd CA, the other maps a cluster address to the address to dial.
@@ -74,7 +74,7 @@ class LiveSources:
         Returns an authenticated read function that takes a pod name and a path, or None without a token.
     prometheus
         A URL, or a client with a selector and headers.
-    given
+    local_files
         Additional local files from the user, such as Vault audit logs or VPC flow logs.
     journal
         The path of meshlab's provisioning journal.

@@ -38,5 +38,5 @@ def _read_file(file: Path) -> Iterator[bytes]:
         if reason := find_rejection_reason(head):
             raise ValueError(f"{file} {reason}")
         yield head
-        while part := text.read(_CHUNK_BYTES):
-            yield part
+        while chunk := text.read(_CHUNK_BYTES):
+            yield chunk

@@ -112,27 +112,27 @@ def convert_to_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
     decoder = codecs.getincrementaldecoder(wide_encoding or "utf-8")(
         "replace" if wide_encoding else _CP1252_ERROR_HANDLER
     )
-    for part in parts:
-        if not wide_encoding and part.isascii() and not decoder.getstate()[0]:
-            yield part
+    for chunk in parts:
+        if not wide_encoding and chunk.isascii() and not decoder.getstate()[0]:
+            yield chunk
         else:
-            yield decoder.decode(part).encode("utf-8", "replace")
+            yield decoder.decode(chunk).encode("utf-8", "replace")
     yield decoder.decode(b"", final=True).encode("utf-8", "replace")
 
 
 def normalize_line_endings(parts: Iterable[bytes]) -> Iterator[bytes]:
     """Convert CR-only line endings to LF. Text with LF endings keeps its CRs, which progress bars write."""
     convert: bool | None = None
-    for part in parts:
-        if convert is None and (b"\n" in part or b"\r" in part[:-1]):
-            convert = b"\n" not in part[:-1] and b"\r" in part.rstrip(b"\r\n")
-        yield re.sub(rb"\r(?!\n)", b"\n", part) if convert else part
+    for chunk in parts:
+        if convert is None and (b"\n" in chunk or b"\r" in chunk[:-1]):
+            convert = b"\n" not in chunk[:-1] and b"\r" in chunk.rstrip(b"\r\n")
+        yield re.sub(rb"\r(?!\n)", b"\n", chunk) if convert else chunk
 
 
 def _decode_as_cp1252(error: UnicodeError) -> tuple[str, int]:
     assert isinstance(error, UnicodeDecodeError)
-    wrong = error.object[error.start : error.end]
-    return wrong.decode("cp1252", "replace"), error.end
+    invalid_bytes = error.object[error.start : error.end]
+    return invalid_bytes.decode("cp1252", "replace"), error.end
 
 
 _CP1252_ERROR_HANDLER = "meshlab.latin"

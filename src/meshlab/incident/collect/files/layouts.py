@@ -195,10 +195,10 @@ def find_node_folders(names: Iterable[str]) -> set[str]:
     """Return the folders among these file names that each hold one node of a Talos support bundle."""
     paths = (name.split("/") for name in names)
     return {
-        "/".join(parts[:n])
-        for parts in paths
-        for n in range(1, len(parts))
-        if parts[n] in _MARKERS and parts[n - 1] not in _MARKERS
+        "/".join(segments[:depth])
+        for segments in paths
+        for depth in range(1, len(segments))
+        if segments[depth] in _MARKERS and segments[depth - 1] not in _MARKERS
     }
 
 

@@ -22,8 +22,8 @@ _FAILURE_PHRASES = {"silent": "did not respond", "refused": "refused", "cut shor
 def list_missing_evidence(name: str, parts: Iterable[bytes]) -> list[UnreadFile]:
     """Return the failures in a manifest, grouped by source and reason."""
     text = bytearray()
-    for part in parts:
-        text += part
+    for chunk in parts:
+        text += chunk
         if len(text) > MAX_MANIFEST_BYTES:
             return [UnreadFile(name, "is too large for the manifest of a collection")]
     failures: dict[tuple[str, str, str], list[str]] = defaultdict(list)

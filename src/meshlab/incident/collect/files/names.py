@@ -24,13 +24,13 @@ def sanitize_path(name: str) -> str:
 
     Like tar, drop a leading ``/`` and everything up to the last ``..``.
     """
-    parts = [part for part in name.split("/") if part not in ("", ".")]
-    while ".." in parts:
-        parts = parts[parts.index("..") + 1 :]
-    parts = [_shorten(make_printable(part), _MAX_SEGMENT_BYTES) for part in parts]
-    path = "/".join(parts) or "unnamed"
+    segments = [segment for segment in name.split("/") if segment not in ("", ".")]
+    while ".." in segments:
+        segments = segments[segments.index("..") + 1 :]
+    segments = [_shorten(make_printable(segment), _MAX_SEGMENT_BYTES) for segment in segments]
+    path = "/".join(segments) or "unnamed"
     if len(path.encode()) > _MAX_PATH_BYTES:
-        path = f"{'/'.join(parts[:2])[:400]}/{_shorten(parts[-1], 100)}~{_hash_name(path)}"
+        path = f"{'/'.join(segments[:2])[:400]}/{_shorten(segments[-1], 100)}~{_hash_name(path)}"
     return path
 
 

@@ -61,9 +61,9 @@ class EvidenceFileStore:
             The folder contains unrelated files or an input path, is not writable, or has too little space.
         """
         for path in paths:
-            inside = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self.folder))
+            is_inside_output = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self.folder))
             if (
-                inside
+                is_inside_output
                 and str(path) != STDIN
                 and not (path == self.folder and (path / SAMPLES_FILE).is_file())
             ):
@@ -72,11 +72,9 @@ class EvidenceFileStore:
         with self._translate_write_errors():
             self.folder.mkdir(parents=True, exist_ok=True)
             self._adopt_folder()
-            free = shutil.disk_usage(self.folder).free
-            if min(size, self._limits.size) + RESERVED_BYTES > free:
-                message = (
-                    f"not enough space for {humanize_bytes(size)}: the disk has {humanize_bytes(free)} left"
-                )
+            free_bytes = shutil.disk_usage(self.folder).free
+            if min(size, self._limits.size) + RESERVED_BYTES > free_bytes:
+                message = f"not enough space for {humanize_bytes(size)}: the disk has {humanize_bytes(free_bytes)} left"
                 raise InputError.single(
                     self.folder, message, "free some space or choose another output folder"
                 )
@@ -107,10 +105,10 @@ class EvidenceFileStore:
                 f"needs {humanize_bytes(size)}, "
                 f"but only {humanize_bytes(self._remaining_bytes)} remain of {self._describe_limit()}"
             )
-        free = shutil.disk_usage(self.folder).free
-        if size + RESERVED_BYTES > free:
+        free_bytes = shutil.disk_usage(self.folder).free
+        if size + RESERVED_BYTES > free_bytes:
             return (
-                f"needs {humanize_bytes(size)}, and the disk has {humanize_bytes(free)} left: "
+                f"needs {humanize_bytes(size)}, and the disk has {humanize_bytes(free_bytes)} left: "
                 "free some space or write elsewhere"
             )
         return ""
@@ -121,9 +119,9 @@ class EvidenceFileStore:
         remaining_bytes = self._remaining_bytes
         with _translate_disk_full(), TemporaryFile(dir=self.folder) as file:
             try:
-                for part in parts:
-                    self._reserve_space(len(part))
-                    file.write(part)
+                for chunk in parts:
+                    self._reserve_space(len(chunk))
+                    file.write(chunk)
             finally:
                 self._remaining_bytes = remaining_bytes
             file.seek(0)
@@ -148,11 +146,11 @@ class EvidenceFileStore:
                 _translate_disk_full(),
                 temp_path.open("xb") as file,
             ):  # exclusive creation does not follow symlinks
-                for part in parts:
-                    self._reserve_space(len(part))
-                    file.write(part)
-                    digest.update(part)
-                    size += len(part)
+                for chunk in parts:
+                    self._reserve_space(len(chunk))
+                    file.write(chunk)
+                    digest.update(chunk)
+                    size += len(chunk)
                 self._create_folder(path.parent)
             if path.is_dir() and not path.is_symlink():
                 shutil.rmtree(path)  # left by an earlier run

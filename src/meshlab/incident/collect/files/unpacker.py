@@ -103,21 +103,24 @@ class Unpacker:
     def _unpack_members(
         self, members: ArchiveMembers, name: str, archive_depth: int
     ) -> Iterator[StreamedFile | UnreadFile]:
-        empty = True
+        is_empty = True
         try:
             for member in members:
-                empty = False
-                inner = f"{name}/{sanitize_path(member.name)}"
+                is_empty = False
+                member_name = f"{name}/{sanitize_path(member.name)}"
                 if member.stream is None:
-                    yield UnreadFile(inner, member.skip_reason)
+                    yield UnreadFile(member_name, member.skip_reason)
                 else:
                     yield from self._unpack(
-                        StreamedFile((inner,), member.stream, member.size), (inner,), None, archive_depth
+                        StreamedFile((member_name,), member.stream, member.size),
+                        (member_name,),
+                        None,
+                        archive_depth,
                     )
         except CorruptStreamError as damage:
             yield UnreadFile(name, f"is incomplete: {damage}")
         else:
-            if empty:
+            if is_empty:
                 yield UnreadFile(name, "is an empty archive")
 
     @contextmanager
@@ -133,8 +136,8 @@ class Unpacker:
         """Wrap a stream so that it raises `LimitExceeded` beyond `MAX_EXPANSION_RATIO`."""
 
         def read_chunks() -> Iterator[bytes]:
-            for part in source.iter_chunks():
-                self._unpacked_bytes += len(part)
+            for chunk in source.iter_chunks():
+                self._unpacked_bytes += len(chunk)
                 if (
                     self._unpacked_bytes > EXPANSION_CHECK_BYTES
                     and self._unpacked_bytes > MAX_EXPANSION_RATIO * self._get_input_size()
@@ -143,7 +146,7 @@ class Unpacker:
                         f"expands to more than {MAX_EXPANSION_RATIO:,} times its size, "
                         f"like a zip bomb: if trusted, {UNPACK_HINT}"
                     )
-                yield part
+                yield chunk
             if source.damage:
                 raise CorruptStreamError(source.damage)
 

@@ -1,7 +1,7 @@
 """A Kubernetes API client that hedges probe requests across endpoints.
 
 A normal client waits a long time before it fails over, and an observer would mistake that wait for an outage.
-This client also sends the request to the next endpoint after `HEDGE_S` and uses the first response. All
+This client also sends the request to the next endpoint after `HEDGE_DELAY_S` and uses the first response. All
 requests must be idempotent. The delay grows when all responses are slow, to avoid adding load to a busy API.
 """
 
@@ -226,24 +226,24 @@ class ApiProbeClient:
         """
         deadline = monotonic() + (timeout_s or self.timeout_s)
         with self._lock:
-            names = list(self._names)
+            untried_endpoints = list(self._names)
         hedge_s = compute_hedge_delay(self._mean_latency_s, timeout_s or self.timeout_s)
         pending: dict[Future[ApiProbeResponse], str] = {}
         sent_at: dict[str, float] = {}
-        refused: ApiProbeResponse | None = None
+        error_response: ApiProbeResponse | None = None
         errors: list[str] = []
         unresponsive = False
         while monotonic() < deadline:
-            if names:
-                name = names.pop(0)
+            if untried_endpoints:
+                name = untried_endpoints.pop(0)
                 sent_at[name] = monotonic()
                 pending[
                     self._threads.submit(
                         self._send_to_endpoint, name, method, path, body, content_type, headers
                     )
                 ] = name
-            step = min(hedge_s if names else deadline - monotonic(), deadline - monotonic())
-            done, _ = wait(pending, timeout=max(0.0, step), return_when=FIRST_COMPLETED)
+            wait_s = min(hedge_s if untried_endpoints else deadline - monotonic(), deadline - monotonic())
+            done, _ = wait(pending, timeout=max(0.0, wait_s), return_when=FIRST_COMPLETED)
             for future in done:
                 name = pending.pop(future)
                 try:
@@ -257,11 +257,11 @@ class ApiProbeClient:
                     latency_s = monotonic() - sent_at[name]
                     self._mean_latency_s += LATENCY_SMOOTHING * (latency_s - self._mean_latency_s)
                     return reply
-                refused = reply
-            if not pending and not names:
+                error_response = reply
+            if not pending and not untried_endpoints:
                 break
-        if refused is not None:
-            return refused
+        if error_response is not None:
+            return error_response
         reason = "; ".join(errors) or f"no API server answered within {timeout_s or self.timeout_s:g} s"
         raise NoResponseError(reason) if unresponsive or pending else ProbePathError(reason)
 
@@ -284,9 +284,9 @@ class ApiProbeClient:
             )
         with self._lock:
             names = [endpoint] if endpoint else list(self._names)
-        refused: dict[str, ApiProbeResponse] = {}
+        error_responses: dict[str, ApiProbeResponse] = {}
         errors: list[NoResponseError | ProbePathError] = []
-        for name in chain(names, refused):
+        for name in chain(names, error_responses):
             try:
                 reply = self._send_to_endpoint(name, "GET", path, None)
             except (NoResponseError, ProbePathError) as error:
@@ -296,9 +296,9 @@ class ApiProbeClient:
                 if not endpoint:
                     self._prefer(name)
                 return reply
-            refused[name] = reply
-        if refused:
-            return next(reversed(refused.values()))
+            error_responses[name] = reply
+        if error_responses:
+            return next(reversed(error_responses.values()))
         reason = "; ".join(map(str, errors))
         raise (
             NoResponseError(reason)

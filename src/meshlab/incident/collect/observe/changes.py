@@ -1,6 +1,7 @@
-"""Turn differences between consecutive samples into timeline events.
+"""Turn differences between consecutive probe samples of a recorded cluster into timeline events.
 
-Each change happened between the previous request and the response that shows it.
+Examples are elections, reboots and Vault being sealed. Each change happened between the previous request and
+the response that shows it.
 """
 
 from __future__ import annotations
@@ -104,17 +105,17 @@ class SampleChangeDetector:
 
     def _detect_etcd_elections(self) -> Iterator[Event]:
         """Yield the initial etcd leader and each change, using the highest reported term."""
-        known = (0, "")
+        last_term_and_leader = (0, "")
         previous = None
         for sample in self._samples.select_answered("etcd"):
             term = int(sample.answer.get("term", 0))
             leader = str(sample.answer.get("leader") or "0")
-            if leader == "0" or term < known[0]:
+            if leader == "0" or term < last_term_and_leader[0]:
                 continue
-            if (term, leader) != known:
+            if (term, leader) != last_term_and_leader:
                 text = f"{self._member_names.get(leader, f'member {leader}')} leads in term {term}"
                 yield self._build_event(previous, sample, "etcd", "election" if previous else "leader", text)
-            known = (term, leader)
+            last_term_and_leader = (term, leader)
             previous = sample
 
     def _detect_vault_elections(self) -> Iterator[Event]:
@@ -130,27 +131,29 @@ class SampleChangeDetector:
 
     def _detect_seal_changes(self) -> Iterator[Event]:
         for name, samples in self._samples.group_by_component("vault").items():
-            answered = [
+            answered_samples = [
                 sample for sample in samples if sample.answered and sample.answer.get("initialized", True)
             ]
             labels = ("seal", f"Vault on {name} is sealed"), ("unseal", f"Vault on {name} is unsealed")
             for event in self._detect_transitions(
-                name, ((sample, bool(sample.answer.get("sealed"))) for sample in answered), labels
+                name, ((sample, bool(sample.answer.get("sealed"))) for sample in answered_samples), labels
             ):
-                yield self._adjust_initial_event(event, samples, answered)
+                yield self._adjust_initial_event(event, samples, answered_samples)
 
     def _detect_service_changes(self) -> Iterator[Event]:
         """Yield events when a machine reports etcd or the kubelet going down or recovering."""
         for name, samples in self._samples.group_by_component("machine").items():
-            answered = [sample for sample in samples if sample.answered]
-            down_services = [readings.find_down_services(sample) for sample in answered]
+            answered_samples = [sample for sample in samples if sample.answered]
+            down_services = [readings.find_down_services(sample) for sample in answered_samples]
             for service in ("etcd", "kubelet"):
-                begins, ends = (
+                start_label, end_label = (
                     (f"{service}-{status}", f"{service} on {name} is {status}") for status in ("away", "back")
                 )
-                conditions = zip(answered, (service in services for services in down_services), strict=True)
-                for event in self._detect_transitions(name, conditions, (begins, ends)):
-                    yield self._adjust_initial_event(event, samples, answered)
+                conditions = zip(
+                    answered_samples, (service in services for services in down_services), strict=True
+                )
+                for event in self._detect_transitions(name, conditions, (start_label, end_label)):
+                    yield self._adjust_initial_event(event, samples, answered_samples)
 
     def _detect_talos_api_outages(self) -> Iterator[Event]:
         for name, samples in self._samples.group_by_component("machine").items():
@@ -186,7 +189,7 @@ class SampleChangeDetector:
             )
             labels = ("learner", f"{name} is a learner of etcd"), ("voter", f"{name} votes in etcd")
             yield from self._detect_transitions(name, conditions, labels)
-            foreign = (
+            foreign_conditions = (
                 (sample, FOREIGN_CLUSTER_KEY in sample.answer)
                 for sample in samples
                 if sample.answered or FOREIGN_CLUSTER_KEY in sample.answer
@@ -195,9 +198,9 @@ class SampleChangeDetector:
                 ("founded", f"{name} is a member of a second etcd"),
                 ("rejoined", f"{name} has left the second etcd"),
             )
-            yield from self._detect_transitions(name, foreign, labels)
+            yield from self._detect_transitions(name, foreign_conditions, labels)
             member_ids = {id for id, machine in self._member_names.items() if machine == name}
-            removed = (
+            removal_conditions = (
                 (
                     sample,
                     member_ids.isdisjoint((*sample.answer["voters"], *sample.answer.get("learners", ()))),
@@ -205,7 +208,7 @@ class SampleChangeDetector:
                 for sample in member_lists
             )
             labels = ("removed", f"{name} is not a member of etcd"), ("member", f"{name} is a member of etcd")
-            yield from self._detect_transitions(name, removed if member_ids else (), labels)
+            yield from self._detect_transitions(name, removal_conditions if member_ids else (), labels)
         yield from self._detect_unknown_voters(member_lists)
 
     def _detect_unknown_voters(self, member_lists: Sequence[ProbeSample]) -> Iterator[Event]:
@@ -226,10 +229,10 @@ class SampleChangeDetector:
             )
 
     def _detect_alarms(self) -> Iterator[Event]:
-        leading = self._samples.select_etcd_leaders()
+        leader_samples = self._samples.select_etcd_leaders()
         labels = ("alarm", "etcd raised the NOSPACE alarm"), ("disarm", "etcd has no alarm")
         return self._detect_transitions(
-            "etcd", ((sample, readings.has_nospace_alarm(sample)) for sample in leading), labels
+            "etcd", ((sample, readings.has_nospace_alarm(sample)) for sample in leader_samples), labels
         )
 
     def _detect_disk_and_mtu_changes(self) -> Iterator[Event]:

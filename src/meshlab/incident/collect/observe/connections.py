@@ -237,23 +237,25 @@ def locate_vault_pods(
     topology: Topology, api_client: ApiProbeClient
 ) -> tuple[dict[str, str], tuple[str, ...]]:
     """Return the machine of each Vault pod, and any notes. Fall back to the spec if the API is unreachable."""
-    workload = next((w for w in topology.workloads if w.role == "vault"), None)
+    workload = next((workload for workload in topology.workloads if workload.role == "vault"), None)
     if workload is None:
         return {}, ()
     names = manifests_vault.list_pod_names(workload.replicas)
-    assumed = dict(zip(names, workload.machines, strict=False))
+    spec_placement = dict(zip(names, workload.machines, strict=False))
     try:
         reply = api_client.request("GET", f"/api/v1/namespaces/{manifests_vault.NAMESPACE}/pods")
     except (NoResponseError, ProbePathError):
-        return assumed, ("the API is unreachable: Vault pods are assumed to be where the spec places them",)
+        return spec_placement, (
+            "the API is unreachable: Vault pods are assumed to be where the spec places them",
+        )
     machines = {machine.name for machine in topology.machines}
-    placed: dict[str, str] = {}
+    actual_placement: dict[str, str] = {}
     for item in reply.data.get("items") or ():
         name = str(_get_nested(item, "metadata", "name"))
         node = str(_get_nested(item, "spec", "nodeName"))
         if name in names and node in machines:
-            placed[name] = node
-    return {name: placed.get(name, assumed.get(name, name)) for name in names}, ()
+            actual_placement[name] = node
+    return {name: actual_placement.get(name, spec_placement.get(name, name)) for name in names}, ()
 
 
 def _get_nested(item: Any, *keys: str) -> Any:

@@ -95,11 +95,11 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
             one.outcome == "silent" and one.latency > TIMEOUT_THRESHOLD_S and omni.was_slow(one)
         )
 
-    affected = [
+    affected_samples = [
         sample for sample in samples.items if is_explained_by_omni(sample) and not is_isolated_failure(sample)
     ]
-    affected_ids = set(map(id, affected))
-    failure_times = sorted(sample.got for sample in affected if not sample.answered)
+    affected_ids = set(map(id, affected_samples))
+    failure_times = sorted(sample.got for sample in affected_samples if not sample.answered)
 
     def reclassify(one: ProbeSample) -> ProbeSample:
         if id(one) in affected_ids:
@@ -112,7 +112,7 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
             return replace(one, answer={**one.answer, TOO_SLOW: True})
         return one
 
-    return replace(samples, items=tuple(map(reclassify, samples.items))) if affected else samples
+    return replace(samples, items=tuple(map(reclassify, samples.items))) if affected_samples else samples
 
 
 class _OmniLatencyHistory:
@@ -138,10 +138,13 @@ class _OmniLatencyHistory:
 
     def was_slow(self, sample: ProbeSample) -> bool:
         """Return whether machines responded slowly just before or after the sample."""
-        near = _find_nearby_indices(self._times, sample)
-        now = bisect_left(self._times, sample.sent)
-        sides = self._latencies[near.start : now], self._latencies[now : near.stop]
-        return any(median(waits) > SLOW_OMNI_LATENCY_S for waits in sides if waits)
+        nearby_indices = _find_nearby_indices(self._times, sample)
+        sample_index = bisect_left(self._times, sample.sent)
+        sides = (
+            self._latencies[nearby_indices.start : sample_index],
+            self._latencies[sample_index : nearby_indices.stop],
+        )
+        return any(median(latencies) > SLOW_OMNI_LATENCY_S for latencies in sides if latencies)
 
 
 def _find_nearby_indices(times: Sequence[float], sample: ProbeSample) -> range:
@@ -210,20 +213,20 @@ def _find_talos_only_outages(
         return bisect_left(liveness_times, start) < bisect_left(liveness_times, end)
 
     def is_talos_only_failure(sample: ProbeSample) -> bool:
-        before = sample.sent < window_s or has_response_between(sample.sent - window_s, sample.sent)
-        after = sample.got + window_s > samples.horizon or has_response_between(
+        responded_before = sample.sent < window_s or has_response_between(sample.sent - window_s, sample.sent)
+        responded_after = sample.got + window_s > samples.horizon or has_response_between(
             sample.got, sample.got + window_s
         )
         return (
             sample.outcome == "silent"
-            and before
-            and after
+            and responded_before
+            and responded_after
             and has_response_between(sample.sent - window_s, sample.got + window_s)
         )
 
-    for alive, group in groupby(machine_samples, key=is_talos_only_failure):
-        if alive and len(run := list(group)) >= MIN_CONSECUTIVE_SAMPLES:
-            yield run[0].sent - samples.interval, run[-1].got + samples.interval
+    for is_outage, group in groupby(machine_samples, key=is_talos_only_failure):
+        if is_outage and len(failed_samples := list(group)) >= MIN_CONSECUTIVE_SAMPLES:
+            yield failed_samples[0].sent - samples.interval, failed_samples[-1].got + samples.interval
 
 
 def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
@@ -256,7 +259,7 @@ def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
             ]
     if len(clusters) < 2:
         return samples
-    main_cluster, *others = sorted(
+    main_cluster, *other_clusters = sorted(
         (answers for _, answers in clusters),
         key=lambda cluster_samples: (
             -len({sample.component for sample in cluster_samples}),
@@ -265,17 +268,17 @@ def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
     )
     begin = min(sample.sent for sample in main_cluster)
     end = max(sample.got for sample in main_cluster)
-    concurrent = (
+    concurrent_clusters = (
         cluster_samples
-        for cluster_samples in others
+        for cluster_samples in other_clusters
         if sum(begin < sample.sent and sample.got < end for sample in cluster_samples)
         >= MIN_CONSECUTIVE_SAMPLES
     )
-    foreign = {id(sample) for cluster_samples in concurrent for sample in cluster_samples}
+    foreign_sample_ids = {id(sample) for cluster_samples in concurrent_clusters for sample in cluster_samples}
     reason = "it is a member of another cluster"
     items = (
         replace(sample, outcome="refused", answer={FOREIGN_CLUSTER_KEY: True}, error=reason)
-        if id(sample) in foreign
+        if id(sample) in foreign_sample_ids
         else sample
         for sample in samples.items
     )

@@ -34,8 +34,8 @@ def evaluate_etcd(
     if not responding:
         return State.UNREACHABLE, "no member of etcd answers"
     term = max(answer.term for answer in responding.values())
-    followers = [a for a in responding.values() if a.term == term and a.leader]
-    leaders = sorted({a.leader for a in followers})
+    followers = [answer for answer in responding.values() if answer.term == term and answer.leader]
+    leaders = sorted({answer.leader for answer in followers})
     missing = sorted(name for name in group.voters if answers.get(name) == NO_RESPONSE)
     if not leaders:
         if len(responding) >= group.quorum:
@@ -123,26 +123,29 @@ def evaluate_vault(group: RaftGroup, reports: VaultReports) -> tuple[State | Non
     by_role: dict[str, list[str]] = {}
     for name, role in sorted(roles.items()):
         by_role.setdefault(role, []).append(name)
-    unsealed = by_role.get("active", []) + by_role.get("standby", [])
-    sealed = by_role.get("sealed", []) + by_role.get("fresh", [])
+    unsealed_pods = by_role.get("active", []) + by_role.get("standby", [])
+    sealed_pods = by_role.get("sealed", []) + by_role.get("fresh", [])
     unresponsive = by_role.get("silent", []) + by_role.get("gone", [])
-    unknown = len(group.voters) - len(roles)
-    active = by_role.get("active", [])
-    if active:
-        if len(unsealed) + unknown >= len(group.voters):
-            return State.UP, f"{active[0]} is active"
-        return State.DEGRADED, f"{active[0]} is active; not serving: {', '.join(sealed + unresponsive)}"
-    if len(unsealed) >= group.quorum:
+    unprobed_count = len(group.voters) - len(roles)
+    active_pods = by_role.get("active", [])
+    if active_pods:
+        if len(unsealed_pods) + unprobed_count >= len(group.voters):
+            return State.UP, f"{active_pods[0]} is active"
+        return (
+            State.DEGRADED,
+            f"{active_pods[0]} is active; not serving: {', '.join(sealed_pods + unresponsive)}",
+        )
+    if len(unsealed_pods) >= group.quorum:
         return State.NO_LEADER, "unsealed pods answer, none is active"
-    if sealed and len(unsealed) + len(sealed) >= group.quorum:
-        return State.SEALED, f"sealed: {', '.join(sealed)}"
-    if len(unsealed) + len(sealed) + unknown >= group.quorum:
+    if sealed_pods and len(unsealed_pods) + len(sealed_pods) >= group.quorum:
+        return State.SEALED, f"sealed: {', '.join(sealed_pods)}"
+    if len(unsealed_pods) + len(sealed_pods) + unprobed_count >= group.quorum:
         return None, ""  # pods that could not be probed may complete the quorum
-    if not unsealed and not sealed:
+    if not unsealed_pods and not sealed_pods:
         if by_role.get("gone"):
             return State.DOWN, f"no Vault pod answers; nothing runs as {', '.join(by_role['gone'])}"
         return State.UNREACHABLE, "no Vault pod answers"
-    return State.NO_QUORUM, f"only {', '.join(unsealed + sealed)} answers"
+    return State.NO_QUORUM, f"only {', '.join(unsealed_pods + sealed_pods)} answers"
 
 
 def evaluate_mesh(
@@ -160,27 +163,27 @@ def evaluate_mesh(
     }
     if not peer_states:
         return None, ""
-    down: list[tuple[str, str]] = []
+    down_tunnels: list[tuple[str, str]] = []
     tunnels_by_sites: dict[frozenset[str], list[bool]] = {}
     for name, peers in sorted(peer_states.items()):
         for peer, state in peers.items():
             if peer in unresponsive or peer not in topology:
                 continue
             if state == "down":
-                down.append((name, peer))
+                down_tunnels.append((name, peer))
             sites = frozenset((topology.machine(name).site, topology.machine(peer).site))
             if len(sites) == 2:
                 tunnels_by_sites.setdefault(sites, []).append(state != "down")
-    if not down:
+    if not down_tunnels:
         return State.UP, "every tunnel between answering machines is up"
-    lost = [
+    partitioned_sites = [
         " and ".join(sorted(sites))
         for sites, tunnels_up in sorted(tunnels_by_sites.items(), key=str)
         if not any(tunnels_up)
     ]
-    pairs = ", ".join(f"{name} to {peer}" for name, peer in down[:4])
-    if len(down) > 4:
-        pairs += f" and {len(down) - 4} more"
-    if lost:
-        return State.DOWN, f"every tunnel between {'; '.join(lost)} is down"
+    pairs = ", ".join(f"{name} to {peer}" for name, peer in down_tunnels[:4])
+    if len(down_tunnels) > 4:
+        pairs += f" and {len(down_tunnels) - 4} more"
+    if partitioned_sites:
+        return State.DOWN, f"every tunnel between {'; '.join(partitioned_sites)} is down"
     return State.DEGRADED, f"tunnels down: {pairs}"

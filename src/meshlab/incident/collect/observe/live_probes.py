@@ -374,8 +374,12 @@ class ChainProbe:
         data = self._call("getHealth")
         if data.get("result") == "ok":
             return {"healthy": True, "syncing": False, "lag": 0.0}
-        behind = ((data.get("error") or {}).get("data") or {}).get("numSlotsBehind")
-        return {"healthy": False, "syncing": True, "lag": None if behind is None else float(behind)}
+        slots_behind = ((data.get("error") or {}).get("data") or {}).get("numSlotsBehind")
+        return {
+            "healthy": False,
+            "syncing": True,
+            "lag": None if slots_behind is None else float(slots_behind),
+        }
 
     def _check_ethereum(self) -> Mapping[str, Any]:
         data = self._call("eth_syncing")
@@ -391,16 +395,16 @@ class ChainProbe:
 
     def _check_tron(self) -> Mapping[str, Any]:
         reply = self._connection.request("GET", "/wallet/getnowblock")
-        raw = (reply.data.get("block_header") or {}).get("raw_data") or {}
-        if "timestamp" not in raw:
+        block_header = (reply.data.get("block_header") or {}).get("raw_data") or {}
+        if "timestamp" not in block_header:
             raise ProbeRefusedError(f"HTTP {reply.status} without a block")
-        lag = max(0.0, (time.time() - float(raw["timestamp"]) / 1000) / BLOCK_S["tron"])
-        behind = lag > TRON_MAX_LAG_BLOCKS
+        lag = max(0.0, (time.time() - float(block_header["timestamp"]) / 1000) / BLOCK_S["tron"])
+        is_behind = lag > TRON_MAX_LAG_BLOCKS
         return {
-            "healthy": not behind,
-            "syncing": behind,
+            "healthy": not is_behind,
+            "syncing": is_behind,
             "lag": round(lag, 1),
-            "height": raw.get("number", 0),
+            "height": block_header.get("number", 0),
         }
 
 

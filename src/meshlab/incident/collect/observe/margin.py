@@ -25,7 +25,7 @@ class QuorumMargin:
 def compute_quorum_margins(topology: Topology, timeline: Timeline) -> tuple[QuorumMargin, ...]:
     """Return the time each Raft group spent at each number of spare voters.
 
-    Use the members' reports (`timeline_builder.SPARE`), or machine states if no member was probed.
+    Use the members' reports (`timeline_builder.SPARE_VOTERS_SERIES`), or machine states if no member was probed.
     """
     results: list[QuorumMargin] = []
     for group in topology.raft_groups:
@@ -39,7 +39,12 @@ def compute_quorum_margins(topology: Topology, timeline: Timeline) -> tuple[Quor
             else:
                 periods.append((start, end))
         results += [
-            QuorumMargin(group.name, spare, sum(b - a for a, b in periods), tuple(periods))
+            QuorumMargin(
+                group.name,
+                spare,
+                sum(period_end - period_start for period_start, period_end in periods),
+                tuple(periods),
+            )
             for spare, periods in sorted(periods_by_spare.items())
         ]
     return tuple(results)
@@ -69,7 +74,7 @@ def _count_spare_from_machines(group: RaftGroup, timeline: Timeline) -> Iterator
         }
     )
     for start, end in pairwise(boundaries):
-        lost = sum(
+        unavailable_count = sum(
             timeline.state_at(voter, (start + end) / 2) in _UNAVAILABLE_STATES for voter in group.voters
         )
-        yield start, end, len(group.voters) - lost - group.quorum
+        yield start, end, len(group.voters) - unavailable_count - group.quorum

@@ -1,4 +1,8 @@
-"""Derive the states of individual parts (`simulate.run.parts`), such as members, servers and tunnels."""
+"""Derive the states of a cluster's parts from probe samples.
+
+A part is a unit below the level of a machine or service, such as one etcd member, API server or tunnel (see
+`simulate.run.parts`). A mark is the state that one sample shows, with the time span of its request.
+"""
 
 from __future__ import annotations
 
@@ -124,16 +128,18 @@ def _classify_api_server(sample: ProbeSample) -> tuple[State | None, str]:
 
 def _evaluate_kubelets_and_boots(samples: WatchSamples) -> PartMarks:
     for name, history in samples.group_by_component("machine").items():
-        answered = [sample for sample in history if sample.answered]
-        running = (sample for sample in answered if sample.answer.get("stage") == "running")
-        kubelet_reports = ((sample, "kubelet" in readings.find_down_services(sample)) for sample in running)
+        answered_samples = [sample for sample in history if sample.answered]
+        running_samples = (sample for sample in answered_samples if sample.answer.get("stage") == "running")
+        kubelet_reports = (
+            (sample, "kubelet" in readings.find_down_services(sample)) for sample in running_samples
+        )
         yield (
             ClusterPart.create("kubelet", name),
             _build_marks(
                 (sample, _choose_state(is_down), "reported by Talos") for sample, is_down in kubelet_reports
             ),
         )
-        with_boot_id = [sample for sample in answered if sample.answer.get("boot_id")]
+        with_boot_id = [sample for sample in answered_samples if sample.answer.get("boot_id")]
         first_boot_id = with_boot_id[0].answer["boot_id"] if with_boot_id else ""
         boots = (
             (sample, _choose_state(sample.answer["boot_id"] != first_boot_id, State.BOOTING))
@@ -181,10 +187,10 @@ def _evaluate_nodes(samples: WatchSamples, topology: Topology) -> PartMarks:
         if sample.answered
     ]
     node_name_sets = [{*map(str, sample.answer.get("nodes", ()))} for sample in node_lists]
-    known = {machine.name for machine in topology.machines}
-    if not any(known & node_names for node_names in node_name_sets):
+    machine_names = {machine.name for machine in topology.machines}
+    if not any(machine_names & node_names for node_names in node_name_sets):
         return  # this cluster does not name its Nodes after the machines
-    for name in sorted(known):
+    for name in sorted(machine_names):
         states = (_choose_state(name not in node_names) for node_names in node_name_sets)
         reason = "the API does not list it"
         yield (
@@ -195,27 +201,33 @@ def _evaluate_nodes(samples: WatchSamples, topology: Topology) -> PartMarks:
 
 def _evaluate_network_paths(samples: WatchSamples, topology: Topology) -> PartMarks:
     """Detect slow paths: a machine's pods respond more slowly than at first, and API load does not explain it."""
-    chains = samples.group_by_component("chain")
+    blockchain_samples = samples.group_by_component("chain")
     api_latencies = _collect_control_plane_latencies(samples, topology)
-    for chain in (workload for workload in topology.workloads if workload.machines):
+    for blockchain in (workload for workload in topology.workloads if workload.machines):
         history = [
-            sample for sample in chains.get(chain.name, ()) if sample.answered and "waited_s" in sample.answer
+            sample
+            for sample in blockchain_samples.get(blockchain.name, ())
+            if sample.answered and "waited_s" in sample.answer
         ]
-        windows = [history[n : n + SLOW_PATH_WINDOW] for n in range(len(history) - SLOW_PATH_WINDOW + 1)]
+        windows = [
+            history[start : start + SLOW_PATH_WINDOW] for start in range(len(history) - SLOW_PATH_WINDOW + 1)
+        ]
         min_latencies = [min(float(sample.answer["waited_s"]) for sample in window) for window in windows]
         baseline_s = min(min_latencies[: 2 * SLOW_PATH_WINDOW], default=0.0)
         reports = []
         for window, latency_s in zip(windows, min_latencies, strict=True):
-            concurrent = api_latencies[
+            concurrent_latencies = api_latencies[
                 bisect_left(api_latencies, (window[0].sent,)) : bisect_left(api_latencies, (window[-1].got,))
             ]
-            api_delay_s = 3 * median(latency for _, latency in concurrent) if concurrent else 0.0
+            api_delay_s = (
+                3 * median(latency for _, latency in concurrent_latencies) if concurrent_latencies else 0.0
+            )
             if latency_s < baseline_s + 2 * DEGRADED_LATENCY_S or latency_s > baseline_s + api_delay_s:
                 state = _choose_state(latency_s >= baseline_s + 2 * DEGRADED_LATENCY_S, State.DEGRADED)
                 reports.append((window[-1], state, "answers are late"))
         # The first requests are slow because they open connections.
-        connected = dropwhile(lambda report: report[1] is not State.UP, reports)
-        yield ClusterPart.create("way", chain.machines[0]), _build_marks(connected)
+        reports_after_warmup = dropwhile(lambda report: report[1] is not State.UP, reports)
+        yield ClusterPart.create("way", blockchain.machines[0]), _build_marks(reports_after_warmup)
 
 
 def _collect_control_plane_latencies(samples: WatchSamples, topology: Topology) -> list[tuple[float, float]]:
@@ -241,15 +253,17 @@ def evaluate_mtu(samples: WatchSamples) -> PartMarks:
     """Detect machines that repeatedly lose large requests while small ones succeed."""
     for name, history in samples.group_by_component("width").items():
         marks: list[ProbeMark[State]] = []
-        for large, group in groupby(history, key=lambda sample: sample.answer.get("large")):
-            run = list(group)
-            if large or (large is not None and len(run) >= MIN_LARGE_PACKET_LOSSES):
+        for large_request_ok, group in groupby(history, key=lambda sample: sample.answer.get("large")):
+            consecutive_samples = list(group)
+            if large_request_ok or (
+                large_request_ok is not None and len(consecutive_samples) >= MIN_LARGE_PACKET_LOSSES
+            ):
                 marks += _build_marks(
-                    (sample, _choose_state(not large), "small requests succeed, large ones fail")
-                    for sample in run
+                    (sample, _choose_state(not large_request_ok), "small requests succeed, large ones fail")
+                    for sample in consecutive_samples
                 )
             else:
-                marks += (ProbeMark(sample.sent, sample.got, None, sample) for sample in run)
+                marks += (ProbeMark(sample.sent, sample.got, None, sample) for sample in consecutive_samples)
         yield ClusterPart.create("width", name), marks
 
 
@@ -257,18 +271,18 @@ def evaluate_disks(samples: WatchSamples, topology: Topology) -> PartMarks:
     """Detect data disks from the spec that a machine no longer lists. Other disks are ignored."""
     for name, history in samples.group_by_component("disks").items():
         disks = topology.machine(name).disks if name in topology else ()
-        planned = {disk.name for disk in disks if not disk.system}
-        seen = set[str]()
+        spec_disks = {disk.name for disk in disks if not disk.system}
+        seen_disks = set[str]()
         reports = []
         for sample in (sample for sample in history if sample.answered and sample.answer.get("disks")):
-            present = planned.intersection(map(str, sample.answer["disks"]))
-            seen = seen | present
-            if seen:
+            present_disks = spec_disks.intersection(map(str, sample.answer["disks"]))
+            seen_disks = seen_disks | present_disks
+            if seen_disks:
                 reports.append(
                     (
                         sample,
-                        _choose_state(present != seen),
-                        f"Talos no longer lists {', '.join(sorted(seen - present))}",
+                        _choose_state(present_disks != seen_disks),
+                        f"Talos no longer lists {', '.join(sorted(seen_disks - present_disks))}",
                     )
                 )
         yield ClusterPart.create("disk", name), _build_marks(reports)
@@ -289,13 +303,17 @@ def collect_tunnel_reports(
     unresponsive_at: Callable[[float], Iterable[str]] = lambda _: (),
 ) -> dict[tuple[str, ...], list[tuple[ProbeSample, bool]]]:
     """Return for each machine pair whether either end reports the tunnel as down. Ignore unresponsive peers."""
-    down: dict[tuple[str, str], bool] = {}
+    is_down_by_direction: dict[tuple[str, str], bool] = {}
     reports: dict[tuple[str, ...], list[tuple[ProbeSample, bool]]] = {}
     for sample in samples.select_answered("mesh"):
         machine = sample.component
         for peer, state in sample.answer.get("peers", {}).items():
             if peer in topology and peer != machine:
-                down[machine, peer] = state == "down" and peer not in unresponsive_at(sample.got)
-                either = down[machine, peer] or down.get((peer, machine), False)
-                reports.setdefault(tuple(sorted((machine, peer))), []).append((sample, either))
+                is_down_by_direction[machine, peer] = state == "down" and peer not in unresponsive_at(
+                    sample.got
+                )
+                is_down_at_either_end = is_down_by_direction[machine, peer] or is_down_by_direction.get(
+                    (peer, machine), False
+                )
+                reports.setdefault(tuple(sorted((machine, peer))), []).append((sample, is_down_at_either_end))
     return reports

@@ -1,4 +1,8 @@
-"""Convert samples to marks (timed component states), with one function per probe kind."""
+"""Interpret the probe samples of a recorded cluster, with one function per probe kind.
+
+Each sample becomes a mark: the component state that it shows, with the time span of its request. `segments`
+then merges marks into periods. "Chain" means a blockchain node, and "management" means Omni.
+"""
 
 from __future__ import annotations
 
@@ -166,15 +170,15 @@ def build_etcd_marks(
         progress.append((previous_index is not None and raft_index > previous_index, leader_responded))
         previous_index, second_last_sent, last_sent = raft_index, last_sent, sample.sent
     stalled = detect_stalls(samples, peer_growth_times)
-    following: EtcdMemberReport | None = None
+    next_report: EtcdMemberReport | None = None
     for number in range(len(reports) - 1, -1, -1):
         report = reports[number]
         if report is None or report == NO_RESPONSE:
             continue
         advanced, leader_responded = progress[number]
-        if leader_responded and following:
-            advanced = advanced and following.advancing and following.term == report.term
-        following = reports[number] = replace(report, advancing=advanced, stalled=stalled[number])
+        if leader_responded and next_report:
+            advanced = advanced and next_report.advancing and next_report.term == report.term
+        next_report = reports[number] = replace(report, advancing=advanced, stalled=stalled[number])
     return [
         replace(mark, value=value)
         for mark, value in zip(build_marks(samples, lambda s: (NO_RESPONSE, s.error)), reports, strict=True)
@@ -228,7 +232,10 @@ def get_observer_delay(sample: ProbeSample) -> float:
 
 
 VaultPodStatus = Literal["active", "standby", "sealed", "fresh", "silent", "gone"]
-"""The state of a Vault pod. ``gone``: the pod does not exist, or nothing listens in it."""
+"""The state of a Vault pod.
+
+``fresh`` means uninitialized, ``silent`` means unresponsive, and ``gone`` means missing or not listening.
+"""
 
 
 def build_vault_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[VaultPodStatus]]:

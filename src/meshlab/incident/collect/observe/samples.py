@@ -1,4 +1,7 @@
-"""Probe samples and their append-only JSON Lines file."""
+"""Probe samples and their append-only JSON Lines file.
+
+A sample is the result of one health check of one component. A watch is one session of recording a live cluster.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ FORMAT = "meshlab-samples-1"
 
 @dataclass(frozen=True)
 class ProbeSample:
-    """The result of one probe. `sent` and `got` are its start and end, in seconds since the watch began.
+    """The result of one probe. `sent_at` and `received_at` are in seconds since the watch began.
 
     `line` is its 1-based line in the samples file, or 0 if it has not been written.
     """
@@ -221,9 +224,9 @@ def _parse_sample(row: dict[str, Any], line: int) -> ProbeSample:
     probe = str(row["probe"])
     component = str(row["component"])
     error = str(row.get("error", ""))
-    sent = _parse_finite(row["sent_s"])
-    got = _parse_finite(row["got_s"])
-    return ProbeSample(probe, component, sent, got, row["outcome"], answer, error, line)
+    sent_at = _parse_finite(row["sent_s"])
+    received_at = _parse_finite(row["got_s"])
+    return ProbeSample(probe, component, sent_at, received_at, row["outcome"], answer, error, line)
 
 
 def _parse_finite(value: Any) -> float:

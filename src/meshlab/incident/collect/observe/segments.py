@@ -64,40 +64,40 @@ def build_segments(
     segments: list[ObservedSegment[V]] = []
     start = 0.0
     uncertainty = 0.0
-    run: list[ProbeMark[V]] = []
+    current_marks: list[ProbeMark[V]] = []
 
     def close(close_time: float) -> None:
         close_time = min(close_time, end)  # the last responses may arrive after the watch ends
-        if run and run[0].value is not None and close_time > start:
+        if current_marks and current_marks[0].value is not None and close_time > start:
             segments.append(
                 ObservedSegment(
                     start,
                     close_time,
-                    run[0].value,
+                    current_marks[0].value,
                     uncertainty,
-                    tuple(dict.fromkeys((run[0].sample, run[-1].sample))),
-                    run[0].reason,
+                    tuple(dict.fromkeys((current_marks[0].sample, current_marks[-1].sample))),
+                    current_marks[0].reason,
                 )
             )
 
     for mark in marks:
-        if not run:
+        if not current_marks:
             start = 0.0 if mark.first <= max_gap_s else mark.first
             uncertainty = 0.0
         else:
-            previous = run[-1]
+            previous = current_marks[-1]
             if mark.first - previous.last > max_gap_s:  # no samples in between
                 close(min(previous.last + max_gap_s / 2, mark.first))
                 start = mark.first
                 uncertainty = max_gap_s / 2
-                run = []
+                current_marks = []
             elif mark.value != previous.value:
                 middle = max((previous.last + mark.first) / 2, start)
                 close(middle)
-                start, uncertainty, run = middle, max(0.0, (mark.first - previous.last) / 2), []
-        run.append(mark)
-    if run:
-        close(end if end - run[-1].last <= max_gap_s else run[-1].last)
+                start, uncertainty, current_marks = middle, max(0.0, (mark.first - previous.last) / 2), []
+        current_marks.append(mark)
+    if current_marks:
+        close(end if end - current_marks[-1].last <= max_gap_s else current_marks[-1].last)
     return segments
 
 
@@ -118,28 +118,38 @@ def combine_segments(
     `evaluate` receives a period's midpoint and each source's segment at that time, or None. It returns a value
     (None if unknown) and a reason. A new reason starts a new segment, so that one failure cannot hide a second.
     """
-    edges: dict[float, float] = {}
+    uncertainty_by_boundary: dict[float, float] = {}
     for segments in sources.values():
         for segment in segments:
-            edges[segment.start] = max(edges.get(segment.start, 0.0), segment.uncertainty)
-            edges.setdefault(segment.end, 0.0)
-    boundaries = sorted(edges)
-    fused: list[ObservedSegment[W]] = []
+            uncertainty_by_boundary[segment.start] = max(
+                uncertainty_by_boundary.get(segment.start, 0.0), segment.uncertainty
+            )
+            uncertainty_by_boundary.setdefault(segment.end, 0.0)
+    boundaries = sorted(uncertainty_by_boundary)
+    combined_segments: list[ObservedSegment[W]] = []
     for start, end in pairwise(boundaries):
         middle = (start + end) / 2
-        current = {name: find_segment_at(segments, middle) for name, segments in sources.items()}
-        value, reason = evaluate(middle, current)
+        current_segments = {name: find_segment_at(segments, middle) for name, segments in sources.items()}
+        value, reason = evaluate(middle, current_segments)
         if value is None:
             continue
-        changed = [segment for segment in current.values() if segment and segment.start == start]
-        supporting = changed or [segment for segment in current.values() if segment]
+        changed_segments = [
+            segment for segment in current_segments.values() if segment and segment.start == start
+        ]
+        supporting = changed_segments or [segment for segment in current_segments.values() if segment]
         evidence = tuple(dict.fromkeys(segment.samples[0] for segment in supporting))
-        last = fused[-1] if fused else None
-        if last and (last.value, last.reason, last.end) == (value, reason, start):
-            fused[-1] = replace(last, end=end)
+        previous_segment = combined_segments[-1] if combined_segments else None
+        if previous_segment and (previous_segment.value, previous_segment.reason, previous_segment.end) == (
+            value,
+            reason,
+            start,
+        ):
+            combined_segments[-1] = replace(previous_segment, end=end)
         else:
-            fused.append(ObservedSegment(start, end, value, edges[start], evidence, reason))
-    return fused
+            combined_segments.append(
+                ObservedSegment(start, end, value, uncertainty_by_boundary[start], evidence, reason)
+            )
+    return combined_segments
 
 
 def merge_short_segments(

@@ -1,4 +1,8 @@
-"""Build the observed Timeline from samples. This is pure, so a recorded watch can be re-evaluated."""
+"""Build the observed Timeline from the probe samples of a watch (a recording of a live cluster).
+
+Each sample becomes a mark, the state that it shows. Equal consecutive marks are merged into segments, which
+become the timeline's intervals. There are no side effects, so a recording can be evaluated again.
+"""
 
 from __future__ import annotations
 
@@ -93,8 +97,10 @@ def find_still_down(timeline: Timeline, service: str) -> tuple[str, ...]:
 
 def find_unresolved(timeline: Timeline, start_kind: str, end_kind: str) -> tuple[str, ...]:
     """Return the components with a `start_kind` event and no later `end_kind` event."""
-    last = {event.component: event.kind for event in timeline.events if event.kind in (start_kind, end_kind)}
-    return tuple(sorted(name for name, kind in last.items() if kind == start_kind))
+    last_kind_by_component = {
+        event.component: event.kind for event in timeline.events if event.kind in (start_kind, end_kind)
+    }
+    return tuple(sorted(name for name, kind in last_kind_by_component.items() if kind == start_kind))
 
 
 _OVERLOAD_NOTE_PREFIX = "the observing machine was busy"
@@ -243,8 +249,8 @@ class _ObservedTimelineBuilder:
         self, component: str, segments: Iterable[ObservedSegment[State]]
     ) -> Iterator[Interval]:
         # Responses can arrive after the watch has ended.
-        visible = [segment for segment in segments if segment.start < self.end]
-        for segment, following in zip_longest(visible, visible[1:]):
+        recorded_segments = [segment for segment in segments if segment.start < self.end]
+        for segment, next_segment in zip_longest(recorded_segments, recorded_segments[1:]):
             yield Interval(
                 component,
                 segment.value,
@@ -253,8 +259,8 @@ class _ObservedTimelineBuilder:
                 segment.reason,
                 tuple(self.samples.cite(sample) for sample in segment.samples if sample.line),
                 segment.uncertainty,
-                following.uncertainty
-                if following and following.start == segment.end
+                next_segment.uncertainty
+                if next_segment and next_segment.start == segment.end
                 else self.estimate_end_uncertainty(segment),
             )
 

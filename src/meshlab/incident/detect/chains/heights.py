@@ -1,4 +1,4 @@
-"""Detect chain nodes that respond but are stuck at one block height."""
+"""Detect blockchain nodes (Solana, Ethereum, Tron) that respond but are stuck at one block height."""
 
 from __future__ import annotations
 
@@ -58,10 +58,10 @@ def detect_stalled_heights(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 def _find_stalls(heights: Sequence[EvidenceRow]) -> list[RowBurst]:
     """Return the long periods at one height. The next height ends each."""
-    runs = [RowBurst(run) for _, run in groupby(heights, lambda row: row.text)]
-    for run, following in pairwise(runs):
-        run.recovery = following[0]
-    return [run for run in runs if _get_duration_s(run) >= MIN_STALL_S]
+    periods = [RowBurst(period) for _, period in groupby(heights, lambda row: row.text)]
+    for period, next_period in pairwise(periods):
+        period.recovery = next_period[0]
+    return [period for period in periods if _get_duration_s(period) >= MIN_STALL_S]
 
 
 def _get_duration_s(rows: RowBurst) -> float:

@@ -1,4 +1,4 @@
-"""Detect chain nodes that ran out of memory mappings, file descriptors or disk space."""
+"""Detect blockchain nodes that ran out of memory mappings, file descriptors or disk space."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ def detect_system_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
     ``Cannot allocate memory`` despite free memory (solana-labs/solana#5432, #27753; anza-xyz/agave#3559).
     """
     for node, rows in group_by_node(evidence, evidence.select("overload", "crash", "started")).items():
-        limited = (
+        limit_rows = (
             row for row in rows if row.kind != "started" and row.keys.get("limit") in _LIMIT_DESCRIPTIONS
         )
-        for limit, hits in group_bursts(limited, lambda row: str(row.keys["limit"])):
+        for limit, hits in group_bursts(limit_rows, lambda row: str(row.keys["limit"])):
             text = (
                 f"{describe_node(hits[0], node)} hit a system limit "
                 f"{format_occurrences(len(hits))}: {_LIMIT_DESCRIPTIONS[limit]}"
@@ -55,10 +55,10 @@ def detect_system_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
                 for row in _select_resource_rows(evidence, node, "state", "unhealthy")
                 if row.keys.get("limit") == limit
             ]
-            current = next((get_int(row, "current") for row in settings), 0)
+            current_limit = next((get_int(row, "current") for row in settings), 0)
             recommended = max((get_int(row, "recommended") for row in settings), default=0)
-            text += f"; the limit is {current}" if current else ""
-            text += f", {recommended} is recommended" if recommended > current else ""
+            text += f"; the limit is {current_limit}" if current_limit else ""
+            text += f", {recommended} is recommended" if recommended > current_limit else ""
             memory_rows = [
                 row
                 for row in _select_resource_rows(evidence, node, "sample")
@@ -78,9 +78,9 @@ def detect_system_limits(evidence: Evidence) -> Iterator[IncidentFinding]:
                 )
                 end = get_time_bounds(restart) if restart else None
             state = State.DOWN if crash else State.DEGRADED
-            cited = (*hits[:2], crash, *settings, *memory_rows[-1:])
+            cited_rows = (*hits[:2], crash, *settings, *memory_rows[-1:])
             yield build_finding(
-                "limit", get_workload_name(evidence, node), text, hits, *cited, end=end, state=state
+                "limit", get_workload_name(evidence, node), text, hits, *cited_rows, end=end, state=state
             )
 
 
@@ -107,6 +107,6 @@ def _select_resource_rows(evidence: Evidence, node: ChainNodeKey, *kinds: str) -
 def _find_following_crash(rows: Sequence[EvidenceRow], hit: EvidenceRow) -> EvidenceRow | None:
     """Return the crash that directly follows hitting a limit, if any."""
     log_rows = sort_in_log_order(rows)
-    after = log_rows[log_rows.index(hit) :]
-    crash = next((row for row in after[:3] if row.kind == "crash"), None)
+    later_rows = log_rows[log_rows.index(hit) :]
+    crash = next((row for row in later_rows[:3] if row.kind == "crash"), None)
     return None if crash is None or measure_gap(hit, crash)[0] > CRASH_WINDOW_S else crash

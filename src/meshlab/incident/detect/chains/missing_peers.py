@@ -1,4 +1,4 @@
-"""Detect chain nodes that stall because they have no peers or have lost their paired Ethereum client."""
+"""Detect blockchain nodes that stall because they have no peers or have lost their paired Ethereum client."""
 
 from __future__ import annotations
 
@@ -43,10 +43,12 @@ def detect_missing_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
             rows, lambda row: str(row.keys.get("lacks") or ""), MAX_REPEAT_GAP_S
         ):
             if burst[0].dated:
-                lasting = bool(collect_values(burst, "waited")) or max(burst.seconds, behind_s) >= MIN_STALL_S
+                is_sustained = (
+                    bool(collect_values(burst, "waited")) or max(burst.seconds, behind_s) >= MIN_STALL_S
+                )
             else:
-                lasting = dependency == "peers" and len(burst) >= MIN_UNDATED_REPORTS
-            if not dependency or not lasting:
+                is_sustained = dependency == "peers" and len(burst) >= MIN_UNDATED_REPORTS
+            if not dependency or not is_sustained:
                 continue
             text = (
                 f"{describe_node(burst[0], node)} has been stalled{format_time_suffix(burst[0], 'since')}: "

@@ -1,4 +1,7 @@
-"""Assign rows to chain nodes, whose programs, units and containers have many different names."""
+"""Assign log rows to blockchain nodes, whose programs, units and containers have many different names.
+
+"Chain" means the blockchain that a node follows: Solana, Ethereum or Tron.
+"""
 
 from __future__ import annotations
 
@@ -86,11 +89,13 @@ def group_by_node(
     for name, chain_rows in group_by(
         filter(get_chain_program, rows), lambda row: identify_chain(get_chain_program(row))
     ).items():
-        located = group_by(chain_rows, get_location)
-        machines = [location for location in located if location and not identify_chain(location)]
-        if len(machines) <= 1 and sum(bool(identify_chain(location)) for location in located) <= 1:
-            located = {machines[0] if machines else "": chain_rows}
-        rows_by_node |= {ChainNodeKey(name, location): node_rows for location, node_rows in located.items()}
+        rows_by_location = group_by(chain_rows, get_location)
+        machines = [location for location in rows_by_location if location and not identify_chain(location)]
+        if len(machines) <= 1 and sum(bool(identify_chain(location)) for location in rows_by_location) <= 1:
+            rows_by_location = {machines[0] if machines else "": chain_rows}
+        rows_by_node |= {
+            ChainNodeKey(name, location): node_rows for location, node_rows in rows_by_location.items()
+        }
     return rows_by_node
 
 

@@ -1,4 +1,4 @@
-"""Detect chain nodes that reject blocks, because of a missed upgrade or diverged state."""
+"""Detect blockchain nodes that reject blocks, because of a missed upgrade or diverged state."""
 
 from __future__ import annotations
 
@@ -74,26 +74,32 @@ def detect_missed_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
     sends requests that its execution client cannot serve (sigp/lighthouse#4202).
     """
     for node, rows in _split_at_recoveries(evidence):
-        unsupported = [row for row in rows if row.keys.get("too_old")]
-        behind = [row for row in rows if row.kind in _LAG_KINDS]
+        unsupported_rows = [row for row in rows if row.keys.get("too_old")]
+        lag_rows = [row for row in rows if row.kind in _LAG_KINDS]
         rejection = max(_find_rejections(rows), key=lambda candidate: candidate.rows[-1].t_lo, default=None)
-        if not unsupported or not (behind or (rejection and rejection.is_repeated)):
+        if not unsupported_rows or not (lag_rows or (rejection and rejection.is_repeated)):
             continue
-        is_fork = unsupported[0].keys["too_old"] == "fork"
+        is_fork = unsupported_rows[0].keys["too_old"] == "fork"
         feature = "the network's current fork" if is_fork else "an active protocol rule"
-        error = unsupported[0].keys.get("error") or unsupported[0].keys.get("cause")
-        label = describe_node(unsupported[0], node)
-        text = f"{label} {_describe_stall(rejection, rows) if rejection else _describe_lag(behind)}"
-        versions = collect_values((row for row in rows if row.actor == unsupported[-1].actor), "version")
+        error = unsupported_rows[0].keys.get("error") or unsupported_rows[0].keys.get("cause")
+        label = describe_node(unsupported_rows[0], node)
+        text = f"{label} {_describe_stall(rejection, rows) if rejection else _describe_lag(lag_rows)}"
+        versions = collect_values((row for row in rows if row.actor == unsupported_rows[-1].actor), "version")
         version = f" {versions[0]}" if len(versions) == 1 else ""
-        text += f"; {get_chain_program(unsupported[0])}{version} does not support {feature}"
+        text += f"; {get_chain_program(unsupported_rows[0])}{version} does not support {feature}"
         text += f" ({error})" if error else ""
         text += f": it needs an upgrade{_describe_engine_timeouts(rows)}"
         timeouts = [row for row in rows if row.kind == "timeout"]
-        start, _ = get_time_span(rejection.rows if rejection else (*unsupported, *behind, *timeouts))
+        start, _ = get_time_span(rejection.rows if rejection else (*unsupported_rows, *lag_rows, *timeouts))
         end = get_time_bounds(rejection.recovery) if rejection and rejection.recovery else None
         proof = cite_rows(
-            [unsupported[0], *(rejection.rows[::-1] if rejection else ()), *behind, *timeouts, *unsupported]
+            [
+                unsupported_rows[0],
+                *(rejection.rows[::-1] if rejection else ()),
+                *lag_rows,
+                *timeouts,
+                *unsupported_rows,
+            ]
         )
         kind = "missed-fork" if is_fork else "missed-upgrade"
         yield IncidentFinding(kind, get_workload_name(evidence, node), text, start, end, State.SYNCING, proof)
@@ -165,25 +171,25 @@ def _find_rejections(rows: Sequence[EvidenceRow]) -> Iterator[_BlockRejection]:
 
 def _describe_stall(rejection: _BlockRejection, rows: Sequence[EvidenceRow]) -> str:
     """Describe the block at which a node is stuck, since when, and its retries."""
-    first = rejection.rows[0]
-    last = rejection.rows[-1]
+    first_row = rejection.rows[0]
+    last_row = rejection.rows[-1]
     stuck, rejects = ("was stuck", "rejected") if rejection.recovery else ("is stuck", "rejects")
     block = f"{rejection.unit} {rejection.block}"
     text = (
-        f"{stuck} at {rejection.unit} {rejection.block - 1}{format_time_suffix(first, 'since')}: "
+        f"{stuck} at {rejection.unit} {rejection.block - 1}{format_time_suffix(first_row, 'since')}: "
         f"it {rejects} {block}"
     )
     if rejection.is_repeated:
         restarted = any(
-            row.kind == "started" and row.dated and first.time < row.time < last.time for row in rows
+            row.kind == "started" and row.dated and first_row.time < row.time < last_row.time for row in rows
         )
         text += f", and the same {rejection.unit} {'after a restart' if restarted else 'again'}"
-        if not first.dated:
+        if not first_row.dated:
             return text
-        if format_date(last.time) == format_date(first.time):
-            text += format_time_suffix(last)
-        elif format_time_suffix(last):
-            text += f" on {format_date(last.time)}{format_time_suffix(last)}"
+        if format_date(last_row.time) == format_date(first_row.time):
+            text += format_time_suffix(last_row)
+        elif format_time_suffix(last_row):
+            text += f" on {format_date(last_row.time)}{format_time_suffix(last_row)}"
     return text + (
         f"; it resumed{format_time_suffix(rejection.recovery, 'by')}" if rejection.recovery else ""
     )
@@ -201,6 +207,8 @@ def _describe_engine_timeouts(rows: Sequence[EvidenceRow]) -> str:
     timeouts = [row for row in rows if row.kind == "timeout" and row.actor not in _EXECUTION_CLIENTS]
     if not timeouts:
         return ""
-    running = sorted({row.actor for row in rows if row.actor in _EXECUTION_CLIENTS and row.kind != "crash"})
-    running_note = f": {join_names(running)} is running" if running else ""
+    running_clients = sorted(
+        {row.actor for row in rows if row.actor in _EXECUTION_CLIENTS and row.kind != "crash"}
+    )
+    running_note = f": {join_names(running_clients)} is running" if running_clients else ""
     return f"; the timeouts of the engine call ({format_occurrences(len(timeouts))}) are a consequence{running_note}"

@@ -1,4 +1,4 @@
-"""Detect chain nodes that rewound to an earlier block, usually after an unclean shutdown."""
+"""Detect blockchain nodes that rewound to an earlier block, usually after an unclean shutdown."""
 
 from __future__ import annotations
 
@@ -43,16 +43,16 @@ class _Rewind:
     @property
     def from_block(self) -> int:
         """The height before the rewind, or 0 if unknown."""
-        reported = [get_int(row, "from_block") for row in self.during]
-        last = [get_int(row, "block") for row in reversed(self.before) if row.kind == "state"]
-        return next((block for block in (*reported, *last) if block), 0)
+        reported_heights = [get_int(row, "from_block") for row in self.during]
+        earlier_heights = [get_int(row, "block") for row in reversed(self.before) if row.kind == "state"]
+        return next((block for block in (*reported_heights, *earlier_heights) if block), 0)
 
     @property
     def to_block(self) -> int:
         """The height after the rewind, or 0 if unknown."""
-        reported = [get_int(row, "to_block") for row in self.during]
-        loaded = next((block for row in self.after if (block := get_int(row, "block"))), 0)
-        return min((block for block in (*reported, loaded) if block), default=0)
+        reported_heights = [get_int(row, "to_block") for row in self.during]
+        loaded_height = next((block for row in self.after if (block := get_int(row, "block"))), 0)
+        return min((block for block in (*reported_heights, loaded_height) if block), default=0)
 
     @property
     def lost_state(self) -> bool:
@@ -120,9 +120,9 @@ def _find_rewinds(rows: Sequence[EvidenceRow]) -> Iterator[_Rewind]:
             starts.append(index)
         last_kind[row.actor] = row.kind
     for start, end in pairwise([*starts, len(log_rows)]):
-        during = [row for row in log_rows[start:end] if row.kind == "rewind"]
-        after = [row for row in log_rows[start:end] if row.kind == "chain-behind"]
-        yield _Rewind(log_rows[:start], during, after)
+        rows_during = [row for row in log_rows[start:end] if row.kind == "rewind"]
+        rows_after = [row for row in log_rows[start:end] if row.kind == "chain-behind"]
+        yield _Rewind(log_rows[:start], rows_during, rows_after)
 
 
 def _find_preceding_exit(evidence: Evidence, node: ChainNodeKey, rewind: _Rewind) -> EvidenceRow | None:
@@ -149,13 +149,13 @@ def _is_same_exit(row: EvidenceRow, other: EvidenceRow) -> bool:
 def _describe_exit(row: EvidenceRow) -> str:
     """Describe how a process exited. Docker and Kubernetes report a signal as exit code 128 + signal."""
     signal = get_int(row, "signal") or max(get_int(row, "code") - 128, 0)
-    when = format_time_suffix(row)
+    time_suffix = format_time_suffix(row)
     return {
-        "killed": f"was killed{f' with signal {signal}' if signal else ''}{when}",
-        "oom-kill": f"was killed by the kernel{when}, out of memory,",
-        "crash": f"crashed{when}",
-        "booted": f"was interrupted when its machine rebooted{when},",
-    }.get(row.kind, f"stopped{when}")
+        "killed": f"was killed{f' with signal {signal}' if signal else ''}{time_suffix}",
+        "oom-kill": f"was killed by the kernel{time_suffix}, out of memory,",
+        "crash": f"crashed{time_suffix}",
+        "booted": f"was interrupted when its machine rebooted{time_suffix},",
+    }.get(row.kind, f"stopped{time_suffix}")
 
 
 def _describe_stop_timeout(rows: Sequence[EvidenceRow], exit_row: EvidenceRow) -> str:

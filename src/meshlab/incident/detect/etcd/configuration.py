@@ -34,13 +34,17 @@ def list_memberships(evidence: Evidence) -> list[EtcdMembership]:
     lists = [
         _build_membership(listing) for listing in split_member_lists(rows, lambda row: row.keys["member"])
     ]
-    raft = [
+    logged_memberships = [
         EtcdMembership(frozenset(row.keys["voters"]), frozenset(row.keys.get("learners", ())), (row,))
         for row in evidence.select("membership")
         if row.actor == "etcd" and row.keys.get("voters")
     ]
-    early = [listing for listing in lists if is_from_before_incident(listing)]
-    return [*early, *raft, *(listing for listing in lists if listing not in early)]
+    pre_incident_lists = [listing for listing in lists if is_from_before_incident(listing)]
+    return [
+        *pre_incident_lists,
+        *logged_memberships,
+        *(listing for listing in lists if listing not in pre_incident_lists),
+    ]
 
 
 def count_voters(evidence: Evidence) -> int:

@@ -37,21 +37,23 @@ def detect_slow_disks(evidence: Evidence) -> Iterator[IncidentFinding]:
         delay_s = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
         if syncs:
             longest = humanize_duration(max(row.took for row in syncs))
-            waited = (
+            wait_text = (
                 f"{longest} for it"
                 if len(syncs) == 1
                 else f"for it {format_occurrences(len(syncs))}, up to {longest}"
             )
-            text = f"the disk of {machine} is slow: etcd waited {waited}"
+            text = f"the disk of {machine} is slow: etcd waited {wait_text}"
         elif delay_s >= LATE_HEARTBEAT_S:
             text = f"etcd on {machine} was delayed by a slow disk or a busy CPU"
         else:
             continue
         if delay_s:
             text += f"; as leader, it sent heartbeats up to {humanize_duration(delay_s)} late"
-        slow = syncs or [row for row in rows if row.keys.get("late")]
+        slow_rows = syncs or [row for row in rows if row.keys.get("late")]
         start, end = (
-            get_covered_period(row for row in slow if row.dated) if slow[0].dated else (UNKNOWN_TIME, None)
+            get_covered_period(row for row in slow_rows if row.dated)
+            if slow_rows[0].dated
+            else (UNKNOWN_TIME, None)
         )
         elections = [
             term
@@ -64,19 +66,19 @@ def detect_slow_disks(evidence: Evidence) -> Iterator[IncidentFinding]:
             text += f"; {elections[0].leader} was elected in its place (term {elections[0].number})"
             if len(elections) > 1:
                 text += f", the first of {format_count(len(elections), 'such election')}"
-        cited = [*sorted(slow, key=lambda row: -row.took), *(term.start_row for term in elections)]
+        cited_rows = [*sorted(slow_rows, key=lambda row: -row.took), *(term.start_row for term in elections)]
         fault = "slow-disk" if syncs else "late-heartbeats"
-        yield build_finding(fault, machine, text, cited, start=start, end=end, count=len(slow))
+        yield build_finding(fault, machine, text, cited_rows, start=start, end=end, count=len(slow_rows))
 
 
 def detect_slow_requests(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect slow requests without a slow-sync warning. The cause may be the disk, the CPU or large requests."""
     for machine, rows in group_bursts(deduplicate_rows(evidence.select("slow", by="etcd")), get_subject):
         # A busy member logs requests over 100 ms all day; only the slowest ones delimit a burst.
-        for slow in split_bursts(row for row in rows if row.took >= SLOW_REQUEST_S):
-            if len(rows) > 1 and not evidence.select_around(slow, "slow-disk", by="etcd"):
-                slow.sort(key=lambda row: -row.took)
-                where = "" if machine == "etcd" else f" on {machine}"
-                text = f"etcd requests{where} took up to {humanize_duration(slow[0].took)}"
-                text += f" (over {humanize_duration(SLOW_REQUEST_S)} {format_occurrences(len(slow))})"
-                yield build_finding("slow-answers", machine, text, slow, count=len(slow))
+        for slow_rows in split_bursts(row for row in rows if row.took >= SLOW_REQUEST_S):
+            if len(rows) > 1 and not evidence.select_around(slow_rows, "slow-disk", by="etcd"):
+                slow_rows.sort(key=lambda row: -row.took)
+                location_suffix = "" if machine == "etcd" else f" on {machine}"
+                text = f"etcd requests{location_suffix} took up to {humanize_duration(slow_rows[0].took)}"
+                text += f" (over {humanize_duration(SLOW_REQUEST_S)} {format_occurrences(len(slow_rows))})"
+                yield build_finding("slow-answers", machine, text, slow_rows, count=len(slow_rows))

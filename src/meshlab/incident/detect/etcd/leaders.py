@@ -71,20 +71,20 @@ def list_leader_terms(evidence: Evidence) -> list[LeaderTerm]:
             term.previous_leader = evidence.resolve_name(row.keys["old"])
     for row in evidence.select("leader-lost"):
         if row.actor == "etcd" and row.keys.get("old"):
-            old = evidence.resolve_name(row.keys["old"])
+            old_leader = evidence.resolve_name(row.keys["old"])
             number = row.keys.get("term", 0)
             # With pre-vote (etcd 3.5), the loss is logged in the old leader's term. Without it, in the next term.
-            later = [
+            later_terms = [
                 by_number[candidate]
                 for candidate in (number, number + 1)
-                if candidate in by_number and by_number[candidate].leader != old
+                if candidate in by_number and by_number[candidate].leader != old_leader
             ]
-            if later:
-                later[0].previous_leader = later[0].previous_leader or old
+            if later_terms:
+                later_terms[0].previous_leader = later_terms[0].previous_leader or old_leader
     ordered = [by_number[number] for number in sorted(by_number)]
-    for term, following in pairwise(ordered):
-        if following.number == term.number + 1:
-            following.previous_leader = following.previous_leader or term.leader
+    for term, next_term in pairwise(ordered):
+        if next_term.number == term.number + 1:
+            next_term.previous_leader = next_term.previous_leader or term.leader
     return ordered
 
 
@@ -94,14 +94,14 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     Nothing commits without a leader, so all API requests wait. The duration is measured within one member's log
     if possible, which avoids clock skew.
     """
-    changed = [
+    new_terms = [
         term
         for term in list_leader_terms(evidence)
         if _is_logged_by_leader(term.start_row)
         or (term.previous_leader and term.previous_leader != term.leader)
     ]
     for burst in group_overlapping(
-        changed, lambda term: (term.start_row.time, term.start_row.time + BURST_GAP_S)
+        new_terms, lambda term: (term.start_row.time, term.start_row.time + BURST_GAP_S)
     ):
         yield from _report_elections(evidence, sorted(burst, key=lambda term: term.number))
 
@@ -111,25 +111,27 @@ def _report_elections(evidence: Evidence, changed: Sequence[LeaderTerm]) -> Iter
         yield _summarize_elections(changed)
         return
     for term in changed:
-        elected = term.start_row
-        lost = _find_leader_loss(evidence, term)
+        election_row = term.start_row
+        loss = _find_leader_loss(evidence, term)
         text = f"{term.leader} became etcd leader in term {term.number}"
         if term.previous_leader and term.previous_leader != term.leader:
             text += (
                 ", replacing "
-                f"{term.previous_leader}{' by leadership transfer' * _was_transferred(evidence, elected)}"
+                f"{term.previous_leader}{' by leadership transfer' * _was_transferred(evidence, election_row)}"
             )
-        elif not term.previous_leader and (peers := _list_lost_peers(evidence, elected)):
+        elif not term.previous_leader and (peers := _list_lost_peers(evidence, election_row)):
             text += f", after losing contact with {join_names(peers)}"
-        if lost is None:
-            yield build_finding("election", "etcd", text, [elected], elected, *term.rows)
+        if loss is None:
+            yield build_finding("election", "etcd", text, [election_row], election_row, *term.rows)
             continue
-        text += f"; there was no leader for {format_duration_range(*measure_gap(lost, elected))}"
+        text += f"; there was no leader for {format_duration_range(*measure_gap(loss, election_row))}"
         state = State.NO_LEADER
-        if lost.kind == "no-quorum":
-            text += f": {evidence.resolve_name(lost.keys.get('member', lost.component))} lost quorum and stepped down"
+        if loss.kind == "no-quorum":
+            text += f": {evidence.resolve_name(loss.keys.get('member', loss.component))} lost quorum and stepped down"
             state = State.NO_QUORUM
-        yield build_finding("election", "etcd", text, [lost, elected], lost, elected, *term.rows, state=state)
+        yield build_finding(
+            "election", "etcd", text, [loss, election_row], loss, election_row, *term.rows, state=state
+        )
 
 
 def detect_leaderless_members(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -137,12 +139,16 @@ def detect_leaderless_members(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     A single member may just be partitioned. etcd as a whole counts as leaderless only if all members with logs are.
     """
-    logged = [row for row in evidence.select(*_LEADERLESS_KINDS, *_LEADER_KINDS, by="etcd") if row.dated]
-    members = set(map(get_subject, logged))
-    lost = [
-        rows for _, rows in group_bursts(logged, get_subject, math.inf, _LEADER_KINDS) if not rows.transient
+    leadership_rows = [
+        row for row in evidence.select(*_LEADERLESS_KINDS, *_LEADER_KINDS, by="etcd") if row.dated
     ]
-    for periods in group_concurrent(lost):
+    members = set(map(get_subject, leadership_rows))
+    leaderless_periods = [
+        rows
+        for _, rows in group_bursts(leadership_rows, get_subject, math.inf, _LEADER_KINDS)
+        if not rows.transient
+    ]
+    for periods in group_concurrent(leaderless_periods):
         names = sorted({get_subject(period[0]) for period in periods})
         rows = merge_bursts(periods)
         how_long = format_time_suffix(rows.recovery, "until") if rows.recovery else " at the end of the log"
@@ -180,12 +186,12 @@ def _was_transferred(evidence: Evidence, elected: EvidenceRow) -> bool:
 
 def _find_leader_loss(evidence: Evidence, term: LeaderTerm) -> EvidenceRow | None:
     """Return the first report of losing the previous leader, preferring the new leader's log."""
-    elected = term.start_row
+    election_row = term.start_row
     kinds = ("leader-lost", "no-quorum")
     losses = [
         row
         for row in evidence.select_near(
-            elected.time, LEADER_LOSS_WINDOW_S, 2 * elected.uncertainty, *kinds, by="etcd"
+            election_row.time, LEADER_LOSS_WINDOW_S, 2 * election_row.uncertainty, *kinds, by="etcd"
         )
         if (row.source != term.start_row.source or row.time <= term.start_row.time)
         and row.keys.get("term", term.number) in (term.number, term.number - 1)
@@ -196,12 +202,12 @@ def _find_leader_loss(evidence: Evidence, term: LeaderTerm) -> EvidenceRow | Non
 
 def _list_lost_peers(evidence: Evidence, elected: EvidenceRow) -> list[str]:
     """Return the peers that a new leader lost just before its election."""
-    lost = (
+    peer_losses = (
         row
         for row in evidence.select_near(elected.time, LEADER_LOSS_WINDOW_S, 0.0, "peer-lost")
         if row.source == elected.source
     )
-    return sorted(set(map(evidence.resolve_name, collect_values(lost, "peer"))))
+    return sorted(set(map(evidence.resolve_name, collect_values(peer_losses, "peer"))))
 
 
 def _is_logged_by_leader(row: EvidenceRow) -> bool:
@@ -211,11 +217,11 @@ def _is_logged_by_leader(row: EvidenceRow) -> bool:
 
 def _summarize_elections(changed: Sequence[LeaderTerm]) -> IncidentFinding:
     ((top_winner, wins),) = Counter(sorted(term.leader for term in changed)).most_common(1)
-    begin = changed[0]
-    end = changed[-1]
+    first_term = changed[0]
+    last_term = changed[-1]
     text = (
-        f"etcd had {format_count(len(changed), 'election')}, from term {begin.number} to {end.number}: "
-        f"{top_winner} won {wins} of them, {end.leader} the last"
+        f"etcd had {format_count(len(changed), 'election')}, from term {first_term.number} to {last_term.number}: "
+        f"{top_winner} won {wins} of them, {last_term.leader} the last"
     )
-    rows = [term.start_row for term in (begin, end, *changed)]
+    rows = [term.start_row for term in (first_term, last_term, *changed)]
     return build_finding("election", "etcd", text, rows, state=State.DEGRADED)

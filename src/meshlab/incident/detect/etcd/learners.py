@@ -34,7 +34,7 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
     """
     memberships = list_memberships(evidence)
     learners = {}
-    waiting = {}
+    waiting_machines = {}
     for name, burst in group_bursts(_extract_role_changes(evidence), get_subject, math.inf, ("promoted",)):
         if burst.recovery and not burst.transient:
             yield build_finding(
@@ -49,18 +49,18 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
             learners[name] = burst
     for machine, burst in _find_blocked_joins(evidence):
         if learners and not burst.recovery:
-            waiting[machine] = burst
+            waiting_machines[machine] = burst
         elif not burst.transient:
             text = f"{machine} waits to join etcd: another member is a learner and was not promoted yet"
             yield build_finding("learner-stuck", machine, f'{text} ("too many learner members")', burst)
     if not learners:
         return
-    refused = evidence.select("learner-stuck")
+    refusals = evidence.select("learner-stuck")
     rows = [row for learner_rows in learners.values() for row in learner_rows]
-    duration_s = _measure_learner_duration_s(evidence, set(learners), rows, refused)
-    blocked = [row for row in refused if row.keys.get("blocked")]
+    duration_s = _measure_learner_duration_s(evidence, set(learners), rows, refusals)
+    blocked_rows = [row for row in refusals if row.keys.get("blocked")]
     start, _ = get_time_span(rows)
-    if not blocked and duration_s < NORMAL_PROMOTION_S and start != UNKNOWN_TIME:
+    if not blocked_rows and duration_s < NORMAL_PROMOTION_S and start != UNKNOWN_TIME:
         return
     names = sorted(learners)
     text = f"{join_names(names)} {'is a learner' if len(names) == 1 else 'are learners'} without a vote"
@@ -68,10 +68,10 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
         text += (
             f", and was not promoted in the {humanize_duration(round(duration_s))} covered by the evidence"
         )
-    others = sorted(waiting.keys() - learners.keys())
-    if others:
-        text += f"; {join_names(others)} {'waits' if len(others) == 1 else 'wait'} for it"
-    if blocked:
+    waiting_names = sorted(waiting_machines.keys() - learners.keys())
+    if waiting_names:
+        text += f"; {join_names(waiting_names)} {'waits' if len(waiting_names) == 1 else 'wait'} for it"
+    if blocked_rows:
         text += '; etcd accepts no further learner ("too many learner members")'
     if memberships and memberships[-1].voters:
         voters = len(memberships[-1].voters)
@@ -79,8 +79,8 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
             f"; etcd has {format_count(voters, 'voter')}, "
             f"{format_count(len(names), 'learner')}: {describe_tolerance(voters)}"
         )
-    kind = "learner-stuck" if refused or duration_s >= NORMAL_PROMOTION_S else "membership"
-    proof = cite_rows([*rows[:1], *blocked[:2], *refused[:1], *rows[1:]])
+    kind = "learner-stuck" if refusals or duration_s >= NORMAL_PROMOTION_S else "membership"
+    proof = cite_rows([*rows[:1], *blocked_rows[:2], *refusals[:1], *rows[1:]])
     yield IncidentFinding(kind, names[0], text, start, None, State.DEGRADED, proof)
 
 

@@ -50,17 +50,17 @@ def detect_removed_running_members(evidence: Evidence) -> Iterator[IncidentFindi
             reports[evidence.resolve_name(row.keys["member"])].append(row)
     if len(reports) > 1:
         reports.pop("etcd", None)  # rows without a machine name do not indicate another member
-    removed = group_by(
+    removals_by_machine = group_by(
         _select_changes(evidence, "removed"), lambda row: evidence.resolve_name(row.keys["member"])
     )
     memberships = list_memberships(evidence)
     for machine, rows in ((name, burst) for name in reports for burst in split_bursts(reports[name])):
-        earlier = [
+        earlier_removals = [
             removal
-            for removal in split_bursts(removed[machine])
+            for removal in split_bursts(removals_by_machine[machine])
             if removal[0].t_lo <= rows[-1].t_hi + _REPLAY_WINDOW_S
         ]
-        removals = earlier[-1] if earlier else removed[machine]
+        removals = earlier_removals[-1] if earlier_removals else removals_by_machine[machine]
         label = "a member" if machine == "etcd" else machine
         text = f"{label} was removed from etcd's members while it was running"
         text += f",{initiator}" if (initiator := _describe_initiator(removals)) else ""
@@ -81,9 +81,9 @@ def detect_removed_running_members(evidence: Evidence) -> Iterator[IncidentFindi
             text += (
                 "; it is a member again" if rejoined else f"; {describe_quorum(len(memberships[-1].voters))}"
             )
-        cited = [*rows[:2], *removals[:1], memberships[-1].rows[0]] if memberships else []
+        cited_rows = [*rows[:2], *removals[:1], memberships[-1].rows[0]] if memberships else []
         state = None if rejoined else State.DEGRADED
-        yield build_finding("removed-alive", machine, text, rows, *cited, start=start, state=state)
+        yield build_finding("removed-alive", machine, text, rows, *cited_rows, start=start, state=state)
 
 
 def detect_zombie_voters(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -95,66 +95,82 @@ def detect_zombie_voters(evidence: Evidence) -> Iterator[IncidentFinding]:
     memberships = list_memberships(evidence)
     for machine, rows in group_bursts(_select_changes(evidence, "returned"), get_subject):
         ids = {str(row.keys["member"]) for row in rows}
-        after = next((membership for membership in reversed(memberships) if ids & membership.voters), None)
-        if memberships and after is None:
+        new_membership = next(
+            (membership for membership in reversed(memberships) if ids & membership.voters), None
+        )
+        if memberships and new_membership is None:
             continue  # they are in the store, but in no known membership
         # Configurations logged after a start may be replayed history.
-        earlier = [
+        earlier_memberships = [
             membership
             for membership in memberships
             if is_from_before_incident(membership) or membership.rows[0].t_hi < rows[0].t_lo
         ]
-        before = next((membership for membership in reversed(earlier) if not ids & membership.voters), None)
-        started = [row for row in evidence.select("started") if row.component == machine]
-        version = next((row.keys[key] for row in started for key in _VERSION_FIELDS if row.keys.get(key)), "")
+        old_membership = next(
+            (membership for membership in reversed(earlier_memberships) if not ids & membership.voters), None
+        )
+        start_rows = [row for row in evidence.select("started") if row.component == machine]
+        version = next(
+            (row.keys[key] for row in start_rows for key in _VERSION_FIELDS if row.keys.get(key)), ""
+        )
         names = join_names(sorted({_describe_member(evidence, row) for row in rows}))
         text = f"since {machine} started{f' etcd {version}' * bool(version)}, {names} count as voters again"
         if not any(_is_machine(evidence, evidence.resolve_name(member)) for member in ids):
             text += ": they had been removed, and are in no list of machines"
             text += " among these files" * (not evidence.has_spec)
-        if after and before:
-            text += f"; voters known before: {len(before.voters)}, after: {len(after.voters)}"
-        if after:
-            text += f"; {describe_quorum(len(after.voters), len(ids & after.voters))}"
-        lists = (membership.rows[0] for membership in (after, before) if membership)
-        dead = tuple(sorted(ids & memberships[-1].voters if memberships else ids))
-        yield build_finding("zombie-voters", machine, text, rows, *rows, *lists, dead_voters=dead)
+        if new_membership and old_membership:
+            text += (
+                f"; voters known before: {len(old_membership.voters)}, after: {len(new_membership.voters)}"
+            )
+        if new_membership:
+            text += f"; {describe_quorum(len(new_membership.voters), len(ids & new_membership.voters))}"
+        lists = (membership.rows[0] for membership in (new_membership, old_membership) if membership)
+        dead_voters = tuple(sorted(ids & memberships[-1].voters if memberships else ids))
+        yield build_finding("zombie-voters", machine, text, rows, *rows, *lists, dead_voters=dead_voters)
 
 
 def detect_member_list_differences(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect differences between member lists that no log explains, and voters that never started."""
-    explained = {str(row.keys["member"]) for row in _select_changes(evidence)}
+    explained_ids = {str(row.keys["member"]) for row in _select_changes(evidence)}
     memberships = list_memberships(evidence)
     if not memberships:
         return
-    last = memberships[-1]
-    early = next(filter(is_from_before_incident, memberships), None)
-    if early and early is not last:
-        added = sorted(evidence.resolve_name(member) for member in last.voters - early.voters - explained)
-        removed = sorted(evidence.resolve_name(member) for member in early.voters - last.voters - explained)
+    latest_membership = memberships[-1]
+    old_membership = next(filter(is_from_before_incident, memberships), None)
+    if old_membership and old_membership is not latest_membership:
+        added = sorted(
+            evidence.resolve_name(member)
+            for member in latest_membership.voters - old_membership.voters - explained_ids
+        )
+        removed = sorted(
+            evidence.resolve_name(member)
+            for member in old_membership.voters - latest_membership.voters - explained_ids
+        )
         if added or removed:
-            text = f"etcd's voters known before: {len(early.voters)}, after: {len(last.voters)}"
+            text = f"etcd's voters known before: {len(old_membership.voters)}, after: {len(latest_membership.voters)}"
             text += f"; {join_names(added)} joined" * bool(added) + f"; {join_names(removed)} left" * bool(
                 removed
             )
-            proof = cite_rows([last.rows[0], early.rows[0]])
-            text += f"; {describe_quorum(len(last.voters))}"
+            proof = cite_rows([latest_membership.rows[0], old_membership.rows[0]])
+            text += f"; {describe_quorum(len(latest_membership.voters))}"
             # For each removed voter, one unknown new voter may be its replacement.
-            new = sorted(last.voters - early.voters - explained)
-            dead = tuple(member for member in new if evidence.resolve_name(member) not in evidence.topology)[
-                len(removed) :
-            ]
+            new_voters = sorted(latest_membership.voters - old_membership.voters - explained_ids)
+            dead_voters = tuple(
+                member for member in new_voters if evidence.resolve_name(member) not in evidence.topology
+            )[len(removed) :]
             yield IncidentFinding(
-                "membership", "etcd", text, proof=proof, fault="members-differ", dead_voters=dead
+                "membership", "etcd", text, proof=proof, fault="members-differ", dead_voters=dead_voters
             )
     unstarted = [
-        row for row in last.rows if row.keys.get("status") == "unstarted" and not row.keys["learner"]
+        row
+        for row in latest_membership.rows
+        if row.keys.get("status") == "unstarted" and not row.keys["learner"]
     ]
-    unstarted = [row for row in unstarted if row.keys["member"] not in explained]
+    unstarted = [row for row in unstarted if row.keys["member"] not in explained_ids]
     if unstarted:
         names = join_names(sorted(evidence.resolve_name(row.keys["member"]) for row in unstarted))
         text = f"{names} never started as a member of etcd but still counts as a voter"
-        text += f"; {describe_quorum(len(last.voters), len(unstarted))}"
+        text += f"; {describe_quorum(len(latest_membership.voters), len(unstarted))}"
         yield build_finding(
             "members-differ", "etcd", text, unstarted, dead_voters=tuple(collect_values(unstarted, "member"))
         )
@@ -164,8 +180,10 @@ def detect_membership_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect added and removed members. Every member logs each change, so the earliest report dates it."""
     still_running = {removal.component for removal in detect_removed_running_members(evidence)}
     for change in ("added", "removed"):
-        fresh = (row for row in _select_changes(evidence, change) if not _is_replayed(evidence, row))
-        for machine, rows in group_bursts(fresh, lambda row: evidence.resolve_name(row.keys["member"])):
+        live_changes = (row for row in _select_changes(evidence, change) if not _is_replayed(evidence, row))
+        for machine, rows in group_bursts(
+            live_changes, lambda row: evidence.resolve_name(row.keys["member"])
+        ):
             if change == "removed" and machine in still_running:
                 continue
             role = " as a learner" if change == "added" and rows[0].keys.get("learner") else ""
@@ -203,20 +221,22 @@ def detect_wiped_members(evidence: Evidence) -> Iterator[IncidentFinding]:
     reachable until its removal.
     """
     replacements: dict[str, tuple[EvidenceRow, EvidenceRow, EvidenceRow]] = {}
-    for removed in _select_changes(evidence, "removed"):
-        if removed.dated and not _is_replayed(evidence, removed):
-            added = _find_readdition(evidence, removed)
-            lost = _find_loss_before_removal(evidence, removed)
-            if added and lost:
-                replacements.setdefault(str(removed.keys["member"]), (lost, removed, added))
-    for member, (lost, removed, added) in replacements.items():
+    for removal in _select_changes(evidence, "removed"):
+        if removal.dated and not _is_replayed(evidence, removal):
+            addition = _find_readdition(evidence, removal)
+            peer_loss = _find_loss_before_removal(evidence, removal)
+            if addition and peer_loss:
+                replacements.setdefault(str(removal.keys["member"]), (peer_loss, removal, addition))
+    for member, (peer_loss, removal, addition) in replacements.items():
         machine = evidence.resolve_name(member)
         text = f"{machine} restarted with an empty data directory without leaving etcd"
         text += f", and its old member {member} was replaced by a new one"
         # After a long outage, wiping the disk was the repair, not the cause.
-        start = get_time_bounds(lost if removed.time - lost.time <= _MAX_REBOOT_S else removed)
-        proof = cite_rows([removed, added, lost])
-        yield IncidentFinding("diskless", machine, text, start, get_time_bounds(added), State.DEGRADED, proof)
+        start = get_time_bounds(peer_loss if removal.time - peer_loss.time <= _MAX_REBOOT_S else removal)
+        proof = cite_rows([removal, addition, peer_loss])
+        yield IncidentFinding(
+            "diskless", machine, text, start, get_time_bounds(addition), State.DEGRADED, proof
+        )
 
 
 def detect_voters_in_maintenance(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -235,19 +255,23 @@ def _find_readdition(evidence: Evidence, removed: EvidenceRow) -> EvidenceRow | 
     """Return the row in the same log that adds the machine again right after its removal, if any."""
     machine = evidence.resolve_name(removed.keys["member"])
     for row in evidence.select_near(removed.time, 0.0, _READD_WINDOW_S, "membership"):
-        added = row.source == removed.source and row.keys.get("change") == "added"
-        if added and row.line > removed.line and evidence.resolve_name(row.keys.get("member")) == machine:
+        is_addition = row.source == removed.source and row.keys.get("change") == "added"
+        if (
+            is_addition
+            and row.line > removed.line
+            and evidence.resolve_name(row.keys.get("member")) == machine
+        ):
             return row
     return None
 
 
 def _find_loss_before_removal(evidence: Evidence, removed: EvidenceRow) -> EvidenceRow | None:
     """Return the row since which a removed member had been unreachable, or None if it was reachable."""
-    since = None
+    first_loss = None
     for row in evidence.select_near(removed.time, math.inf, 0.0, "peer-lost", "peer-back"):
         if row.source == removed.source and row.keys.get("peer") == removed.keys["member"]:
-            since = (since or row) if row.kind == "peer-lost" else None
-    return since if since and removed.time - since.time >= _MIN_DOWNTIME_S else None
+            first_loss = (first_loss or row) if row.kind == "peer-lost" else None
+    return first_loss if first_loss and removed.time - first_loss.time >= _MIN_DOWNTIME_S else None
 
 
 def _select_changes(evidence: Evidence, change: str = "") -> list[EvidenceRow]:
@@ -277,8 +301,8 @@ def _describe_initiator(rows: Sequence[EvidenceRow]) -> str:
 
 
 def _is_replayed(evidence: Evidence, row: EvidenceRow) -> bool:
-    started = evidence.select_near(row.time, _REPLAY_WINDOW_S, 0.0, "started", by="etcd")
-    return row.dated and any(start.source == row.source for start in started)
+    start_rows = evidence.select_near(row.time, _REPLAY_WINDOW_S, 0.0, "started", by="etcd")
+    return row.dated and any(start.source == row.source for start in start_rows)
 
 
 def _describe_member(evidence: Evidence, row: EvidenceRow) -> str:

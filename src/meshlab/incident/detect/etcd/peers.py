@@ -31,7 +31,7 @@ def detect_lost_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
     single reporter may itself be partitioned. The finding does not distinguish a stopped machine from a network
     failure.
     """
-    logged = [
+    peer_rows = [
         row
         for row in evidence.select("peer-lost", "peer-back", by="etcd")
         if row.dated and row.keys.get("peer")
@@ -40,26 +40,26 @@ def detect_lost_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
     def get_peer(row: EvidenceRow) -> str:
         return evidence.resolve_name(row.keys["peer"])
 
-    latest = {(get_peer(row), row.component): row.kind for row in logged}
-    reconnected = {name for (name, _), kind in latest.items() if kind == "peer-back"}
+    latest_kinds = {(get_peer(row), row.component): row.kind for row in peer_rows}
+    reconnected = {name for (name, _), kind in latest_kinds.items() if kind == "peer-back"}
     # Use the latest change, because a removed member may have rejoined.
-    changed = {
+    latest_changes = {
         evidence.resolve_name(row.keys["member"]): row.keys["change"]
         for row in sort_in_log_order(evidence.select("membership"))
         if row.keys.get("change") and row.keys.get("member")
     }
     former_members = {
-        name for name, change in changed.items() if change in ("returned", "removed", "refused")
+        name for name, change in latest_changes.items() if change in ("returned", "removed", "refused")
     }
-    lost = (
+    outages = (
         rows
-        for name, rows in group_bursts(logged, get_peer, math.inf, ("peer-back",))
+        for name, rows in group_bursts(peer_rows, get_peer, math.inf, ("peer-back",))
         if not rows.transient and name not in former_members
         if rows.recovery or not (name in reconnected or _has_logged_since(evidence, name, rows[0]))
     )
     voter_count = count_voters(evidence)
     elections = list_leader_terms(evidence)
-    for periods in group_concurrent(lost):
+    for periods in group_concurrent(outages):
         rows = merge_bursts(periods)
         onsets = [period[0] for period in periods]
         names = sorted(set(map(get_peer, onsets)))
@@ -86,38 +86,49 @@ def detect_lost_peers_in_metrics(evidence: Evidence) -> Iterator[IncidentFinding
 
     A failed scrape alone may be a Prometheus problem. If etcd's logs report the loss, they take precedence.
     """
-    measured = [row for row in evidence.rows if row.actor == "prometheus" and row.dated]
-    members = {row.keys["target"] for row in measured if str(row.keys.get("metric")).startswith("etcd_")}
-    scrapes = [row for row in measured if row.keys.get("metric") == "up" and row.keys["target"] in members]
-    peer_events = [row for row in measured if row.kind in ("peer-lost", "leader-known")]
-    counters = (row for row in reversed(measured) if row.keys.get("metric") == _DISCONNECTED_METRIC)
+    metric_rows = [row for row in evidence.rows if row.actor == "prometheus" and row.dated]
+    members = {row.keys["target"] for row in metric_rows if str(row.keys.get("metric")).startswith("etcd_")}
+    scrapes = [row for row in metric_rows if row.keys.get("metric") == "up" and row.keys["target"] in members]
+    peer_events = [row for row in metric_rows if row.kind in ("peer-lost", "leader-known")]
+    counters = (row for row in reversed(metric_rows) if row.keys.get("metric") == _DISCONNECTED_METRIC)
     first_samples = {row.keys["series"]: row for row in counters}
-    successful = [row for row in scrapes if row.keys.get("value")]
+    successful_scrapes = [row for row in scrapes if row.keys.get("value")]
     # A labelled counter first appears with the value 1, so it is never seen rising from 0.
     peer_events += [
         row
         for row in first_samples.values()
         if any(
-            scrape.keys["target"] == row.keys["target"] and scrape.time < row.time for scrape in successful
+            scrape.keys["target"] == row.keys["target"] and scrape.time < row.time
+            for scrape in successful_scrapes
         )
     ]
-    for lost in (row for row in scrapes if row.keys.get("first") == 1 and row.keys.get("low") == 0):
-        target = lost.keys["target"]
-        others = [
+    for failed_scrape in (row for row in scrapes if row.keys.get("first") == 1 and row.keys.get("low") == 0):
+        target = failed_scrape.keys["target"]
+        nearby_events = [
             row
             for row in peer_events
-            if row.keys["target"] != target and abs(row.time - lost.time) <= SCRAPE_INTERVAL_S
+            if row.keys["target"] != target and abs(row.time - failed_scrape.time) <= SCRAPE_INTERVAL_S
         ]
-        if not others or evidence.select_around([lost], "peer-lost", by="etcd"):
+        if not nearby_events or evidence.select_around([failed_scrape], "peer-lost", by="etcd"):
             continue
-        recovered = any(row.keys["target"] == target and row.time >= lost.time for row in successful)
-        text = f"scrapes of etcd on {lost.component} began to fail when"
-        text += f" {join_names(sorted({row.component for row in others}))} lost a peer or saw a leader change"
-        start = (lost.t_lo - SCRAPE_INTERVAL_S, lost.t_hi)
-        last = lost.time + lost.took
-        end = (last - SCRAPE_INTERVAL_S, last + SCRAPE_INTERVAL_S) if recovered else None
+        recovered = any(
+            row.keys["target"] == target and row.time >= failed_scrape.time for row in successful_scrapes
+        )
+        text = f"scrapes of etcd on {failed_scrape.component} began to fail when"
+        text += f" {join_names(sorted({row.component for row in nearby_events}))} lost a peer or saw a leader change"
+        start = (failed_scrape.t_lo - SCRAPE_INTERVAL_S, failed_scrape.t_hi)
+        last_failure_at = failed_scrape.time + failed_scrape.took
+        end = (
+            (last_failure_at - SCRAPE_INTERVAL_S, last_failure_at + SCRAPE_INTERVAL_S) if recovered else None
+        )
         yield IncidentFinding(
-            "peer-lost", lost.component, text, start, end, State.DEGRADED, cite_rows([lost, *others])
+            "peer-lost",
+            failed_scrape.component,
+            text,
+            start,
+            end,
+            State.DEGRADED,
+            cite_rows([failed_scrape, *nearby_events]),
         )
 
 

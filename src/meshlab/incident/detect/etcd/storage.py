@@ -44,8 +44,8 @@ def detect_inconsistent_data(evidence: Evidence) -> Iterator[IncidentFinding]:
     All members then reject reads and writes (``applierV3Corrupt``). Hashes do not show which copy is correct.
     With three members, the two that agree are assumed to be.
     """
-    differing = [row for row in evidence.select("corrupt", by="etcd") if not _is_local_damage(row)]
-    for members, rows in _find_alarm_periods(evidence, "CORRUPT", differing):
+    mismatch_rows = [row for row in evidence.select("corrupt", by="etcd") if not _is_local_damage(row)]
+    for members, rows in _find_alarm_periods(evidence, "CORRUPT", mismatch_rows):
         text = "the members of etcd hold different data"
         if members:
             text += f": alarm CORRUPT on {join_names(members)} blocks all requests until it is disarmed"
@@ -64,15 +64,17 @@ def detect_damaged_data(evidence: Evidence) -> Iterator[IncidentFinding]:
     for machine, rows in group_bursts(
         filter(_is_local_damage, deduplicate_rows(evidence.select("corrupt", by="etcd"))), get_subject
     ):
-        lost = [row for row in rows if row.keys.get("counted")]
-        before = (
-            evidence.select_near(lost[0].time, MAX_STARTUP_S, 0.0, "state") if lost and lost[0].dated else []
+        lost_entry_rows = [row for row in rows if row.keys.get("counted")]
+        startup_rows = (
+            evidence.select_near(lost_entry_rows[0].time, MAX_STARTUP_S, 0.0, "state")
+            if lost_entry_rows and lost_entry_rows[0].dated
+            else []
         )
-        truncations = [row for row in before if row.keys.get("cut") and row.component == machine]
-        if lost:
-            acked = lost[0].keys["counted"]
-            last = lost[0].keys.get("last", 0)
-            text = f"the etcd log on {machine} ends at entry {last}, but it had acknowledged entry {acked}"
+        truncations = [row for row in startup_rows if row.keys.get("cut") and row.component == machine]
+        if lost_entry_rows:
+            acked_index = lost_entry_rows[0].keys["counted"]
+            last_index = lost_entry_rows[0].keys.get("last", 0)
+            text = f"the etcd log on {machine} ends at entry {last_index}, but it had acknowledged entry {acked_index}"
             text += (
                 ": it could not read the next record and truncated its log there"
                 if truncations
@@ -81,7 +83,7 @@ def detect_damaged_data(evidence: Evidence) -> Iterator[IncidentFinding]:
         else:
             text = f"the etcd data on {machine} is corrupt or incomplete ({rows[0].keys['damage']})"
             text += ", so the member cannot start"
-        fault = "lost-log" if lost and not truncations else "corrupt"
+        fault = "lost-log" if lost_entry_rows and not truncations else "corrupt"
         crashes = evidence.select_around(rows, "crash")
         exits = [row for row in crashes if row.component == machine and row.keys.get("service") == "etcd"]
         yield build_finding(fault, machine, text, rows, *rows[:3], *truncations[-1:], *exits[-1:])

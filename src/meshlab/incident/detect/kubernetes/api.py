@@ -31,9 +31,9 @@ def detect_etcd_client_faults(evidence: Evidence) -> Iterator[IncidentFinding]:
     ):
         end = (get_time_span(crashes)[1] or UNKNOWN_TIME)[1]
         past_terms = [term for term in list_leader_terms(evidence) if term.start_row.t_lo < end]
-        lost = evidence.select("leader-lost", "no-leader", "no-quorum", by="etcd")
+        leader_losses = evidence.select("leader-lost", "no-leader", "no-quorum", by="etcd")
         if not past_terms or any(
-            past_terms[-1].start_row.time < row.time < end + BURST_GAP_S for row in lost
+            past_terms[-1].start_row.time < row.time < end + BURST_GAP_S for row in leader_losses
         ):
             continue
         text = (
@@ -46,23 +46,29 @@ def detect_etcd_client_faults(evidence: Evidence) -> Iterator[IncidentFinding]:
         }
         if count := count_voters(evidence) or max(map(_count_endpoints, crashes)):
             text += f"; {describe_quorum(count, list(peer_states.values()).count('peer-lost'))}"
-        refused = (row for row in evidence.select_around(crashes, "certificate") if row.keys.get("remote"))
-        misnamed = next(
+        rejections = (row for row in evidence.select_around(crashes, "certificate") if row.keys.get("remote"))
+        name_mismatch = next(
             (
                 row
-                for row in refused
+                for row in rejections
                 if row.keys.get("server-name") and _is_server_name_mismatch(evidence, row)
             ),
             None,
         )
-        if misnamed:
-            expected = evidence.resolve_name(misnamed.keys["server-name"])
+        if name_mismatch:
+            expected = evidence.resolve_name(name_mismatch.keys["server-name"])
             text += (
-                f"; its client reaches {misnamed.component} but "
+                f"; its client reaches {name_mismatch.component} but "
                 f"expects the certificate of {expected}: bad certificate"
             )
         yield build_finding(
-            "client-fault", "kubernetes-api", text, crashes, *crashes[:2], misnamed, past_terms[-1].start_row
+            "client-fault",
+            "kubernetes-api",
+            text,
+            crashes,
+            *crashes[:2],
+            name_mismatch,
+            past_terms[-1].start_row,
         )
 
 
@@ -89,12 +95,14 @@ def detect_single_api_server_failures(evidence: Evidence) -> Iterator[IncidentFi
         deduplicate_rows(filter(_is_api_server_row, evidence.select("unhealthy", "crash")))
     ):
         machine, *others = {row.component for row in rows}
-        _, last = get_time_span(rows)
-        running = sorted(
-            name for name, time in last_logged.items() if last and time > last[0] and name != machine
+        _, failure_end = get_time_span(rows)
+        running_servers = sorted(
+            name
+            for name, time in last_logged.items()
+            if failure_end and time > failure_end[0] and name != machine
         )
-        if running and not others:
-            text = f"the API server on {machine} failed, but kept running on {join_names(running)}"
+        if running_servers and not others:
+            text = f"the API server on {machine} failed, but kept running on {join_names(running_servers)}"
             yield build_finding("unhealthy", "kubernetes-api", text, rows, end=rows.open_end)
 
 

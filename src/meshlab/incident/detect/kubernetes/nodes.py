@@ -53,26 +53,32 @@ def detect_deleted_nodes(evidence: Evidence) -> Iterator[IncidentFinding]:
 def _report_deletion(evidence: Evidence, machine: str, rows: Sequence[EvidenceRow]) -> IncidentFinding:
     deleter = _find_deleter(rows)
     by_cloud = "DeletingNode" in collect_values(rows, "reason")
-    _, last = get_time_span(rows)
+    _, deleted_at = get_time_span(rows)
     text = f"the Node object of {machine} was deleted"
     if deleter:
         text += f" by {deleter}"
     if collect_values(rows, "verb"):
         text += " (verb delete)"
-    if registered := _find_registration(evidence, machine, rows):
-        text += f", {_format_seconds(measure_gap(*registered)[0])} after it had registered"
+    if registration_pair := _find_registration(evidence, machine, rows):
+        text += f", {_format_seconds(measure_gap(*registration_pair)[0])} after it had registered"
     text += ", because the cloud provider did not find its instance" * by_cloud
     kubelet_rows = [
         row
         for row in evidence.select_component(machine)
-        if row.actor == "kubelet" and last and row.t_lo > last[0]
+        if row.actor == "kubelet" and deleted_at and row.t_lo > deleted_at[0]
     ]
     text += "; its kubelet is still running" * bool(kubelet_rows)
     if any(row.kind == "state" and row.severity == "error" and row.keys.get("node") for row in kubelet_rows):
         text += " and cannot find its Node"
     fault = "deleted-by-controller" if deleter.startswith(CONTROLLER_USER_PREFIXES) or by_cloud else "deleted"
     return build_finding(
-        fault, machine, text, rows, *rows, registered[0] if registered else None, *kubelet_rows[:1]
+        fault,
+        machine,
+        text,
+        rows,
+        *rows,
+        registration_pair[0] if registration_pair else None,
+        *kubelet_rows[:1],
     )
 
 
@@ -87,8 +93,12 @@ def _find_deleter(rows: Sequence[EvidenceRow]) -> str:
 
 
 def _is_node(row: EvidenceRow) -> bool:
-    about = str(row.keys.get("object", ""))
-    return row.keys.get("resource") == "nodes" or about.lower() == "node" or about.startswith("node/")
+    object_name = str(row.keys.get("object", ""))
+    return (
+        row.keys.get("resource") == "nodes"
+        or object_name.lower() == "node"
+        or object_name.startswith("node/")
+    )
 
 
 def _find_registration(
@@ -115,9 +125,13 @@ def detect_lease_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     The machine may be healthy. The kubelet uses a single API connection, and keeps a dead one until TCP times
     out after up to 15 minutes (kubernetes/kubernetes#87615).
     """
-    failed = (row for row in evidence.select("lease", by="kubelet") if row.severity in ("error", "warning"))
+    failure_rows = (
+        row for row in evidence.select("lease", by="kubelet") if row.severity in ("error", "warning")
+    )
     for machine, rows in group_bursts(
-        deduplicate_rows(row for row in failed if not row.keys.get("stale")), get_subject, MAX_RETRY_GAP_S
+        deduplicate_rows(row for row in failure_rows if not row.keys.get("stale")),
+        get_subject,
+        MAX_RETRY_GAP_S,
     ):
         if rows.seconds >= NODE_GRACE_PERIOD_S:
             label = "the kubelet" if machine == "kubelet" else f"the kubelet on {machine}"

@@ -1,4 +1,7 @@
-"""Pod names, and waits that are a normal part of scheduling."""
+"""Recognise pod waits that are a normal part of scheduling, so that they are not reported as faults.
+
+Also provides helpers that name the pod and workload of a log row.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +33,9 @@ def detect_transient_waits(evidence: Evidence) -> Iterator[IncidentFinding]:
     attaches = (
         row for row in evidence.select("healthy") if row.keys.get("reason") == "SuccessfulAttachVolume"
     )
-    attached = {name: row for row in attaches for name in _VOLUME_PATTERN.findall(row.text)}
-    pending = deduplicate_rows(evidence.select("pending"))
-    if rows := _find_normal_scheduling_delays(evidence, pending):
+    attachments_by_volume = {name: row for row in attaches for name in _VOLUME_PATTERN.findall(row.text)}
+    pending_rows = deduplicate_rows(evidence.select("pending"))
+    if rows := _find_normal_scheduling_delays(evidence, pending_rows):
         text = (
             f"scheduling of {summarize_names(sorted(set(map(get_pod_name, rows))), 2)} "
             "succeeded after a normal delay"
@@ -40,8 +43,8 @@ def detect_transient_waits(evidence: Evidence) -> Iterator[IncidentFinding]:
         yield IncidentFinding(
             "false-alarm", "pods", text, *get_time_span(rows), None, cite_rows(rows, len(rows))
         )
-    for row in pending:
-        if _was_attached_later(row, attached):
+    for row in pending_rows:
+        if _was_attached_later(row, attachments_by_volume):
             text = f"a pod waited for a volume that was then attached: {shorten_text(row.text)}"
             yield IncidentFinding(
                 "false-alarm", "pods", text, get_time_bounds(row), None, None, cite_rows([row])
@@ -52,25 +55,27 @@ def _find_normal_scheduling_delays(evidence: Evidence, pending: Sequence[Evidenc
     """Return the FailedScheduling rows of pods that were scheduled soon after, or once a new node was ready."""
     waits = (row for row in pending if row.keys.get("reason") == "FailedScheduling" and row.dated)
     waits_by_pod = group_by((row for row in waits if row.keys.get("name")), _get_pod_key)
-    healthy = [row for row in evidence.select("healthy") if row.dated]
-    scheduled = group_by((row for row in healthy if row.keys.get("reason") == "Scheduled"), _get_pod_key)
+    healthy_rows = [row for row in evidence.select("healthy") if row.dated]
+    scheduled_by_pod = group_by(
+        (row for row in healthy_rows if row.keys.get("reason") == "Scheduled"), _get_pod_key
+    )
     were_not_ready = {
         row.component for row in evidence.select("unhealthy") if row.keys.get("reason") == "NodeNotReady"
     }
     join_times = [
         row.time
-        for row in healthy
+        for row in healthy_rows
         if row.keys.get("reason") == "NodeReady" and row.component not in were_not_ready
     ]
-    normal = []
+    normal_waits = []
     for pod, rows in waits_by_pod.items():
         since = rows[0].time
         # Event times are whole seconds.
-        until = next((row.time for row in scheduled[pod] if row.time >= rows[-1].time - 1.0), math.inf)
+        until = next((row.time for row in scheduled_by_pod[pod] if row.time >= rows[-1].time - 1.0), math.inf)
         node_joined = any(since <= time <= until for time in join_times)
         if until - since <= (SCALE_UP_DELAY_S if node_joined else NORMAL_DELAY_S):
-            normal += rows
-    return normal
+            normal_waits += rows
+    return normal_waits
 
 
 def _get_pod_key(row: EvidenceRow) -> tuple[object, ...]:

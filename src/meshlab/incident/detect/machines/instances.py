@@ -71,8 +71,8 @@ class InstanceShutdown:
     @property
     def final_row(self) -> EvidenceRow:
         """The row that shows the instance stopped or terminated, or else the last row."""
-        off = (row for row in self.rows if row.keys.get("state") in ("terminated", "stopped"))
-        return next(off, self.rows[-1])
+        powered_off_rows = (row for row in self.rows if row.keys.get("state") in ("terminated", "stopped"))
+        return next(powered_off_rows, self.rows[-1])
 
 
 def detect_shutdowns(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -160,7 +160,7 @@ def attribute_shutdown(evidence: Evidence, shutdown: InstanceShutdown) -> tuple[
     if call and not call.keys.get("service") and reason_code in ("", "request"):
         text = f"{call.keys['actor']} {verb} {shutdown.name} ({call.keys['event']}){format_time_suffix(call)}"
         return "terminated-by-person", text
-    failed = [
+    failed_checks = [
         row
         for row in evidence.select("unhealthy")
         if row.component == shutdown.name and "instance" in row.keys
@@ -170,9 +170,9 @@ def attribute_shutdown(evidence: Evidence, shutdown: InstanceShutdown) -> tuple[
         text = f"{AUTO_SCALING_ACTOR} {verb} {shutdown.name}{format_time_suffix(activity)}" + (
             f" {reason}" if reason else ""
         )
-        if reason_code in _ROUTINE_REASONS and not failed:
+        if reason_code in _ROUTINE_REASONS and not failed_checks:
             text += ": it was healthy, so this is not a hardware fault"
-        checks = collect_values(failed, "check") if reason_code == "unhealthy" else []
+        checks = collect_values(failed_checks, "check") if reason_code == "unhealthy" else []
         return "terminated-by-asg", text + f" ({', '.join(checks)})" * bool(checks)
     if call:
         kind = "terminated-by-asg" if call.keys["actor"] == AUTO_SCALING_ACTOR else "terminated-by-aws"
@@ -184,12 +184,12 @@ def attribute_shutdown(evidence: Evidence, shutdown: InstanceShutdown) -> tuple[
     if initiator in _KIND_AND_TEXT_BY_INITIATOR:
         kind, text = _KIND_AND_TEXT_BY_INITIATOR[initiator]
         return kind, f"{shutdown.name} {text}"
-    spot = _find_notice(evidence, shutdown.name, _SPOT_NOTICE_PATTERN)
+    spot_notice = _find_notice(evidence, shutdown.name, _SPOT_NOTICE_PATTERN)
     scheduled = _find_notice(evidence, shutdown.name, _SCHEDULED_EVENT_PATTERN)
-    if spot:
+    if spot_notice:
         return (
             "terminated-by-aws",
-            f"AWS reclaimed the Spot instance of {shutdown.name} after a notice{format_time_suffix(spot)}",
+            f"AWS reclaimed the Spot instance of {shutdown.name} after a notice{format_time_suffix(spot_notice)}",
         )
     if scheduled:
         return (
@@ -206,20 +206,29 @@ def detect_impaired_instances(evidence: Evidence) -> Iterator[IncidentFinding]:
     point to the guest OS (EC2 user guide, "Status checks").
     """
     shut_down = {shutdown.name for shutdown in find_shutdowns(evidence)}
-    checked = (row for row in evidence.select("unhealthy", by="ec2") if row.keys.get("check"))
+    check_rows = (row for row in evidence.select("unhealthy", by="ec2") if row.keys.get("check"))
     # A passing check has no timestamp, but a later ImpairedSince shows that it passed in between.
-    periods = [burst for _, burst in group_bursts(checked, lambda row: (get_subject(row), row.keys["check"]))]
-    for name, past in group_bursts(
+    periods = [
+        burst for _, burst in group_bursts(check_rows, lambda row: (get_subject(row), row.keys["check"]))
+    ]
+    for name, past_failures in group_bursts(
         sort_rows(row for burst in periods if burst.lapsed for row in burst), get_subject
     ):
-        text = f"{name} failed its EC2 status checks ({summarize_names(collect_values(past, 'check'))})"
-        yield build_finding(
-            "instance-impaired", name, text, past, end=get_time_span(past)[1], state=State.DEGRADED
+        text = (
+            f"{name} failed its EC2 status checks ({summarize_names(collect_values(past_failures, 'check'))})"
         )
-    failed = list(sort_rows(row for burst in periods if not burst.lapsed for row in burst))
+        yield build_finding(
+            "instance-impaired",
+            name,
+            text,
+            past_failures,
+            end=get_time_span(past_failures)[1],
+            state=State.DEGRADED,
+        )
+    failed_checks = list(sort_rows(row for burst in periods if not burst.lapsed for row in burst))
     scheduled = [row for row in evidence.select("instance") if _matches_event(row, _SCHEDULED_EVENT_PATTERN)]
     for name, rows in group_by(
-        (row for row in failed + scheduled if row.component not in shut_down), get_subject
+        (row for row in failed_checks + scheduled if row.component not in shut_down), get_subject
     ).items():
         checks = collect_values(rows, "check")
         events = collect_values(
@@ -245,8 +254,10 @@ def detect_launch_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
         for row in evidence.rows
         if row.keys.get("launch") or (row.dated and row.keys.get("became") == "launched")
     )
-    marked = (replace(row, kind="failed" if row.keys.get("launch") else "launched") for row in attempts)
-    for rows in split_bursts(deduplicate_rows(marked), until=("launched",)):
+    labelled_attempts = (
+        replace(row, kind="failed" if row.keys.get("launch") else "launched") for row in attempts
+    )
+    for rows in split_bursts(deduplicate_rows(labelled_attempts), until=("launched",)):
         if not rows.transient:
             groups = collect_values(rows, "group")
             text = f"AWS cannot launch an instance{f' for {summarize_names(groups)}' * bool(groups)}"
@@ -286,13 +297,13 @@ def _find_replacement(
         for row in find_launches(evidence)
         if row.component != shutdown.name and id(row) not in used_launches
     )
-    near = (
+    nearby_launches = (
         row
         for row in candidates
         if max(measure_gap(shutdown.final_row, row)[0], measure_gap(row, shutdown.final_row)[0])
         <= REPLACEMENT_WINDOW_S
     )
-    return next((row for row in near if group and row.keys.get("group") == group), None)
+    return next((row for row in nearby_launches if group and row.keys.get("group") == group), None)
 
 
 def _describe_replacement(evidence: Evidence, launch: EvidenceRow, was_member: bool) -> str:

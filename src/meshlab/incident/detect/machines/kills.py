@@ -40,7 +40,7 @@ MAX_UPTIME_DRIFT_S = 10.0
 REBOOT_WINDOW_S = 600.0
 """A boot within this time of a kill is related to it."""
 CHAIN_CRASH_LOOP_GAP_S = 6 * 3600.0
-"""A chain node can take hours to fill its memory again, so kills this far apart are one crash loop."""
+"""A blockchain node can take hours to fill its memory again, so kills this far apart are one crash loop."""
 MAX_LISTED_LIFETIMES = 4
 SIGKILL = 9
 
@@ -55,12 +55,12 @@ def detect_oom_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
     (mm/oom_kill.c). Continuous uptime shows that the machine did not reboot.
     """
     for (host, process), kills in _find_kill_bursts(evidence):
-        first = kills[0][0]
-        last = kills[-1][0]
+        first_kill = kills[0][0]
+        last_kill = kills[-1][0]
         victim = f"{process} on {host}" if host else process
         text = f"{victim} was killed by the kernel {format_occurrences(sum(map(_count_kills, kills)))}: "
-        limited = all(kill[0].keys.get("limit") == "cgroup" for kill in kills)
-        text += "out of memory" + (" at its container's limit" if limited else "")
+        hit_container_limit = all(kill[0].keys.get("limit") == "cgroup" for kill in kills)
+        text += "out of memory" + (" at its container's limit" if hit_container_limit else "")
         rss_bytes = max(get_float(kill[0], "rss") for kill in kills)
         text += f" ({humanize_bytes(rss_bytes)} in use)" if rss_bytes else ""
         chain_name = identify_process_chain(evidence, process, host)
@@ -68,27 +68,29 @@ def detect_oom_kills(evidence: Evidence) -> Iterator[IncidentFinding]:
         lifetimes = _describe_lifetimes(kills, starts)
         text += f"; it had run for {lifetimes}" if lifetimes else ""
         text += _describe_missing_account_cleanup(evidence, process, kills, starts)
-        text += _describe_uptime(evidence, host, first, last)
-        start, end = get_time_span([first, last])
+        text += _describe_uptime(evidence, host, first_kill, last_kill)
+        start, end = get_time_span([first_kill, last_kill])
         state = None
         if chain_name and len(kills) > 1:
             state = State.DEGRADED
         elif chain_name:
             state = State.DOWN
-            restart = next((row for row in starts if row.dated and row.time > last.time), None)
+            restart = next((row for row in starts if row.dated and row.time > last_kill.time), None)
             end = get_time_bounds(restart) if restart else None
-        affected = (
+        component = (
             get_workload_name(evidence, ChainNodeKey(chain_name, host)) if chain_name else host or process
         )
         proof = cite_rows([*(kill[0] for kill in kills), *(row for kill in kills for row in kill[1:])])
-        yield IncidentFinding("oom-kill", affected, text, start, end, state, proof)
+        yield IncidentFinding("oom-kill", component, text, start, end, state, proof)
 
 
 def detect_oom_without_victim(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Detect OOM killer invocations whose victim the logs do not name."""
-    invoked = deduplicate_rows(row for row in evidence.select("overload") if _OOM_INVOKED_TEXT in row.text)
+    invocations = deduplicate_rows(
+        row for row in evidence.select("overload") if _OOM_INVOKED_TEXT in row.text
+    )
     for (host, process), rows in group_bursts(
-        invoked, lambda row: (get_host(evidence, row), _get_process_name(row))
+        invocations, lambda row: (get_host(evidence, row), _get_process_name(row))
     ):
         if not evidence.select_around(rows, "oom-kill"):
             text = f"there was no memory left for {process or 'a program'}"
@@ -128,10 +130,12 @@ def detect_unexplained_sigkills(evidence: Evidence) -> Iterator[IncidentFinding]
         text = f"{process}{location} was killed with SIGKILL {format_occurrences(len(rows))}"
         text += "; the logs show no OOM kill"
         chain_name = identify_process_chain(evidence, process, host)
-        affected = (
+        component = (
             get_workload_name(evidence, ChainNodeKey(chain_name, host)) if chain_name else host or process
         )
-        yield IncidentFinding("killed", affected, text, *get_time_span(rows), None, cite_rows(rows), "killed")
+        yield IncidentFinding(
+            "killed", component, text, *get_time_span(rows), None, cite_rows(rows), "killed"
+        )
 
 
 def _get_process_name(row: EvidenceRow) -> str:
@@ -150,12 +154,12 @@ def _find_kill_bursts(evidence: Evidence) -> Iterator[tuple[tuple[str, str], lis
     for (host, process), kills in sorted(_group_kills(evidence).items()):
         by_row = {id(kill[0]): kill for kill in kills}
         rows = [kill[0] for kill in kills]
-        for run in (
+        for burst in (
             split_bursts(rows, CHAIN_CRASH_LOOP_GAP_S)
             if identify_process_chain(evidence, process, host)
             else split_bursts(rows)
         ):
-            yield (host, process), [by_row[id(row)] for row in run]
+            yield (host, process), [by_row[id(row)] for row in burst]
 
 
 def _group_kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:

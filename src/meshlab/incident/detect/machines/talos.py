@@ -43,15 +43,17 @@ def detect_oom_controller_kills(evidence: Evidence) -> Iterator[IncidentFinding]
         kills = [row for row in rows if row.keys.get("cgroup")] or rows
         victims = sorted({name for row in rows for name in _extract_program_names(row.keys.get("processes"))})
         victim = summarize_names(victims) or "a pod"
-        where = f" on {machine}" if machine != "talos" else ""
+        location_suffix = f" on {machine}" if machine != "talos" else ""
         text = (
             f"the Talos OOM controller ({OOM_CONTROLLER}) killed "
-            f"{victim}{where} {format_occurrences(len(kills))} with SIGKILL"
+            f"{victim}{location_suffix} {format_occurrences(len(kills))} with SIGKILL"
         )
-        if free := _find_free_memory_sample(evidence, machine, kills):
-            text += f"; memory was free: {humanize_bytes(float(free.keys['value']))}"
-        named = (row for row in rows if row.keys.get("processes"))
-        yield build_finding("killed-by-oom-controller", machine, text, kills, kills[0], *named, free)
+        if memory_sample := _find_free_memory_sample(evidence, machine, kills):
+            text += f"; memory was free: {humanize_bytes(float(memory_sample.keys['value']))}"
+        victim_rows = (row for row in rows if row.keys.get("processes"))
+        yield build_finding(
+            "killed-by-oom-controller", machine, text, kills, kills[0], *victim_rows, memory_sample
+        )
 
 
 def detect_restart_loops(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -67,15 +69,15 @@ def detect_restart_loops(evidence: Evidence) -> Iterator[IncidentFinding]:
     for (machine, service), rows in group_bursts(deduplicate_rows(events), _get_service_key):
         starts = [row for row in rows if row.kind == "started"]
         exits = [row for row in rows if row.kind != "started"]
-        unexpected = [row for row in exits if _UNEXPECTED_EXIT_TEXT in row.text]
-        if len(unexpected) < MIN_LOOP_STARTS - 1 and (
+        unexpected_exits = [row for row in exits if _UNEXPECTED_EXIT_TEXT in row.text]
+        if len(unexpected_exits) < MIN_LOOP_STARTS - 1 and (
             len(starts) < MIN_LOOP_STARTS or len(exits) < MIN_LOOP_STARTS - 1
         ):
             continue
         text = f"{service} on {machine} keeps restarting: it started {format_occurrences(len(starts))}"
         text += f" within {humanize_duration(round(rows.seconds))}" if rows.seconds > 0 else ""
         text += f" and exited {format_occurrences(len(exits))}"
-        proof = cite_rows([(unexpected or exits)[-1], *starts])
+        proof = cite_rows([(unexpected_exits or exits)[-1], *starts])
         yield build_finding(
             "crash",
             machine,
@@ -133,6 +135,8 @@ def _find_free_memory_sample(
 ) -> EvidenceRow | None:
     """Return the available-memory sample closest to the kills, if it exceeds `AMPLE_FREE_BYTES`."""
     samples = (row for row in evidence.select_around(kills, "sample") if row.component == machine)
-    free = (row for row in samples if row.keys.get("metric") == "node_memory_MemAvailable_bytes")
-    nearest = min(free, key=lambda row: min(abs(row.time - kill.time) for kill in kills), default=None)
+    memory_samples = (row for row in samples if row.keys.get("metric") == "node_memory_MemAvailable_bytes")
+    nearest = min(
+        memory_samples, key=lambda row: min(abs(row.time - kill.time) for kill in kills), default=None
+    )
     return nearest if nearest and get_float(nearest, "value") > AMPLE_FREE_BYTES else None

@@ -40,53 +40,61 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
     The election winner serves requests only after it takes the lock and logs ``post-unseal setup complete``.
     """
-    active = [row for row in select_vault_rows(evidence, "healthy") if row.keys.get("active")]
+    activations = [row for row in select_vault_rows(evidence, "healthy") if row.keys.get("active")]
     findings = []
     leader = ""
     since = -math.inf
-    for row in active:
-        lost = _find_earliest(
+    for row in activations:
+        leader_loss = _find_earliest(
             evidence.select_near(
                 row.time, min(FAILOVER_WINDOW_S, row.time - since), 0.0, *_STEP_DOWN_KINDS[:2], by="vault"
             )
         )
-        previous = lost.component if lost else leader
-        if lost is None and (missed := _find_heartbeat_timeout(evidence, row, since)):
-            lost = missed
-            previous = _get_lost_leader(evidence, missed)
+        previous_leader = leader_loss.component if leader_loss else leader
+        if leader_loss is None and (heartbeat_timeout := _find_heartbeat_timeout(evidence, row, since)):
+            leader_loss = heartbeat_timeout
+            previous_leader = _get_lost_leader(evidence, heartbeat_timeout)
         leader = row.component
         since = row.time
-        if lost or (previous and previous != leader):
-            findings.append(_report_leader_change(evidence, previous, lost, row))
+        if leader_loss or (previous_leader and previous_leader != leader):
+            findings.append(_report_leader_change(evidence, previous_leader, leader_loss, row))
     yield from _collapse_bursts(
         findings, "Vault's leader changed {count} times; last, {last}", State.DEGRADED
     )
-    last = _find_earliest(
+    final_step_down = _find_earliest(
         step_down
         for step_down in select_vault_rows(evidence, *_STEP_DOWN_KINDS[:2])
         if step_down.time > since
     )
-    if last is not None:
-        reason = " after losing quorum" if last.kind == "no-quorum" else ""
+    if final_step_down is not None:
+        reason = " after losing quorum" if final_step_down.kind == "no-quorum" else ""
         text = (
-            f"{describe_server(evidence, last.component)} stepped down "
+            f"{describe_server(evidence, final_step_down.component)} stepped down "
             f"as Vault leader{reason}, and the logs show no successor"
         )
         yield IncidentFinding(
-            "no-leader", "vault", text, get_time_bounds(last), None, None, cite_rows([last])
+            "no-leader",
+            "vault",
+            text,
+            get_time_bounds(final_step_down),
+            None,
+            None,
+            cite_rows([final_step_down]),
         )
 
 
 def _find_heartbeat_timeout(evidence: Evidence, active: EvidenceRow, since: float) -> EvidenceRow | None:
     """Return the first heartbeat timeout for the previous leader. A killed leader logs nothing itself."""
-    near = evidence.select_near(
+    nearby_rows = evidence.select_near(
         active.time, min(FAILOVER_WINDOW_S, active.time - since), 0.0, "leader-lost", "election", by="vault"
     )
-    elected_at = max((row.time for row in near if row.kind == "election"), default=-math.inf)
-    rows = [row for row in near if _get_lost_leader(evidence, row) and row.time <= elected_at]
-    recent = (row for row in rows if rows[-1].time - row.time <= MAX_ELECTION_S)
+    elected_at = max((row.time for row in nearby_rows if row.kind == "election"), default=-math.inf)
+    rows = [row for row in nearby_rows if _get_lost_leader(evidence, row) and row.time <= elected_at]
+    recent_timeouts = (row for row in rows if rows[-1].time - row.time <= MAX_ELECTION_S)
     return _find_earliest(
-        row for row in recent if _get_lost_leader(evidence, row) == _get_lost_leader(evidence, rows[-1])
+        row
+        for row in recent_timeouts
+        if _get_lost_leader(evidence, row) == _get_lost_leader(evidence, rows[-1])
     )
 
 
@@ -99,7 +107,7 @@ def _get_lost_leader(evidence: Evidence, row: EvidenceRow) -> str:
 def _report_leader_change(
     evidence: Evidence, previous: str, lost: EvidenceRow | None, row: EvidenceRow
 ) -> IncidentFinding:
-    """Return the finding for one leader change. It starts at `lost`, if that is known."""
+    """Return the finding for one leader change. It starts when the old leader was lost, if that is known."""
     text = f"{describe_server(evidence, row.component)} became Vault leader"
     text += " again" if previous == row.component else f", replacing {describe_server(evidence, previous)}"
     if lost is None:
@@ -126,13 +134,13 @@ def detect_disruptive_rejoins(evidence: Evidence) -> Iterator[IncidentFinding]:
     """
     by_follower: dict[str, list[IncidentFinding]] = defaultdict(list)
     last_reported: dict[tuple[str, str], float] = {}
-    for deposed in select_vault_rows(evidence, "deposed"):
-        pair = deposed.component, get_peer(evidence, deposed)
-        if deposed.time - last_reported.get(pair, -math.inf) > MAX_ELECTION_S and (
-            finding := _report_rejoin(evidence, deposed, *pair)
+    for step_down in select_vault_rows(evidence, "deposed"):
+        pair = step_down.component, get_peer(evidence, step_down)
+        if step_down.time - last_reported.get(pair, -math.inf) > MAX_ELECTION_S and (
+            finding := _report_rejoin(evidence, step_down, *pair)
         ):
             by_follower[finding.component].append(finding)
-            last_reported[pair] = deposed.time
+            last_reported[pair] = step_down.time
     for findings in by_follower.values():
         yield from _collapse_bursts(findings, "{last}; this happened {count} times", None)
 
@@ -165,12 +173,12 @@ def _report_rejoin(
     if follower in ("", leader) or any(row.component == leader for row in other_reasons):
         return None
     slack_s = deposed.uncertainty  # with clock skew, an earlier row can appear to be later
-    before = evidence.select_near(
+    earlier_rows = evidence.select_near(
         deposed.time, FAILOVER_WINDOW_S, slack_s, "peer-lost", "leader-lost", *_RESTART_KINDS, "campaign"
     )
-    before = [row for row in before if row.actor == "vault"]
-    losses = [row for row in before if row.kind == "peer-lost" and get_peer(evidence, row) == follower]
-    follower_rows = [row for row in before if row.component == follower]
+    earlier_rows = [row for row in earlier_rows if row.actor == "vault"]
+    losses = [row for row in earlier_rows if row.kind == "peer-lost" and get_peer(evidence, row) == follower]
+    follower_rows = [row for row in earlier_rows if row.component == follower]
     restart = next((row for row in reversed(follower_rows) if row.kind in _RESTART_KINDS), None)
     campaigns = [row for row in follower_rows if row.kind in ("campaign", "leader-lost")]
     if (

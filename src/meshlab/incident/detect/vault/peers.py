@@ -45,13 +45,14 @@ def detect_peer_timeouts(evidence: Evidence) -> Iterator[IncidentFinding]:
         evidence, lambda row: row.keys.get("failure") == "timeout" or row.took >= MIN_OUTAGE_S
     )
     for server, server_rows in group_by(events, get_subject).items():
-        lost = (
+        outages = (
             burst
             for _, burst in group_bursts(server_rows, partial(get_peer, evidence), until=_RECOVERY_KINDS)
             if not burst.transient
         )
         for rows in map(
-            merge_bursts, group_overlapping(lost, lambda burst: (burst[0].time, burst[-1].time + BURST_GAP_S))
+            merge_bursts,
+            group_overlapping(outages, lambda burst: (burst[0].time, burst[-1].time + BURST_GAP_S)),
         ):
             peers = sorted({get_peer(evidence, row) for row in rows})
             count = format_occurrences(len(rows))

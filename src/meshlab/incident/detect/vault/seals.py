@@ -34,9 +34,9 @@ def detect_uninitialized_servers(evidence: Evidence) -> Iterator[IncidentFinding
     )
     other_rows = [row for row in evidence.rows if row.actor == "vault" and not row.keys.get("empty")]
     # A server that was unsealed before it became empty has lost its data, so its history does not excuse it.
-    unsealed = [row for row in other_rows if row.kind == "unsealed" and row.dated]
-    for name, burst in group_bursts(sort_rows([*rows, *unsealed]), get_subject, math.inf, ("unsealed",)):
-        if burst[0].dated and not burst.recovery and name in map(get_subject, unsealed):
+    unseal_rows = [row for row in other_rows if row.kind == "unsealed" and row.dated]
+    for name, burst in group_bursts(sort_rows([*rows, *unseal_rows]), get_subject, math.inf, ("unsealed",)):
+        if burst[0].dated and not burst.recovery and name in map(get_subject, unseal_rows):
             rows = [row for row in rows if get_subject(row) != name] + burst
             other_rows = [
                 row
@@ -77,8 +77,8 @@ def detect_sealed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
                 if rows.recovery
                 else "is sealed, and the logs show no later unseal"
             )
-            detected = build_finding(
+            finding = build_finding(
                 "sealed", name, f"{describe_server(evidence, name)} {status}", rows, proof=cite_rows(rows[:1])
             )
             restarted = rows.recovery and rows.recovery.kind in ("started", "stopped")
-            yield replace(detected, recovery="") if restarted else detected
+            yield replace(finding, recovery="") if restarted else finding

@@ -38,37 +38,41 @@ def detect_removed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
     ``removed server`` does not identify the initiator, because ``raft remove-peer`` also goes through autopilot
     (physical/raft/raft.go). That request appears in the audit log.
     """
-    named = (row for row in select_vault_rows(evidence, "membership") if row.keys.get("server"))
+    server_rows = (row for row in select_vault_rows(evidence, "membership") if row.keys.get("server"))
     events = [
         replace(row, kind=row.keys["change"])
-        for row in named
+        for row in server_rows
         if row.keys.get("change") in ("added", "removed")
     ]
     for server, rows in group_bursts(events, partial(get_peer, evidence), math.inf, ("added",)):
-        earlier = (row for row in reversed(events) if row.kind == "added" and row.time <= rows[0].time)
-        added = next((row for row in earlier if get_peer(evidence, row) == server), None)
-        readded = rows.recovery
+        earlier_additions = (
+            row for row in reversed(events) if row.kind == "added" and row.time <= rows[0].time
+        )
+        addition = next((row for row in earlier_additions if get_peer(evidence, row) == server), None)
+        readdition = rows.recovery
         autopilot_rows = [row for row in rows if row.keys.get("dead")]
         removal = (autopilot_rows or rows)[0]
         machine = _resolve_removed_server(evidence, server, removal)
         text = f"{describe_server(evidence, machine)} was removed from the Vault cluster"
         if autopilot_rows:
-            joining, supporting = _describe_interrupted_join(evidence, machine, added, removal)
-            text += f" by autopilot{joining}"
+            join_note, supporting_rows = _describe_interrupted_join(evidence, machine, addition, removal)
+            text += f" by autopilot{join_note}"
         else:
-            supporting = _find_removal_requests(evidence, removal)
-            text += " on request (raft remove-peer)" if supporting else "; the logs do not show by whom"
+            supporting_rows = _find_removal_requests(evidence, removal)
+            text += " on request (raft remove-peer)" if supporting_rows else "; the logs do not show by whom"
         non_member_rows = [
             row
             for row in select_vault_rows(evidence, "membership")
-            if row.component == machine and row.keys.get("outside") and not readded
+            if row.component == machine and row.keys.get("outside") and not readdition
         ]
         text += "; it reports that it is not a member and will not rejoin by itself" * bool(non_member_rows)
-        text += "; it was added again" * bool(readded)
+        text += "; it was added again" * bool(readdition)
         start = get_time_bounds(
-            added if autopilot_rows and added and removal.time - added.time < JOIN_WINDOW_S else removal
+            addition
+            if autopilot_rows and addition and removal.time - addition.time < JOIN_WINDOW_S
+            else removal
         )
-        proof = cite_rows([removal, *supporting, *non_member_rows, *filter(None, (readded,))])
+        proof = cite_rows([removal, *supporting_rows, *non_member_rows, *filter(None, (readdition,))])
         fault = "removed-by-autopilot" if autopilot_rows else "vault-removed"
         yield build_finding(fault, machine, text, rows, start=start, proof=proof)
 
@@ -106,8 +110,8 @@ def _describe_interrupted_join(
 
 def _find_removal_requests(evidence: Evidence, removal: EvidenceRow) -> list[EvidenceRow]:
     """Return the remove-peer audit entries at the time of a removal. The audit log hashes the server id."""
-    near = evidence.select_near(removal.time, AUDIT_WINDOW_S, AUDIT_WINDOW_S, "change")
-    return [row for row in near if row.keys.get("path") == "sys/storage/raft/remove-peer"]
+    nearby_rows = evidence.select_near(removal.time, AUDIT_WINDOW_S, AUDIT_WINDOW_S, "change")
+    return [row for row in nearby_rows if row.keys.get("path") == "sys/storage/raft/remove-peer"]
 
 
 def _resolve_removed_server(evidence: Evidence, server: str, removed: EvidenceRow) -> str:
@@ -132,11 +136,13 @@ def detect_asymmetric_connectivity(evidence: Evidence) -> Iterator[IncidentFindi
     unreachable or port 8201 is blocked. Refused connections do not count, because they show that the path
     works.
     """
-    lost = deduplicate_rows(
+    timeouts = deduplicate_rows(
         row for row in select_vault_rows(evidence, "peer-lost") if row.keys.get("failure") == "timeout"
     )
-    for (leader, server), rows in group_bursts(lost, lambda row: (row.component, get_peer(evidence, row))):
-        inbound = [
+    for (leader, server), rows in group_bursts(
+        timeouts, lambda row: (row.component, get_peer(evidence, row))
+    ):
+        inbound_rows = [
             row
             for row in evidence.select_around(rows, "membership", "campaign", by="vault")
             if row.dated
@@ -145,20 +151,24 @@ def detect_asymmetric_connectivity(evidence: Evidence) -> Iterator[IncidentFindi
             and rows[0].t_lo < row.t_hi
             and row.t_lo < rows[-1].t_hi  # after a plain outage, the timeouts stop once the server is back
         ]
-        if not (server and inbound):
+        if not (server and inbound_rows):
             continue
         dialled = next((str(row.keys["dialled"]) for row in rows if row.keys.get("dialled")), server)
-        sealed = [
+        sealed_rows = [
             row for row in evidence.select_around(rows, "sealed", by="vault") if row.component == server
         ]
         leader_name = describe_server(evidence, _resolve_leader(evidence, leader, server))
         text = f"{leader_name} cannot reach {describe_server(evidence, server)}"
         text += f" (dial tcp {dialled}: i/o timeout, {format_occurrences(len(rows))})"
         text += f", while {server} reaches it: the way back works"
-        if sealed and not any(row.component == server for row in select_vault_rows(evidence, "unsealed")):
+        if sealed_rows and not any(
+            row.component == server for row in select_vault_rows(evidence, "unsealed")
+        ):
             text += f"; {server} stays sealed"
-        start, _ = get_time_span([*rows, *sealed[:1]])
-        yield build_finding("one-way-path", server, text, rows, rows[0], inbound[0], *sealed[:1], start=start)
+        start, _ = get_time_span([*rows, *sealed_rows[:1]])
+        yield build_finding(
+            "one-way-path", server, text, rows, rows[0], inbound_rows[0], *sealed_rows[:1], start=start
+        )
 
 
 def _resolve_leader(evidence: Evidence, component: str, server: str) -> str:

@@ -1,4 +1,4 @@
-"""Label-value listings, which vault and talosctl print for a single object."""
+"""Parse the label-value listings ("forms") that vault and talosctl print for a single object."""
 
 from __future__ import annotations
 

@@ -36,12 +36,14 @@ class AlignedTableBlock(MultilineBlock):
     def _split_row(self, text: str) -> dict[str, str]:
         """Split a row at its gaps, or by heading position if that gives the wrong number of cells."""
         names = self._names
-        parts = split_cells(text)
-        if "*" in names and len(parts) == len(names) - 1:  # talosctl get -w leaves this column blank
-            parts.insert(names.index("*"), "")
-        if len(parts) == len(names):
-            return dict(zip(names, parts, strict=True))
-        if len(parts) == 1 and " " in text.strip():  # a sentence, not a row
+        gap_separated_cells = split_cells(text)
+        if (
+            "*" in names and len(gap_separated_cells) == len(names) - 1
+        ):  # talosctl get -w leaves this column blank
+            gap_separated_cells.insert(names.index("*"), "")
+        if len(gap_separated_cells) == len(names):
+            return dict(zip(names, gap_separated_cells, strict=True))
+        if len(gap_separated_cells) == 1 and " " in text.strip():  # a sentence, not a row
             return {}
         for start in self._header.starts[1:]:
             if start < len(text) and text[start - 1] != " ":

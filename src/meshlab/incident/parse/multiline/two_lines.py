@@ -31,8 +31,12 @@ class TalosEventsBlock(MultilineBlock):
     """
 
     def _continues(self, text: str) -> object:
-        above = _EVENT.match(self._lines[-1])
-        return (above and not above[4] and text.strip()) or _EVENT.match(text) or _HEADINGS.match(text)
+        previous_event = _EVENT.match(self._lines[-1])
+        return (
+            (previous_event and not previous_event[4] and text.strip())
+            or _EVENT.match(text)
+            or _HEADINGS.match(text)
+        )
 
     def iter_records(self) -> Iterator[BlockRecord]:
         for number, line in enumerate(self._lines):
@@ -44,10 +48,12 @@ class TalosEventsBlock(MultilineBlock):
             next_line = self._lines[number + 1] if number + 1 < len(self._lines) else ""
             has_second_line = not event[4] and bool(next_line) and not _EVENT.match(next_line)
             rest = next_line if has_second_line else event[4] or ""
-            parts = [part for part in _GAP.split(rest.strip()) if part]
-            actor = parts.pop(0) if has_second_line and not rest.startswith(" ") and len(parts) > 1 else ""
+            columns = [column for column in _GAP.split(rest.strip()) if column]
+            actor = (
+                columns.pop(0) if has_second_line and not rest.startswith(" ") and len(columns) > 1 else ""
+            )
             cells = {"node": event[1] or "", "id": event[2], "event": event[3], "actor": actor}
-            cells |= {"source": parts[0] if parts else "", "message": "  ".join(parts[1:])}
+            cells |= {"source": columns[0] if columns else "", "message": "  ".join(columns[1:])}
             yield BlockRecord(number, 1 + has_second_line, cells=cells)
 
 

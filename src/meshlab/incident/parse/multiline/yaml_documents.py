@@ -23,22 +23,22 @@ class YamlBlock(MultilineBlock):
     """The lines of consecutive YAML documents."""
 
     def _continues(self, text: str) -> object:
-        last = self._lines[-1]
+        previous_line = self._lines[-1]
         if len(self._lines) >= _MAX_LINES:
             return False
-        if text and last:
+        if text and previous_line:
             return text[0] == " " or _YAML_LINE.match(text)
-        return (text or last)[:1] in ("", " ") or text == "---"  # block scalars contain blank lines
+        return (text or previous_line)[:1] in ("", " ") or text == "---"  # block scalars contain blank lines
 
     def iter_records(self) -> Iterator[BlockRecord]:
-        first = 0
+        first_line_index = 0
         for number, line in enumerate([*self._lines, "---"]):
             if line.rstrip() == "---":
-                if number > first:
-                    yield from _split_document(self._lines[first:number], first)
+                if number > first_line_index:
+                    yield from _split_document(self._lines[first_line_index:number], first_line_index)
                 if number < len(self._lines):
                     yield BlockRecord(number, 1)
-                first = number + 1
+                first_line_index = number + 1
 
 
 def begin_yaml(text: str) -> YamlBlock | None:
@@ -50,20 +50,20 @@ def _split_document(lines: list[str], first: int) -> Iterator[BlockRecord]:
     """Yield a document. The items of a list are parsed one by one, so that each has its own line number."""
     while lines and not lines[-1]:
         lines.pop()
-    edges = _find_item_boundaries(lines)
-    if not edges:
+    item_boundaries = _find_item_boundaries(lines)
+    if not item_boundaries:
         if isinstance(item := _parse(lines), dict):
             yield BlockRecord(first, len(lines), item=item)
         return
-    parent = _parse(lines[: edges[0]] + lines[edges[-1] :])
-    yield BlockRecord(first, edges[0])
-    for begin, end in pairwise(edges):
+    parent = _parse(lines[: item_boundaries[0]] + lines[item_boundaries[-1] :])
+    yield BlockRecord(first, item_boundaries[0])
+    for begin, end in pairwise(item_boundaries):
         parsed = _parse(lines[begin:end])
         if isinstance(parsed, list) and isinstance(parsed[0], dict):
             item = with_kind(parsed[0], parent if isinstance(parent, dict) else {})
             yield BlockRecord(first + begin, end - begin, item=item)
-    if edges[-1] < len(lines) and parent is not None:
-        yield BlockRecord(first + edges[-1], len(lines) - edges[-1])
+    if item_boundaries[-1] < len(lines) and parent is not None:
+        yield BlockRecord(first + item_boundaries[-1], len(lines) - item_boundaries[-1])
 
 
 def _find_item_boundaries(lines: list[str]) -> list[int]:
@@ -85,4 +85,4 @@ def _parse(lines: list[str]) -> Any:
 
 
 _LIMITS = Limits(values=5_000_000)
-"""Raised because support bundles list every object in a cluster."""
+"""The limit is higher than the default, because support bundles list every object in a cluster."""

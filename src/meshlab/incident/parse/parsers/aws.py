@@ -114,9 +114,9 @@ class AwsParser(LogParser):
         if "\t" in text and (match := _TEXT_OUTPUT.match(text)):
             return _parse_text_output(match[1], text)
         if text[:2] == "i-" or "\ti-" in text or "  i-" in text:
-            parts = re.split(r"\t+| {2,}", text.strip())
-            if len(parts) < 12 and any(_INSTANCE.fullmatch(part) for part in parts):
-                return _parse_instance_row({str(index): part for index, part in enumerate(parts)})
+            cells = re.split(r"\t+| {2,}", text.strip())
+            if len(cells) < 12 and any(_INSTANCE.fullmatch(cell) for cell in cells):
+                return _parse_instance_row({str(index): cell for index, cell in enumerate(cells)})
         return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
@@ -125,9 +125,9 @@ class AwsParser(LogParser):
         )
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
-        for key, read in _PARSERS_BY_KEY.items():
+        for key, parse_item in _PARSERS_BY_KEY.items():
             if key in item:
-                records = list(read(item))
+                records = list(parse_item(item))
                 if records:
                     return records
         return None
@@ -165,7 +165,7 @@ def _convert_cloudtrail_event(
 ) -> Iterator[LogRecord]:
     name = str(record.get("eventName", ""))
     actor, service = _identify_actor(record.get("userIdentity"), user)
-    stamp = _parse_time(record.get("eventTime")) or default_stamp
+    timestamp = _parse_time(record.get("eventTime")) or default_stamp
     error = str(record.get("errorCode") or "")
     fields = {
         "event": name,
@@ -191,7 +191,7 @@ def _convert_cloudtrail_event(
         subject = next((str(parameters[key]) for key in _SUBJECT_PARAMETERS if key in parameters), "")
         yield LogRecord(
             f"{actor}: {name} {subject}".rstrip() + error_suffix,
-            stamp,
+            timestamp,
             level,
             "cloudtrail",
             subject,
@@ -204,7 +204,7 @@ def _convert_cloudtrail_event(
         change = f" ({state['before']} to {state['state']})" if "before" in state and "state" in state else ""
         text = f"{actor}: {name} {instance}{change}{error_suffix}"
         yield LogRecord(
-            text, stamp, level, "cloudtrail", instance, kind, {**fields, "instance": instance, **state}
+            text, timestamp, level, "cloudtrail", instance, kind, {**fields, "instance": instance, **state}
         )
 
 
@@ -225,12 +225,12 @@ def _identify_actor(identity: object, user: str) -> tuple[str, bool]:
 def _find_affected_instances(record: Mapping[str, Any]) -> dict[str, dict[str, str]]:
     """Return the previous state, new state and address of each instance in a record."""
     instances: dict[str, dict[str, str]] = {}
-    for part in (record.get("requestParameters"), record.get("responseElements")):
-        if not isinstance(part, dict):
+    for section in (record.get("requestParameters"), record.get("responseElements")):
+        if not isinstance(section, dict):
             continue
-        if _INSTANCE.fullmatch(str(part.get("instanceId", ""))):
-            instances.setdefault(part["instanceId"], {})
-        for entry in as_object_list(as_mapping(part.get("instancesSet")).get("items")):
+        if _INSTANCE.fullmatch(str(section.get("instanceId", ""))):
+            instances.setdefault(section["instanceId"], {})
+        for entry in as_object_list(as_mapping(section.get("instancesSet")).get("items")):
             if "instanceId" not in entry:
                 continue
             state = instances.setdefault(str(entry["instanceId"]), {})
@@ -305,9 +305,9 @@ def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
         "became": "ended",
     }
     fields |= _classify_scaling_cause(text)
-    stamp = parse_iso_timestamp(decision[1]) if decision else None
+    timestamp = parse_iso_timestamp(decision[1]) if decision else None
     return LogRecord(
-        " ".join(text.split()), stamp, "notice", "autoscaling", instance, "instance", fields, more=_CAUSE
+        " ".join(text.split()), timestamp, "notice", "autoscaling", instance, "instance", fields, more=_CAUSE
     )
 
 
@@ -362,9 +362,11 @@ def _parse_instance(item: Item) -> Iterator[LogRecord]:
     status = str(state.get("Name", "")) if isinstance(state, dict) else str(state or "")
     instance = str(item["InstanceId"])
     yield _make_instance_record(instance, str(item.get("PrivateIpAddress") or ""), name, status)
-    if launched := _parse_time(item.get("LaunchTime")):
+    if launched_at := _parse_time(item.get("LaunchTime")):
         fields = {"instance": instance, "state": "running", "became": "launched"}
-        yield LogRecord(f"{instance} was launched", launched, "notice", "ec2", instance, "instance", fields)
+        yield LogRecord(
+            f"{instance} was launched", launched_at, "notice", "ec2", instance, "instance", fields
+        )
     reason = _REASON.match(str(item.get("StateTransitionReason") or ""))
     if reason:
         state_reason = item.get("StateReason")
@@ -432,8 +434,8 @@ def _parse_cloudwatch_event(item: Item) -> Iterator[LogRecord]:
     """Parse a CloudWatch Logs event, which wraps another program's line."""
     if "message" in item and isinstance(item.get("timestamp"), int):
         line = str(item["message"])
-        stamp = ParsedTimestamp(item["timestamp"] / 1000, 1e-3)
-        yield LogRecord(line, stamp, "", "cloudwatch", str(item.get("logStreamName", "")), inner=line)
+        timestamp = ParsedTimestamp(item["timestamp"] / 1000, 1e-3)
+        yield LogRecord(line, timestamp, "", "cloudwatch", str(item.get("logStreamName", "")), inner=line)
 
 
 _PARSERS_BY_KEY = {
@@ -531,20 +533,22 @@ def _parse_flow_log(
     status: str,
 ) -> LogRecord:
     """Build a record from the fields of a VPC flow log line."""
-    stamp = ParsedTimestamp(float(end), 1.0)
+    timestamp = ParsedTimestamp(float(end), 1.0)
     duration_s = max(float(end) - float(start), 0.0)
     if status == "SKIPDATA":
         text = f"flows of {interface} were not recorded"
-        return LogRecord(text, stamp, "warning", "vpc", interface, "gap", took=duration_s)
+        return LogRecord(text, timestamp, "warning", "vpc", interface, "gap", took=duration_s)
     if status == "NODATA":
-        return LogRecord(f"no traffic at {interface}", stamp, "info", "vpc", interface, took=duration_s)
+        return LogRecord(f"no traffic at {interface}", timestamp, "info", "vpc", interface, took=duration_s)
     protocol_name = _PROTOCOLS.get(protocol, f"protocol {protocol}")
     sizes = {"port": _parse_count(port), "packets": _parse_count(packets), "bytes": _parse_count(size)}
     fields = {"source": source, "target": target, "protocol": protocol_name, **sizes}
     verdict = "kept out" if action == "REJECT" else "let through"
     text = f"{verdict}: {packets} packets {protocol_name} from {source}:{source_port} to {target}:{port}"
     kind = "blocked" if action == "REJECT" else ""
-    return LogRecord(text, stamp, "warning" if kind else "info", "vpc", interface, kind, fields, duration_s)
+    return LogRecord(
+        text, timestamp, "warning" if kind else "info", "vpc", interface, kind, fields, duration_s
+    )
 
 
 def _parse_count(text: str) -> int:

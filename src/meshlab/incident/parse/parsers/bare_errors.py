@@ -26,10 +26,10 @@ def parse_bare_error(text: str) -> LogRecord | None:
     match = _ERROR.match(text)
     if match is None:
         return None
-    meaning = MESSAGES.classify(text)
-    meaning = meaning if meaning.kind else FAILURES.classify(text)
+    classification = MESSAGES.classify(text)
+    classification = classification if classification.kind else FAILURES.classify(text)
     level = "warning" if match["warns"] else "error"
     if match["last"]:
         level = "critical"
-    kind = meaning.kind or ("crash" if match["last"] else "")
-    return LogRecord(text, None, meaning.severity or level, "", "", kind, meaning.fields)
+    kind = classification.kind or ("crash" if match["last"] else "")
+    return LogRecord(text, None, classification.severity or level, "", "", kind, classification.fields)

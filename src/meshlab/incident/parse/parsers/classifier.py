@@ -144,8 +144,8 @@ def find_required_literals(pattern: str) -> list[str]:
 
 def _strip_groups(pattern: str) -> str:
     """Remove parenthesized groups, which may be optional or contain alternatives."""
-    before = ""
+    previous_pattern = ""
     pattern = re.sub(r"\\[\\|]", "\0", pattern)
-    while before != pattern:
-        before, pattern = pattern, _GROUP.sub("\0", pattern)
+    while previous_pattern != pattern:
+        previous_pattern, pattern = pattern, _GROUP.sub("\0", pattern)
     return pattern

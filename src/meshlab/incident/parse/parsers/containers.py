@@ -86,18 +86,22 @@ class ContainerParser(LogParser):
     name = "containers"
 
     def line(self, text: str) -> LogRecord | None:
-        first = text[:1]
-        if text[4:5] == "-" and first.isdigit():
+        first_character = text[:1]
+        if text[4:5] == "-" and first_character.isdigit():
             return _parse_timestamp_prefix(text)
-        if first in "tl" and (record := _parse_logfmt(text)):
+        if first_character in "tl" and (record := _parse_logfmt(text)):
             return record
         if "|" in text and (record := _parse_compose_prefix(text)):
             return record
-        if first == "[":
+        if first_character == "[":
             return _parse_pod_prefix(text)
-        if first.isdigit():
+        if first_character.isdigit():
             return _parse_viewer_prefix(text)
-        return (_parse_compose_exit(text) or _parse_stern(text)) if first.islower() or first in "+-" else None
+        return (
+            (_parse_compose_exit(text) or _parse_stern(text))
+            if first_character.islower() or first_character in "+-"
+            else None
+        )
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "log" in item and "stream" in item:
@@ -167,12 +171,14 @@ def _parse_viewer_prefix(text: str) -> LogRecord | None:
     if match is None or not 1 <= int(match["hour"]) <= 12:
         return None
     hour = int(match["hour"]) % 12 + (12 if match["half"] in "Pp" else 0)
-    clock = parse_time_of_day(str(hour), match["minute"], match["second"], match["fraction"])
-    stamp = make_dateless_timestamp(clock, match["fraction"])
+    time_of_day_s = parse_time_of_day(str(hour), match["minute"], match["second"], match["fraction"])
+    timestamp = make_dateless_timestamp(time_of_day_s, match["fraction"])
     if match["year"]:
-        day = make_yearless_timestamp(match["month"], match["day"], clock, match["fraction"])
-        stamp = day and ParsedTimestamp(move_to_year(day.seconds, int(match["year"])), day.resolution, "zone")
-    return LogRecord(match["text"], stamp, inner=match["text"])
+        day = make_yearless_timestamp(match["month"], match["day"], time_of_day_s, match["fraction"])
+        timestamp = day and ParsedTimestamp(
+            move_to_year(day.seconds, int(match["year"])), day.resolution, "zone"
+        )
+    return LogRecord(match["text"], timestamp, inner=match["text"])
 
 
 def _parse_pod_prefix(text: str) -> LogRecord | None:
@@ -228,9 +234,16 @@ def _parse_json_file_entry(item: Item) -> LogRecord:
     if isinstance(pod, Mapping):
         subject = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
         program = str(pod.get("container_name", ""))
-    stamp = parse_iso_timestamp(str(item.get("time") or item.get("@timestamp") or ""))
+    timestamp = parse_iso_timestamp(str(item.get("time") or item.get("@timestamp") or ""))
     return LogRecord(
-        line, stamp, "", program, subject, fields={"stream": str(item["stream"])}, inner=line, cut=is_partial
+        line,
+        timestamp,
+        "",
+        program,
+        subject,
+        fields={"stream": str(item["stream"])},
+        inner=line,
+        cut=is_partial,
     )
 
 
@@ -247,15 +260,23 @@ def _make_record(pairs: dict[str, str]) -> LogRecord:
     """Build a record from logfmt or JSON pairs."""
     message = pairs.pop("msg", "") or pairs.pop("message", "")
     level = (pairs.pop("level", "") or pairs.pop("lvl", "")).lower()
-    stamp = parse_iso_timestamp(pairs.pop("time", "") or pairs.pop("ts", "") or pairs.pop("t", ""))
+    timestamp = parse_iso_timestamp(pairs.pop("time", "") or pairs.pop("ts", "") or pairs.pop("t", ""))
     error = pairs.get("error") or pairs.get("err", "")
     full_text = message if error in message else f"{message}: {error}".removeprefix(": ")
-    meaning = _CLASSIFIER.classify(full_text)
-    if not meaning.kind and (error or level in ("warn", "warning", "error", "fatal")):
-        meaning = FAILURES.classify(full_text)
-    fields: Mapping[str, Any] = {**pairs, **meaning.fields} if pairs or meaning.fields else NO_FIELDS
+    classification = _CLASSIFIER.classify(full_text)
+    if not classification.kind and (error or level in ("warn", "warning", "error", "fatal")):
+        classification = FAILURES.classify(full_text)
+    fields: Mapping[str, Any] = (
+        {**pairs, **classification.fields} if pairs or classification.fields else NO_FIELDS
+    )
     return LogRecord(
-        full_text, stamp, meaning.severity or normalize_level(level), "", "", meaning.kind, fields
+        full_text,
+        timestamp,
+        classification.severity or normalize_level(level),
+        "",
+        "",
+        classification.kind,
+        fields,
     )
 
 

@@ -1,6 +1,7 @@
 """Parse etcd's text (before 3.5) and JSON logs, and the member listings of etcdctl and talosctl.
 
-The messages are those of etcd 3.3 to 3.6 and etcd-io/raft (raft.go, node.go); see ``data/messages/etcd.yaml``.
+The JSON logs are written by zap, a Go logging library that other programs use too. The messages are those of
+etcd 3.3 to 3.6 and etcd-io/raft (raft.go, node.go); see ``data/messages/etcd.yaml``.
 """
 
 from __future__ import annotations
@@ -152,8 +153,8 @@ class EtcdParser(LogParser):
     def line(self, text: str) -> LogRecord | None:
         match = _TEXT.match(text)
         if match:
-            stamp = parse_iso_timestamp(match["stamp"])
-            return _make_record(match["text"], stamp, normalize_level(match["level"]), "", {})
+            timestamp = parse_iso_timestamp(match["stamp"])
+            return _make_record(match["text"], timestamp, normalize_level(match["level"]), "", {})
         raft = _RAFT.match(text) if text[:5] == "raft2" else None
         if raft:
             level = normalize_level(raft["level"].lower())
@@ -207,10 +208,10 @@ class EtcdParser(LogParser):
         ):
             return None
         message = item.get("msg")
-        stamp = _locate_value(text, item, "ts")
+        timestamp = _locate_value(text, item, "ts")
         number_starts = _find_number_starts(text)
         if (
-            not (message and isinstance(message, str) and stamp and _is_from_etcd(item))
+            not (message and isinstance(message, str) and timestamp and _is_from_etcd(item))
             or number_starts is None
         ):
             return None
@@ -222,7 +223,7 @@ class EtcdParser(LogParser):
             "etcd",
             level or normalize_level(item["level"]),
             kind,
-            stamp,
+            timestamp,
             parse_iso_timestamp,
             number_starts=number_starts,
         )
@@ -257,11 +258,13 @@ def _is_from_etcd(item: Item) -> bool:
 def _parse_other_zap(item: Item) -> LogRecord:
     """Parse a zap line of another program. The file name or a wrapper identifies the program."""
     record = _parse_zap(item)
-    meaning = (
+    classification = (
         FAILURES.classify(record.text) if record.level in ("warning", "error", "critical") else UNCLASSIFIED
     )
     return record._replace(
-        kind=meaning.kind, level=meaning.severity or record.level, fields={**record.fields, **meaning.fields}
+        kind=classification.kind,
+        level=classification.severity or record.level,
+        fields={**record.fields, **classification.fields},
     )
 
 
@@ -305,19 +308,28 @@ def normalize_member_id(member: object) -> str:
 
 def _parse_zap(item: Item) -> LogRecord:
     """Parse the fields that all zap lines share."""
-    ts = item["ts"]
+    raw_time = item["ts"]
     level = str(item["level"])
-    stamp = ParsedTimestamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else parse_iso_timestamp(str(ts))
+    timestamp = (
+        ParsedTimestamp(float(raw_time), 1e-6)
+        if isinstance(raw_time, (int, float))
+        else parse_iso_timestamp(str(raw_time))
+    )
     extra_fields = {key: value for key, value in item.items() if key not in _ZAP_KEYS}
     return LogRecord(
-        str(item["msg"]) + _format_fields(extra_fields), stamp, normalize_level(level), fields=extra_fields
+        str(item["msg"]) + _format_fields(extra_fields),
+        timestamp,
+        normalize_level(level),
+        fields=extra_fields,
     )
 
 
 def _parse_etcd_zap(item: Item) -> LogRecord:
     """Parse a line of etcd's JSON log. The relevant text is often in `error` rather than `msg`."""
-    plain = _parse_zap(item)
-    return _make_record(str(item["msg"]), plain.stamp, plain.level, str(item.get("error", "")), plain.fields)
+    base_record = _parse_zap(item)
+    return _make_record(
+        str(item["msg"]), base_record.stamp, base_record.level, str(item.get("error", "")), base_record.fields
+    )
 
 
 def _make_record(
@@ -328,12 +340,12 @@ def _make_record(
         text.replace("alarm ", f"alarm {alarm} ", 1) if text.startswith("alarm ") else f"{text} {alarm}"
     )
     if error:
-        meaning = _CLASSIFIER.classify(f"{with_alarm}: {error}")
+        classification = _CLASSIFIER.classify(f"{with_alarm}: {error}")
     else:
-        meaning = _CLASSIFIER.classify(with_alarm if alarm else text)
-    if not meaning.kind and level == "critical":
-        meaning = _CRASH
-    if not meaning.kind:
+        classification = _CLASSIFIER.classify(with_alarm if alarm else text)
+    if not classification.kind and level == "critical":
+        classification = _CRASH
+    if not classification.kind:
         name_match = _LOCAL_NAME.search(str(extra_fields.get("local-member-attributes", text)))
         identity = {"self": name_match[1] or name_match[2]} if name_match else {}
         return LogRecord(
@@ -344,8 +356,8 @@ def _make_record(
             fields={**extra_fields, **identity} if identity else extra_fields,
         )
     # Group names must be unique in a pattern, so alternatives append underscores to the same field name.
-    fields = {**extra_fields, **{name.rstrip("_"): value for name, value in meaning.fields.items()}}
-    if meaning.kind == "membership":
+    fields = {**extra_fields, **{name.rstrip("_"): value for name, value in classification.fields.items()}}
+    if classification.kind == "membership":
         fields |= _parse_membership_change(text, fields)
     elif member_id := fields.get("whom", fields.get("from") if alarm else None):
         fields["member"] = member_id
@@ -353,7 +365,7 @@ def _make_record(
         peer := next((fields[key] for key in _PEER_ID_KEYS if fields.get(key)), None)
     ):
         fields["peer"] = peer
-    if meaning.kind == "certificate" and (server_name := _TLS_SERVER_NAME.search(text)):
+    if classification.kind == "certificate" and (server_name := _TLS_SERVER_NAME.search(text)):
         fields["server-name"] = server_name[1]
     for name in ("member", "leader", "old", "peer"):
         if name in fields:
@@ -361,16 +373,16 @@ def _make_record(
     for name in ("voters", "learners"):
         if name in fields:
             fields[name] = [normalize_member_id(int(entry)) for entry in str(fields[name]).split()]
-    if late := fields.get("late", fields.get("exceeded-duration")):
-        fields["late"] = parse_log_duration(str(late))
+    if delay := fields.get("late", fields.get("exceeded-duration")):
+        fields["late"] = parse_log_duration(str(delay))
     duration_s = _get_duration_s(fields)
     return LogRecord(
         text + _format_fields(extra_fields),
         stamp,
-        meaning.severity or level,
+        classification.severity or level,
         "etcd",
         "",
-        meaning.kind,
+        classification.kind,
         fields,
         duration_s,
     )
@@ -441,7 +453,7 @@ def _parse_status_row(cells: Mapping[str, str]) -> LogRecord:
     alarm = _ALARM.search(errors)
     fields = {**cells, "member": member, **({"alarm": alarm["alarm"]} if alarm else {})}
     learner = "true" in (cells.get("learner"), cells.get("is learner"))
-    parts = [
+    cell_texts = [
         f"{key} {value}" for key, value in cells.items() if value and key not in ("node", "member", "id")
     ]
     if alarm:
@@ -455,7 +467,7 @@ def _parse_status_row(cells: Mapping[str, str]) -> LogRecord:
     problem = alarm["alarm"] if alarm else errors or ("no leader" if leaderless else "")
     health = Health("down", problem) if problem else Health("up", "learner" if learner else "voter")
     message = LogRecord(
-        f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", subject, kind, fields
+        f"etcd member {member}: {', '.join(cell_texts)}", None, level, "etcd", subject, kind, fields
     )
     return with_state(
         message, system_record("EtcdMember", subject, health, "", node=subject, id=member, learner=learner)

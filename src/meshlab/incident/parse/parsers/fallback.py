@@ -31,8 +31,8 @@ def guess_level(text: str) -> str:
     >>> guess_level("exec /app: no such file or directory"), guess_level("12 passed, 0 failed")
     ('error', '')
     """
-    if named := _LEVEL.search(text, 0, 120):
-        return normalize_level(named[1] or named[2])
+    if level_match := _LEVEL.search(text, 0, 120):
+        return normalize_level(level_match[1] or level_match[2])
     return "error" if _ERROR.search(text.lower()) else ""
 
 
@@ -40,10 +40,10 @@ def make_unparsed_record(text: str) -> LogRecord:
     """Return a record for a line of an unknown format."""
     if len(text) > MAX_TEXT:
         text = f"{text[: MAX_TEXT // 2]} … {text[-MAX_TEXT // 2 :]}"
-    time = _TIME.match(text)
+    prefix_match = _TIME.match(text)
     level = guess_level(text)
-    stamp = parse_iso_timestamp(text, time.end()) if time else None
+    timestamp = parse_iso_timestamp(text, prefix_match.end()) if prefix_match else None
     if level not in ("warning", "error", "critical"):
-        return LogRecord(text, stamp, level)
+        return LogRecord(text, timestamp, level)
     failure = FAILURES.classify(text)
-    return LogRecord(text, stamp, failure.severity or level, kind=failure.kind, fields=failure.fields)
+    return LogRecord(text, timestamp, failure.severity or level, kind=failure.kind, fields=failure.fields)

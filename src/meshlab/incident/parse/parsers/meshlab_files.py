@@ -79,12 +79,12 @@ class MeshlabFileParser(LogParser):
         if isinstance(epoch, (int, float)):
             self._epoch = float(epoch)
             summary = f"the watch of {item.get('topology') or 'a cluster'} began"
-            stamp = self._make_timestamp(0.0)
+            timestamp = self._make_timestamp(0.0)
         else:
             summary = "the watch ended"
-            stamp = self._make_timestamp(item.get("ended_s"))
+            timestamp = self._make_timestamp(item.get("ended_s"))
         return LogRecord(
-            summary, stamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")}
+            summary, timestamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")}
         )
 
     def _parse_sample(self, item: Item) -> LogRecord:
@@ -125,13 +125,13 @@ class MeshlabFileParser(LogParser):
     def _track_change(self, probe: str, component: str, outcome: str, answer: Item) -> bool:
         """Store a sample and return whether it differs from the previous one. Only some samples have a boot ID."""
         stable_fields = {name: value for name, value in answer.items() if name not in _VOLATILE_FIELDS}
-        boot = stable_fields.pop("boot_id", None) or self._last.get(("boot", component))
+        boot_id = stable_fields.pop("boot_id", None) or self._last.get(("boot", component))
         changed = (self._last.get((probe, component)), self._last.get(("boot", component))) != (
             (outcome, stable_fields),
-            boot,
+            boot_id,
         )
         self._last[probe, component] = (outcome, stable_fields)
-        self._last["boot", component] = boot
+        self._last["boot", component] = boot_id
         return changed
 
 
@@ -143,7 +143,9 @@ def _parse_journal_entry(item: Item) -> LogRecord:
     summary = f"step {step} {_STEP_LABELS[kind]}".strip() if step else f"run {item.get('run', '')}"
     fields = {"step": step, "run": item.get("run"), "request_id": item.get("request_id"), "became": kind}
     time = item["time"]
-    stamp = ParsedTimestamp(float(time), _RESOLUTION_S) if isinstance(time, (int, float)) else None
+    timestamp = ParsedTimestamp(float(time), _RESOLUTION_S) if isinstance(time, (int, float)) else None
     level = "error" if kind in _FAILURE_KINDS else "info"
     text = summary + (f": {details}" if details else "")
-    return LogRecord(text, stamp, level, "meshlab", "", "" if kind in ("progress", "run") else "step", fields)
+    return LogRecord(
+        text, timestamp, level, "meshlab", "", "" if kind in ("progress", "run") else "step", fields
+    )

@@ -54,17 +54,17 @@ class OmniParser(LogParser):
     name = "omni"
 
     def line(self, text: str) -> LogRecord | None:
-        start = text[:1]
-        if start == "[":
+        first_character = text[:1]
+        if first_character == "[":
             return _parse_ui_line(text)
-        if start.isdigit():
+        if first_character.isdigit():
             if text[2:3] == "/":
                 match = _DATED.match(text)
                 return _parse_dated_line(match) if match and match[7] else None
             if text[4:5] == "-":
                 return _parse_ui_line(text) if "] " in text[20:50] else _parse_text_log(text)
             return None
-        if start in "│├└ C" and (match := _TREE.match(text)):
+        if first_character in "│├└ C" and (match := _TREE.match(text)):
             unhealthy = "Not Ready" in text or "Failed" in text or "disconnected" in text.lower()
             fields = {"cluster": match[1], "phase": match[2]} if match[1] else {}
             level = "warning" if unhealthy else "info"
@@ -93,16 +93,20 @@ class OmniParser(LogParser):
 
 def _parse_json_log(item: Item) -> LogRecord:
     """Parse a line of Omni's log. For a repeated key such as ``component``, the last value wins."""
-    ts = item.get("ts")
+    raw_time = item.get("ts")
     text = str(item["msg"])
     component = str(item.get("component", ""))
-    stamp = ParsedTimestamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else parse_iso_timestamp(str(ts))
+    timestamp = (
+        ParsedTimestamp(float(raw_time), 1e-6)
+        if isinstance(raw_time, (int, float))
+        else parse_iso_timestamp(str(raw_time))
+    )
     extra_fields = {key: value for key, value in item.items() if key not in _ZAP_KEYS}
     error = str(extra_fields.get("error", ""))
-    meaning = (_EMBEDDED_ETCD_CLASSIFIER if "etcd" in component else _CLASSIFIER).classify(
+    classification = (_EMBEDDED_ETCD_CLASSIFIER if "etcd" in component else _CLASSIFIER).classify(
         f"{text}: {error}" if error else text
     )
-    kind = meaning.kind or (FAILURES.classify(error).kind if error else "")
+    kind = classification.kind or (FAILURES.classify(error).kind if error else "")
     if text.startswith("etcd audit: removed") and "id" in extra_fields:
         extra_fields |= {"member": str(extra_fields["id"]).lstrip("0"), "change": "removed"}
     level = str(item["level"])
@@ -113,9 +117,9 @@ def _parse_json_log(item: Item) -> LogRecord:
     subject = str(
         extra_fields.get("machine") or extra_fields.get("machine_id") or extra_fields.get("node") or ""
     )
-    fields = {"component": component, **extra_fields, **meaning.fields}
+    fields = {"component": component, **extra_fields, **classification.fields}
     return LogRecord(
-        full_text, stamp, meaning.severity or normalize_level(level), "omni", subject, kind, fields
+        full_text, timestamp, classification.severity or normalize_level(level), "omni", subject, kind, fields
     )
 
 
@@ -134,17 +138,17 @@ def _parse_ui_line(text: str) -> LogRecord | None:
     match = _CONSOLE.match(text)
     if match is None or not _CONTEXT.search(match[3]):
         return None
-    parts = _VALUE.split(match[3])
-    message = parts[0]
-    pairs: dict[str, Any] = dict(zip(parts[1::2], parts[2::2], strict=True))
-    ts = match[1] or pairs.get("time", "")
+    tokens = _VALUE.split(match[3])
+    message = tokens[0]
+    pairs: dict[str, Any] = dict(zip(tokens[1::2], tokens[2::2], strict=True))
+    raw_time = match[1] or pairs.get("time", "")
     level = normalize_level(match[2])
     if "controller" in pairs:
         inner = f"[talos] {message} {orjson.dumps(pairs).decode()}"
     else:
-        inner = orjson.dumps({"level": match[2], "ts": ts, "msg": message, **pairs}).decode()
+        inner = orjson.dumps({"level": match[2], "ts": raw_time, "msg": message, **pairs}).decode()
     details = format_plain(pairs)
-    return LogRecord(f"{message}, {details}", parse_iso_timestamp(ts), level, "", inner=inner)
+    return LogRecord(f"{message}, {details}", parse_iso_timestamp(raw_time), level, "", inner=inner)
 
 
 def _parse_dated_line(match: re.Match[str]) -> LogRecord:
@@ -153,20 +157,22 @@ def _parse_dated_line(match: re.Match[str]) -> LogRecord:
     The UI puts the day first, but pasted logs may put the month first. If the date is ambiguous, only the time
     is kept. A date in 1970 means that the machine's clock was not yet set.
     """
-    first = int(match[1])
-    second = int(match[2])
+    first_number = int(match[1])
+    second_number = int(match[2])
     year = match[3]
     text = match[7] or ""
-    stamp = None
+    timestamp = None
     if year != "1970":
-        clock = f"{match[4]}:{match[5]}:{match[6]}"
-        if first <= 12 and second <= 12 and first != second:
-            stamp = make_dateless_timestamp(parse_time_of_day(match[4], match[5], match[6]))
+        time_of_day = f"{match[4]}:{match[5]}:{match[6]}"
+        if first_number <= 12 and second_number <= 12 and first_number != second_number:
+            timestamp = make_dateless_timestamp(parse_time_of_day(match[4], match[5], match[6]))
         else:
-            day, month = (second, first) if second > 12 else (first, second)
-            stamp = parse_iso_timestamp(f"{year}-{month:02}-{day:02}T{clock}")
+            day, month = (
+                (second_number, first_number) if second_number > 12 else (first_number, second_number)
+            )
+            timestamp = parse_iso_timestamp(f"{year}-{month:02}-{day:02}T{time_of_day}")
     shown_date = f"{match[1]}/{match[2]}/{year}"
-    return LogRecord(text, stamp, "", "", fields={"shown_date": shown_date}, inner=text)
+    return LogRecord(text, timestamp, "", "", fields={"shown_date": shown_date}, inner=text)
 
 
 def _parse_audit_event(item: Item) -> LogRecord:
@@ -177,8 +183,8 @@ def _parse_audit_event(item: Item) -> LogRecord:
     actor = str(session.get("email") or session.get("user_id") or "Omni itself")
     resource_type = str(item.get("resource_type", ""))
     name = str(item.get("resource_id", ""))
-    ts = item.get("event_ts")
-    stamp = ParsedTimestamp(ts / 1e3, 1e-3) if isinstance(ts, (int, float)) else None
+    raw_time = item.get("event_ts")
+    timestamp = ParsedTimestamp(raw_time / 1e3, 1e-3) if isinstance(raw_time, (int, float)) else None
     access = as_mapping(data.get("talos_access") or data.get("k8s_access"))
     method = str(access.get("full_method_name", ""))
     command = str(access.get("command", ""))
@@ -196,16 +202,24 @@ def _parse_audit_event(item: Item) -> LogRecord:
         subject = str(access.get("machine_ip", ""))
         # Omni audits only mutating Kubernetes requests, such as "DELETE /api/v1/nodes/master-2".
         mutating = kind == "k8s_access" or MUTATING_API_METHOD.fullmatch(method.rsplit("/", 1)[-1])
-        change = "change" if mutating else ""
+        access_kind = "change" if mutating else ""
         if method.startswith("DELETE "):
-            change = "deleted"
+            access_kind = "deleted"
         text = f"{actor} called {' '.join(filter(None, (command, method))) or kind}"
         text += f" of {subject or cluster}" if subject or cluster else ""
-        return LogRecord(text, stamp, "notice" if change else "info", "omni-audit", subject, change, fields)
-    changes = ""
+        return LogRecord(
+            text, timestamp, "notice" if access_kind else "info", "omni-audit", subject, access_kind, fields
+        )
+    change_kind = ""
     if resource_type not in _LOGIN_RESOURCES:
-        changes = "deleted" if kind in ("destroy", "teardown") else "change"
+        change_kind = "deleted" if kind in ("destroy", "teardown") else "change"
     text = f"{actor}: {kind} {resource_type.split('.')[0]} {name}"
     return LogRecord(
-        text, stamp, "warning" if changes == "deleted" else "info", "omni-audit", "", changes, fields
+        text,
+        timestamp,
+        "warning" if change_kind == "deleted" else "info",
+        "omni-audit",
+        "",
+        change_kind,
+        fields,
     )

@@ -196,13 +196,13 @@ def split_segments(
 
 def _find_next_trend(segment: _SeriesSegment, value: float) -> str:
     """Return the segment's trend after adding `value`, or an empty string if the value starts a new segment."""
-    last = segment.last
-    if value == last or (math.isnan(value) and math.isnan(last)):
+    last_value = segment.last
+    if value == last_value or (math.isnan(value) and math.isnan(last_value)):
         trend = "same"
-    elif math.isnan(value) or math.isnan(last):
+    elif math.isnan(value) or math.isnan(last_value):
         return ""
     else:
-        trend = "rises" if value > last else "falls"
+        trend = "rises" if value > last_value else "falls"
     if segment.count == 1 or segment.trend == trend:
         return trend
     if "same" in (trend, segment.trend) or (
@@ -226,21 +226,21 @@ def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
     steps = sorted(later[0] - earlier[0] for earlier, later in pairwise(samples))
     step = steps[(len(steps) - 1) // 2] if steps else math.inf
     threshold = _compute_threshold(_get_metric_name(labels), [value for _, value in samples])
-    block = [samples[0]]
-    before = None
+    contiguous_samples = [samples[0]]
+    previous_value = None
     for sample in [*samples[1:], None]:
-        if sample is not None and sample[0] - block[-1][0] <= GAP_STEP_FACTOR * step:
-            block.append(sample)
+        if sample is not None and sample[0] - contiguous_samples[-1][0] <= GAP_STEP_FACTOR * step:
+            contiguous_samples.append(sample)
             continue
-        for index, segment in enumerate(split_segments(block, threshold)):
+        for index, segment in enumerate(split_segments(contiguous_samples, threshold)):
             if index == 0:
-                segment.before = before
+                segment.before = previous_value
             yield _make_segment_record(labels, segment, threshold)
         if sample is not None:
             if labels.get("__name__") != _ALERT:  # no sample of an alert means that it did not fire
-                yield _make_gap_record(labels, block[-1][0], sample[0], step)
-            before = block[-1][1]
-            block = [sample]
+                yield _make_gap_record(labels, contiguous_samples[-1][0], sample[0], step)
+            previous_value = contiguous_samples[-1][1]
+            contiguous_samples = [sample]
 
 
 def _compute_threshold(name: str, values: Iterable[float]) -> float:
@@ -251,11 +251,11 @@ def _compute_threshold(name: str, values: Iterable[float]) -> float:
     condition = _get_rule(name)[0]
     if condition != "above usual":
         return float(condition[6:]) if condition.startswith("above ") else math.inf
-    finite = sorted(value for value in values if math.isfinite(value))
-    baseline = finite[len(finite) // 4] if finite else math.inf
+    finite_values = sorted(value for value in values if math.isfinite(value))
+    baseline = finite_values[len(finite_values) // 4] if finite_values else math.inf
     if name.partition(":")[0] in PATH_LATENCY_METRICS:
         # A negative latency is impossible, so it shows the measurement error of the other samples.
-        error_s = -finite[0] if finite else 0.0
+        error_s = -finite_values[0] if finite_values else 0.0
         return max(SLOW_PATH_FACTOR * max(baseline, error_s), baseline + SLOW_PATH_MARGIN_S)
     return max(CPU_SATURATION_RATIO, (baseline + 1.0) / 2)
 
@@ -286,16 +286,18 @@ def _make_segment_record(
 ) -> LogRecord:
     """Describe a segment. It gets the event kind of its metric if the metric's condition holds."""
     name = _get_metric_name(labels)
-    stamp = ParsedTimestamp(segment.end, 1e-3) if segment.end else None
+    timestamp = ParsedTimestamp(segment.end, 1e-3) if segment.end else None
     duration_s = segment.end - segment.begin
     if name == _ALERT:
         return _make_alert_record(labels, segment.end, labels.get("alertstate", ""))._replace(
-            stamp=stamp, took=duration_s
+            stamp=timestamp, took=duration_s
         )
     fields: dict[str, Any] = _make_series_fields(labels)
     if math.isnan(segment.last):
         text = f"{_format_series(labels)} has no value (NaN)"
-        return LogRecord(text, stamp, "info", "prometheus", _get_subject(labels), "gap", fields, duration_s)
+        return LogRecord(
+            text, timestamp, "info", "prometheus", _get_subject(labels), "gap", fields, duration_s
+        )
     fields |= {"value": segment.last, "first": segment.first if segment.before is None else segment.before}
     fields |= {"low": segment.low, "high": segment.high}
     if segment.trend in ("rises", "falls"):
@@ -324,7 +326,7 @@ def _make_segment_record(
         description = ""
     if description:
         text = f"{description}: {text}"
-    return LogRecord(text, stamp, level, "prometheus", _get_subject(labels), kind, fields, duration_s)
+    return LogRecord(text, timestamp, level, "prometheus", _get_subject(labels), kind, fields, duration_s)
 
 
 def _meets_condition(condition: str, segment: _SeriesSegment, threshold: float) -> bool:
@@ -340,13 +342,11 @@ def _meets_condition(condition: str, segment: _SeriesSegment, threshold: float) 
 def _make_alert_record(labels: Mapping[str, Any], since: object, state: str) -> LogRecord:
     """Build a record for an alert, which may be a false alarm."""
     name = str(labels.get("alertname", "?"))
-    stamp = (
-        ParsedTimestamp(since, 1e-3)
-        if isinstance(since, float)
-        else parse_iso_timestamp(str(since))
-        if since
-        else None
-    )
+    timestamp: ParsedTimestamp | None = None
+    if isinstance(since, float):
+        timestamp = ParsedTimestamp(since, 1e-3)
+    elif since:
+        timestamp = parse_iso_timestamp(str(since))
     firing = state in ("firing", "active")
     fields = {
         "alert": name,
@@ -358,7 +358,7 @@ def _make_alert_record(labels: Mapping[str, Any], since: object, state: str) -> 
         fields["job"] = str(labels["job"])
     text = f"the alert {name} {'fires' if firing else 'is ' + (state or 'there')}"
     kind, level = ("unhealthy", "warning") if firing else ("sample", "info")
-    return LogRecord(text, stamp, level, "prometheus", _get_subject(labels), kind, fields)
+    return LogRecord(text, timestamp, level, "prometheus", _get_subject(labels), kind, fields)
 
 
 def _parse_target(entry: Mapping[str, Any]) -> LogRecord:
@@ -416,5 +416,5 @@ def _get_subject(labels: Mapping[str, Any]) -> str:
 
 def _format_series(labels: Mapping[str, Any]) -> str:
     """Format a series as a PromQL selector."""
-    inner = ", ".join(f'{key}="{value}"' for key, value in labels.items() if key != "__name__")
-    return _get_metric_name(labels) + (f"{{{inner}}}" if inner else "") or "a series"
+    label_text = ", ".join(f'{key}="{value}"' for key, value in labels.items() if key != "__name__")
+    return _get_metric_name(labels) + (f"{{{label_text}}}" if label_text else "") or "a series"

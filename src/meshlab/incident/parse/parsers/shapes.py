@@ -107,10 +107,10 @@ def mask_variable_parts(data: bytes) -> bytes:
         data = data.replace(word, protected)
     masked = np.frombuffer(bytearray(b" %b " % data.translate(_DIGITS_TO_ZERO)), np.uint8)
     letters = masked - ord("a") < 6
-    runs = letters | (masked == ord("0"))
+    hex_runs = letters | (masked == ord("0"))
     for step in (1, 2, 4):
-        runs = runs[step:] & runs[:-step]
-    edges = np.flatnonzero(runs[1:] != runs[:-1]).reshape(-1, 2) + np.array([1, 8])
+        hex_runs = hex_runs[step:] & hex_runs[:-step]
+    edges = np.flatnonzero(hex_runs[1:] != hex_runs[:-1]).reshape(-1, 2) + np.array([1, 8])
     inside_word = ((masked[edges - (1, 0)] | 0x20) - ord("a") < 26).any(axis=1)
     ids = edges[np.logical_or.reduceat(letters, edges.ravel())[::2] & ~inside_word].ravel()
     lengths = np.diff(ids, prepend=0, append=len(masked))
@@ -138,38 +138,40 @@ class ShapeCache:
         inverse = masked.indices.to_numpy()
         first_lines = np.empty(len(masked.dictionary), np.int64)
         first_lines[inverse[::-1]] = np.arange(block.count)[::-1]
-        known = self._by_masked_line
-        table = dict[LineShape, int]()
+        shape_by_masked_line = self._by_masked_line
+        code_by_shape = dict[LineShape, int]()
         counts = np.bincount(inverse).tolist()
         shapes = (
-            known[masked_line]
-            if masked_line in known
+            shape_by_masked_line[masked_line]
+            if masked_line in shape_by_masked_line
             else self._detect(block.decode_line(index), masked_line, count)
             for masked_line, index, count in zip(
                 masked.dictionary.to_pylist(), first_lines.tolist(), counts, strict=True
             )
         )
-        shape_codes = [table.setdefault(shape, len(table)) if shape else -1 for shape in shapes]
+        shape_codes = [
+            code_by_shape.setdefault(shape, len(code_by_shape)) if shape else -1 for shape in shapes
+        ]
         codes = np.array(shape_codes, np.int32)[inverse]
         seconds, durations_s, outer = np.zeros((3, block.count))
         matches = ShapeMatches(
-            list(table), codes, seconds, durations_s, [], np.zeros(block.count, np.int32), outer
+            list(code_by_shape), codes, seconds, durations_s, [], np.zeros(block.count, np.int32), outer
         )
-        for code, shape in enumerate(table):
+        for code, shape in enumerate(code_by_shape):
             _fill_columns(matches, block, shape, np.flatnonzero(codes == code))
         plausible = (np.minimum(seconds, outer) > EARLIEST) & (np.maximum(seconds, outer) < LATEST)
         codes[~(plausible & (durations_s < MAX_DURATION_S))] = -1
         return matches
 
     def _detect(self, line: SourceLine, masked_line: bytes, count: int) -> LineShape | None:
-        cri = CRI_PREFIX.match(line.text)
-        if line.length > self.MAX_LINE_BYTES or (cri and count < 3):  # rare shapes are cheaper to parse
+        cri_match = CRI_PREFIX.match(line.text)
+        if line.length > self.MAX_LINE_BYTES or (cri_match and count < 3):  # rare shapes are cheaper to parse
             return None
-        prefix = cri.end() if cri else 0
+        prefix = cri_match.end() if cri_match else 0
         text = clean_line(line.text, line.number)[prefix:]
         shape = next(filter(None, (detect(text) for detect in self._detectors)), None)
-        if shape and cri:
-            outer = LineShape("containers", "", "", "", slice(*cri.span(1)), parse_iso_timestamp)
+        if shape and cri_match:
+            outer = LineShape("containers", "", "", "", slice(*cri_match.span(1)), parse_iso_timestamp)
             shape.prefix, shape.outer = (
                 prefix,
                 self._validate_and_intern(outer, line.text, line.text, masked_line),
@@ -188,14 +190,14 @@ class ShapeCache:
     ) -> LineShape | None:
         """Return a shared instance of the shape, or None if its positions cannot be used as byte offsets."""
         spans = [
-            (part.start or 0, part.stop) if part else (0, 0)
-            for part in (shape.stamp, shape.duration, shape.name)
+            (position.start or 0, position.stop) if position else (0, 0)
+            for position in (shape.stamp, shape.duration, shape.name)
         ]
         head = text[: max(*(stop for _, stop in spans), *(position + 1 for position in shape.number_starts))]
-        stamp = shape.parse_timestamp(text[shape.stamp])
+        timestamp = shape.parse_timestamp(text[shape.stamp])
         time = _TIME.search(text, *spans[0])
         if not (
-            stamp
+            timestamp
             and (time or shape.parse_timestamp is parse_unix_timestamp)
             and head.isascii()
             and raw_text.startswith(head)
@@ -204,7 +206,7 @@ class ShapeCache:
         if _ID_MASK in masked_line[shape.stamp] or _ID_MASK in masked_line[slice(*spans[1])]:
             return None
         spans.append(time.span() if time else spans[0])
-        shape.time, shape.resolution, shape.lacks = slice(*spans[-1]), stamp.resolution, stamp.lacks
+        shape.time, shape.resolution, shape.lacks = slice(*spans[-1]), timestamp.resolution, timestamp.lacks
         attributes = (
             shape.reader,
             shape.program,
@@ -212,7 +214,7 @@ class ShapeCache:
             shape.kind,
             shape.subject_prefix,
             shape.parse_timestamp,
-            *stamp[1:],
+            *timestamp[1:],
         )
         return self._interned.setdefault(
             (*attributes, shape.unit_s, shape.number_starts, shape.outer, *spans), shape
@@ -264,8 +266,8 @@ def _convert_timestamps(shape: LineShape, stamps: np.ndarray) -> np.ndarray:
     time = characters[:, shape.time.start - start : shape.time.stop - start]
     digits = time.astype(np.int64) - ord("0")
     hour, minute, second = (10 * digits[:, 0:8:3] + digits[:, 1:8:3]).T
-    places = digits[:, 9:].shape[1]
-    fraction = digits[:, 9:] @ 10 ** np.arange(places)[::-1] / 10**places
+    decimal_places = digits[:, 9:].shape[1]
+    fraction = digits[:, 9:] @ 10 ** np.arange(decimal_places)[::-1] / 10**decimal_places
     time[(digits > 0) & (digits < 10)] = ord("0")  # turns `stamps` into midnights
     day_changes = np.flatnonzero(np.concatenate(([True], stamps[1:] != stamps[:-1])))
     days = [

@@ -29,8 +29,8 @@ class SnapshotParser(LogParser):
         if record.kind in SYSTEM_KINDS:
             return _convert_system_record(record)
         if record.kind == "Event":
-            first, *later = events.parse_event_object(record.data)
-            return [with_state(first, record), *later]
+            first_event, *later_events = events.parse_event_object(record.data)
+            return [with_state(first_event, record), *later_events]
         return objects.convert_to_log_records(record)
 
 
@@ -42,9 +42,9 @@ def _convert_system_record(record: Record) -> Iterator[LogRecord]:
     level = "warning" if health.state in ("down", "degraded") else "info"
     program = "etcd" if record.kind == "EtcdMember" else SYSTEM_KINDS[record.kind]
     kind = "sealed" if status.get("sealed") else "state"
-    changed = health.since or as_number(status.get("updated"))
-    stamp = ParsedTimestamp(changed, 1.0) if changed else None
-    message = LogRecord(text, stamp, level, program, record.node or record.name, kind)
+    changed_at = health.since or as_number(status.get("updated"))
+    timestamp = ParsedTimestamp(changed_at, 1.0) if changed_at else None
+    message = LogRecord(text, timestamp, level, program, record.node or record.name, kind)
     if record.kind == "KubeSpanPeer" and health.state != "unknown":
         tunnel = {"pair": [record.node, record.name], "peer": record.name, "state": health.state}
         message = message._replace(kind="mesh", fields=tunnel)

@@ -125,30 +125,36 @@ class TalosParser(LogParser):
             return LogRecord(
                 text, ParsedTimestamp(float(match[1]), 1e-3), "warning" if denied else "debug", "auditd"
             )
-        blank = text.find(" ")
-        if blank > 0 and text[blank - 1] == ":" and (match := _NODE.match(text)):
-            stamp = parse_slashed_timestamp(match[2][:19]) if match[2][4:5] == "/" else None
-            return LogRecord(match[2], stamp, "", "", match[1], inner=match[2])
+        first_space = text.find(" ")
+        if first_space > 0 and text[first_space - 1] == ":" and (match := _NODE.match(text)):
+            timestamp = parse_slashed_timestamp(match[2][:19]) if match[2][4:5] == "/" else None
+            return LogRecord(match[2], timestamp, "", "", match[1], inner=match[2])
         return _parse_command_output(text)
 
     def detect_shape(self, text: str) -> LineShape | None:
         """Recognize debug lines, audit records and successful calls, which are most of a support bundle."""
-        routine = _ROUTINE.match(text)
-        record = self.line(text) if routine and "\\x" not in text and "\\u" not in text else None
+        routine_match = _ROUTINE.match(text)
+        record = self.line(text) if routine_match and "\\x" not in text and "\\u" not in text else None
         if (
-            not (routine and record and record.stamp)
+            not (routine_match and record and record.stamp)
             or record.kind
             or not IDENTITY_FIELDS.isdisjoint(record.fields)
         ):
             return None
-        if "step" in record.fields or "sequence" in record.fields or (routine["unix"] and " denied " in text):
+        if (
+            "step" in record.fields
+            or "sequence" in record.fields
+            or (routine_match["unix"] and " denied " in text)
+        ):
             return None
-        group, clock = (
-            ("unix", parse_unix_timestamp) if routine["unix"] else ("time", parse_slashed_timestamp)
+        group, parse_timestamp = (
+            ("unix", parse_unix_timestamp) if routine_match["unix"] else ("time", parse_slashed_timestamp)
         )
-        shape = LineShape(self.name, record.program, record.level, "", slice(*routine.span(group)), clock)
-        if routine["took"]:
-            shape.duration, shape.unit_s = slice(*routine.span("took")), GO_UNITS[routine["unit"]]
+        shape = LineShape(
+            self.name, record.program, record.level, "", slice(*routine_match.span(group)), parse_timestamp
+        )
+        if routine_match["took"]:
+            shape.duration, shape.unit_s = slice(*routine_match.span("took")), GO_UNITS[routine_match["unit"]]
         return shape
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
@@ -176,8 +182,8 @@ class TalosParser(LogParser):
 
 def _parse_kernel_timestamp(text: str) -> ParsedTimestamp | None:
     """Parse a timestamp with one-second resolution. Return None if the clock was not yet set."""
-    stamp = parse_iso_timestamp(text)
-    return None if stamp is None or text.startswith("1970-") else stamp._replace(resolution=1.0)
+    timestamp = parse_iso_timestamp(text)
+    return None if timestamp is None or text.startswith("1970-") else timestamp._replace(resolution=1.0)
 
 
 def _parse_kernel_message(
@@ -201,8 +207,8 @@ def _parse_kernel_message(
 
 def _parse_machined_line(match: re.Match[str]) -> LogRecord:
     """Parse a machined line, which has a date in a container, an uptime on a console, or neither."""
-    stamp = parse_slashed_timestamp(match[2]) if match[2] else None
-    record = _parse_message(match[3], stamp, "info")
+    timestamp = parse_slashed_timestamp(match[2]) if match[2] else None
+    record = _parse_message(match[3], timestamp, "info")
     return record._replace(fields={**record.fields, "uptime": float(match[1])}) if match[1] else record
 
 
@@ -230,10 +236,17 @@ def _parse_message(
             classification.kind,
             {**fields, **classification.fields},
         )
-    done = _DONE.match(message)
-    if done:
+    done_match = _DONE.match(message)
+    if done_match:
         return LogRecord(
-            message, stamp, "info", "talos", "", "", {"step": done[1]}, parse_log_duration(done[3]) or 0.0
+            message,
+            stamp,
+            "info",
+            "talos",
+            "",
+            "",
+            {"step": done_match[1]},
+            parse_log_duration(done_match[3]) or 0.0,
         )
     sequence_match = _SEQUENCE.match(message)
     if sequence_match:
@@ -254,22 +267,22 @@ def _parse_message(
             duration_s or 0.0,
         )
     error = str(fields.get("error", ""))
-    meaning = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
-    if not meaning.kind and (error or level in ("error", "warning")):
-        meaning = FAILURES.classify(error or message)
-    kind = meaning.kind
-    fields |= meaning.fields
+    message_classification = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
+    if not message_classification.kind and (error or level in ("error", "warning")):
+        message_classification = FAILURES.classify(error or message)
+    kind = message_classification.kind
+    fields |= message_classification.fields
     if message.startswith("machine is running and ready"):
         fields["ready"] = True
     if isinstance(offset := fields.get("offset", fields.get("clock_offset")), str):
         fields["offset"] = parse_signed_duration(offset)
     if "k8s." in str(fields.get("controller")) and (node := _NODE_API_PATH.search(error)):
         fields["self"] = node[1]
-    severity = meaning.severity or ("warning" if error and level == "info" else level)
+    severity = message_classification.severity or ("warning" if error and level == "info" else level)
     details = {
         key: value
         for key, value in fields.items()
-        if key not in ("component", "error", "self", "ready", *meaning.fields)
+        if key not in ("component", "error", "self", "ready", *message_classification.fields)
     }
     full_text = message if error in message else f"{message}: {error}"
     if details:
@@ -301,7 +314,7 @@ def _unescape(text: str) -> str:
 def _parse_forwarded_line(item: Item) -> LogRecord:
     """Parse a kernel or service entry from Talos log forwarding (``json_lines``)."""
     text = str(item.get("msg", "")).rstrip("\n")
-    stamp = parse_iso_timestamp(str(item["talos-time"]))
+    timestamp = parse_iso_timestamp(str(item["talos-time"]))
     name = str(item.get("talos-service", ""))
     node = str(item.get("node") or item.get("machine") or item.get("hostname") or "")
     if "facility" in item:
@@ -316,12 +329,12 @@ def _parse_forwarded_line(item: Item) -> LogRecord:
     payload = {key: value for key, value in item.items() if not key.startswith("talos-")}
     if name in ("machined", "controller-runtime", ""):
         extra_fields = {key: value for key, value in payload.items() if key != "msg"}
-        return _parse_message(text.removeprefix("[talos] "), stamp, level, extra_fields)._replace(of=node)
+        return _parse_message(text.removeprefix("[talos] "), timestamp, level, extra_fields)._replace(of=node)
     inner = text
     if "caller" in item:  # restore the time and level that Talos removed from a JSON line
         payload |= {"ts": item["talos-time"], "level": item.get("talos-level", "info")}
         inner = orjson.dumps(payload).decode()
-    return LogRecord(text, stamp, level, name, node, inner=inner)
+    return LogRecord(text, timestamp, level, name, node, inner=inner)
 
 
 def _parse_service_line(text: str) -> LogRecord | None:
@@ -329,12 +342,12 @@ def _parse_service_line(text: str) -> LogRecord | None:
     time = _GO_STAMP.match(text)
     if time is None or not SERVICE_LOG.match(message := text[time.end() :]):
         return None
-    stamp = parse_slashed_timestamp(time[0])
+    timestamp = parse_slashed_timestamp(time[0])
     if message.startswith("[talos] "):
-        return _parse_message(message.removeprefix("[talos] "), stamp, "info")
+        return _parse_message(message.removeprefix("[talos] "), timestamp, "info")
     if call := _CALL.match(message):
-        return _parse_api_call(call, stamp)
-    return LogRecord(message, stamp, "warning" if "not authorized" in message else "debug", "talos")
+        return _parse_api_call(call, timestamp)
+    return LogRecord(message, timestamp, "warning" if "not authorized" in message else "debug", "talos")
 
 
 def _parse_api_call(match: re.Match[str], stamp: ParsedTimestamp | None) -> LogRecord:
@@ -376,9 +389,9 @@ def _parse_command_output(text: str) -> LogRecord | None:
     if text.startswith(("discovered nodes: [", "watching nodes: [", "console logs for nodes [")):
         return LogRecord(text, None, "info", "talosctl")
     if start in ("e", "r") and (match := _RPC_ERROR.match(text)):
-        meaning = FAILURES.classify(match[2])
-        kind = meaning.kind or ("refused" if match[3] == "Unavailable" else "")
-        fields = {"code": match[3], **meaning.fields}
+        classification = FAILURES.classify(match[2])
+        kind = classification.kind or ("refused" if match[3] == "Unavailable" else "")
+        fields = {"code": match[3], **classification.fields}
         return LogRecord(match[2], None, "error", "talosctl", match[1] or "", kind, fields)
     if start in ("i", "p") and (match := _WIREGUARD.match(text)):
         return _parse_wireguard(text, match)

@@ -123,26 +123,28 @@ class VaultParser(LogParser):
     name = "vault"
 
     def line(self, text: str) -> LogRecord | None:
-        start = text[:1]
-        if start.isdigit():
+        first_character = text[:1]
+        if first_character.isdigit():
             match = _LINE.match(text)
             if (
                 match is None
                 and text[4:5] == "/"
-                and (old := _LEGACY_LINE.match(text))
-                and "plugin/" not in old[3]
+                and (legacy_match := _LEGACY_LINE.match(text))
+                and "plugin/" not in legacy_match[3]
             ):
-                return _parse_text_log(old[3], parse_slashed_timestamp(old[1]), old[2].lower())
+                return _parse_text_log(
+                    legacy_match[3], parse_slashed_timestamp(legacy_match[1]), legacy_match[2].lower()
+                )
             return (
                 _parse_text_log(match[3], parse_iso_timestamp(match[1]), match[2].lower()) if match else None
             )
-        if start == "[":
+        if first_character == "[":
             match = _LINE_WITHOUT_TIMESTAMP.match(text)
             return _parse_text_log(match[2], None, match[1].lower()) if match else None
-        if start in ("=", "A"):
+        if first_character in ("=", "A"):
             match = _BANNER.match(text)
             return _parse_banner(text, match) if match else None
-        if start in ("E", "e", "F") and _FATAL_ERROR.match(text):
+        if first_character in ("E", "e", "F") and _FATAL_ERROR.match(text):
             seal_fields = {"keeper": True} if _AUTO_UNSEAL_ERROR.search(text) else {}
             return LogRecord(
                 text,
@@ -154,18 +156,18 @@ class VaultParser(LogParser):
                 {"error": text, **seal_fields},
                 more=_INDENTED_LINE,
             )
-        if start == "E" and _API_ERROR.match(text):
+        if first_character == "E" and _API_ERROR.match(text):
             details = " ".join(text.split())
-            meaning = _CLASSIFIER.classify(details)
-            severity = meaning.severity or "error"
+            classification = _CLASSIFIER.classify(details)
+            severity = classification.severity or "error"
             return LogRecord(
                 details,
                 None,
                 severity,
                 "vault",
                 "",
-                meaning.kind,
-                meaning.fields,
+                classification.kind,
+                classification.fields,
                 more=_API_ERROR_CONTINUATION,
             )
         return None
@@ -186,10 +188,10 @@ class VaultParser(LogParser):
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "@message" in item:
             rest = {_normalize_key(key): value for key, value in item.items() if key[:1] != "@"}
-            stamp = parse_iso_timestamp(str(item.get("@timestamp", "")))
+            timestamp = parse_iso_timestamp(str(item.get("@timestamp", "")))
             level = str(item.get("@level", ""))
             module = str(item.get("@module", ""))
-            return (_make_record(module, str(item["@message"]), rest, stamp, level),)
+            return (_make_record(module, str(item["@message"]), rest, timestamp, level),)
         if item.get("type") in ("request", "response") and "time" in item:
             return (_parse_audit_entry(item),)
         if "sealed" in item and "initialized" in item:
@@ -216,8 +218,8 @@ def _parse_text_log(text: str, stamp: ParsedTimestamp | None, level: str) -> Log
     """Parse the module, message, pairs and multi-line values of a text log entry."""
     module_match = _MODULE.match(text)
     module, text = (module_match[1], text[module_match.end() :]) if module_match else ("", text)
-    begin = _FIELDS.search(text)
-    message, rest = (text[: begin.start()], text[begin.end() :]) if begin else (text, "")
+    fields_match = _FIELDS.search(text)
+    message, rest = (text[: fields_match.start()], text[fields_match.end() :]) if fields_match else (text, "")
     fields: dict[str, Any] = {}
     lines = _MULTILINE_VALUE.findall(rest) if "\n" in rest else ()
     rest = _MULTILINE_VALUE.sub("", rest) if lines else rest
@@ -238,19 +240,23 @@ def _make_record(
     module: str, message: str, raw_fields: dict[str, Any], stamp: ParsedTimestamp | None, level: str
 ) -> LogRecord:
     error = str(raw_fields.get("error") or raw_fields.get("err") or "")
-    meaning = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
+    classification = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
     fields = _normalize_fields(raw_fields, module, message)
     failure = FAILURES.classify(error) if error else UNCLASSIFIED
-    if not meaning.kind:
-        meaning = failure
+    if not classification.kind:
+        classification = failure
     elif failure.kind:
         failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
         fields |= {"failure": failure.kind, **failure_fields}
-    if meaning.kind and not _is_key_mismatch(meaning) and _AUTO_UNSEAL_ERROR.search(f"{message}: {error}"):
+    if (
+        classification.kind
+        and not _is_key_mismatch(classification)
+        and _AUTO_UNSEAL_ERROR.search(f"{message}: {error}")
+    ):
         fields["keeper"] = True
-    if meaning.kind == "audit-blocked" and (device := _AUDIT_DEVICE_ERROR.search(error)):
+    if classification.kind == "audit-blocked" and (device := _AUDIT_DEVICE_ERROR.search(error)):
         fields |= {"device": device[1], "reason": device[2]}
-    kind = meaning.kind
+    kind = classification.kind
     duration_s = 0.0
     if message.startswith("failed to contact") and isinstance(fields.get("time"), float):
         duration_s = fields["time"]
@@ -262,9 +268,11 @@ def _make_record(
         if value not in ("", None)
     )
     program = "consul" if _CONSUL.match(module) else "vault"
-    severity = meaning.severity or normalize_level(level)
+    severity = classification.severity or normalize_level(level)
     text = _redact(("autopilot: " if module.endswith("autopilot") else "") + message + details)
-    return LogRecord(text, stamp, severity, program, "", kind, {**fields, **meaning.fields}, duration_s)
+    return LogRecord(
+        text, stamp, severity, program, "", kind, {**fields, **classification.fields}, duration_s
+    )
 
 
 def _is_key_mismatch(meaning: MessageClassification) -> bool:
@@ -386,8 +394,8 @@ def _parse_audit_entry(item: Item) -> LogRecord:
     kind = "change" if is_admin_write and is_final_entry and not error else ""
     action = f"{operation} {path}".strip() or "unknown request (truncated line)"
     text = f"{actor} {'was answered' if is_response else 'asked'}: {action}" + (f": {error}" if error else "")
-    stamp = parse_go_timestamp(str(item["time"]))
-    return LogRecord(text, stamp, "warning" if error else "info", "vault-audit", "", kind, fields)
+    timestamp = parse_go_timestamp(str(item["time"]))
+    return LogRecord(text, timestamp, "warning" if error else "info", "vault-audit", "", kind, fields)
 
 
 def _parse_status(item: Item) -> LogRecord:
@@ -398,7 +406,7 @@ def _parse_status(item: Item) -> LogRecord:
     }
     mode = "active" if item.get("is_self") or item.get("standby") is False else ""
     seconds = item.get("server_time_utc")
-    stamp = ParsedTimestamp(float(seconds), 1.0) if isinstance(seconds, (int, float)) else None
+    timestamp = ParsedTimestamp(float(seconds), 1.0) if isinstance(seconds, (int, float)) else None
     if not item["initialized"]:
         text = "Vault is not initialized"
     elif sealed:
@@ -410,7 +418,7 @@ def _parse_status(item: Item) -> LogRecord:
     status = "sealed" if sealed else "unsealed"
     if not item["initialized"]:
         status = "not initialized"
-    message = LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
+    message = LogRecord(text, timestamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
     return with_state(message, _make_server_record(str(item.get("pod", "")), status))
 
 

@@ -61,8 +61,7 @@ def plan_recovery(
     ----------
     lost
         The control-plane nodes whose data is permanently lost. Every unreachable node must be listed, because
-        one that
-        can be restarted may have newer data than the others.
+        one that can be restarted may have newer data than the others.
     snapshot
         A file, or the name of a snapshot from `--snapshot etcd`, to use instead of the surviving data.
 
@@ -137,14 +136,16 @@ def _query_node(context: OperationContext, machine: Machine) -> EtcdNodeState:
         if service is None or service.state == "Preparing":
             return EtcdNodeState(machine, reachable=True)
         try:
-            applied = int(client.etcd_status().raft_applied_index)
+            applied_index = int(client.etcd_status().raft_applied_index)
         except TalosError:
             return EtcdNodeState(machine, reachable=True, has_data=True)
         try:
             client.etcd_member_list(query_local=True)
         except TalosError:
-            return EtcdNodeState(machine, reachable=True, has_data=True, applied_index=applied)
-        return EtcdNodeState(machine, reachable=True, has_data=True, applied_index=applied, has_quorum=True)
+            return EtcdNodeState(machine, reachable=True, has_data=True, applied_index=applied_index)
+        return EtcdNodeState(
+            machine, reachable=True, has_data=True, applied_index=applied_index, has_quorum=True
+        )
 
 
 def _select_survivors(nodes: Sequence[EtcdNodeState], lost: Collection[str]) -> list[EtcdNodeState]:
@@ -222,9 +223,9 @@ def _add_recovery_steps(
     draft: PlanBuilder, survivors: Sequence[Machine], source: Machine, snapshot_settings: dict[str, str]
 ) -> None:
     addresses = [machine.address for machine in survivors]
-    saved = ""
+    backup_step = ""
     if "saved_by" in snapshot_settings:
-        saved = draft.add(
+        backup_step = draft.add(
             "etcd/save",
             "talos.save-etcd",
             f"Back up etcd data from {source.name}",
@@ -234,49 +235,49 @@ def _add_recovery_steps(
             system="talos",
             settings={"address": source.address},
         )
-    wiped = [
+    wipe_steps = [
         draft.add(
             f"etcd/empty-{machine.name}",
             "talos.empty-etcd",
             f"Wipe etcd data on {machine.name}",
             "Wipes EPHEMERAL (etcd data, images, logs) and reboots, to drop the old membership. User volumes are kept.",
             REBOOT_DURATION,
-            *filter(None, [saved]),
+            *filter(None, [backup_step]),
             system="talos",
             settings={"address": machine.address},
             effects=(Effect(machine.name, during=State.BOOTING),),
         )
         for machine in survivors
     ]
-    bootstrapped = draft.add(
+    bootstrap_step = draft.add(
         "etcd/recover",
         "talos.recover-etcd",
         f"Bootstrap etcd on {source.name} from the snapshot",
         "All Kubernetes changes made after the snapshot are lost. The other control-plane nodes rejoin.",
         RESTORE_DURATION,
-        *wiped,
-        reads=tuple(filter(None, [saved])),
+        *wipe_steps,
+        reads=tuple(filter(None, [backup_step])),
         system="talos",
         settings={"address": source.address, "control_plane": addresses, **snapshot_settings},
         preconditions=("etcd data is wiped on every remaining control-plane node",),
     )
-    voters = draft.add(
+    voters_step = draft.add(
         "etcd/voters",
         "talos.etcd-voters",
         f"Wait for {len(survivors)} etcd voter{'s' if len(survivors) > 1 else ''}",
         "Every remaining control-plane node must rejoin etcd.",
         ETCD_VOTERS_DURATION,
-        bootstrapped,
+        bootstrap_step,
         system="talos",
         settings={"control_plane": addresses},
     )
-    api = draft.add(
+    api_step = draft.add(
         "kubernetes/api-after-recovery",
         "kubernetes.api",
         "Wait for the Kubernetes API",
         "Later steps need the Kubernetes API.",
         API_DURATION,
-        voters,
+        voters_step,
         settings={"control_plane": addresses},
     )
     draft.add(
@@ -285,8 +286,8 @@ def _add_recovery_steps(
         "Wait for the remaining nodes to be Ready",
         "Kubelets reconnect to the API servers automatically.",
         NODES_READY_DURATION,
-        api,
+        api_step,
         settings={"machines": [machine.name for machine in (*survivors, *draft.topology.workers)]},
     )
     if len(survivors) == len(draft.topology.control_plane):
-        add_vault_and_chain_recovery(draft, survivors[0], api)
+        add_vault_and_chain_recovery(draft, survivors[0], api_step)

@@ -78,9 +78,9 @@ def _select_survivors(states: Mapping[str, VaultPodStatus]) -> list[str]:
 def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str]) -> None:
     peers_manifest = vault.build_recovery_config(survivors)
     names = " and ".join(survivors)
-    bring_up = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
-    add_vault_steps(bring_up)
-    template = next(step for step in bring_up.steps if step.id == "kubernetes/vault-statefulset")
+    bringup_builder = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_vault_steps(bringup_builder)
+    template = next(step for step in bringup_builder.steps if step.id == "kubernetes/vault-statefulset")
     statefulset_applied = draft.add(
         template.id,
         template.operation,
@@ -90,7 +90,7 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         settings=template.settings,
         natural_key=template.natural_key,
     )
-    last = [
+    last_steps = [
         draft.add(
             "kubernetes/vault-peers",
             "kubernetes.apply",
@@ -103,23 +103,23 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         )
     ]
     for pod in survivors:
-        restarted = draft.add(
+        restart_step = draft.add(
             f"vault/restart-{pod}",
             "vault.restart",
             f"Restart {pod}",
             "Vault reads peers.json, the new Raft member list, only at startup.",
             POD_START_DURATION,
-            *last,
+            *last_steps,
             settings={"pods": [pod]},
         )
-        last = [_add_unseal(draft, pod, restarted)]
+        last_steps = [_add_unseal(draft, pod, restart_step)]
     leader_elected = draft.add(
         "vault/leads",
         "vault.leads",
         "Wait for Vault to elect a leader",
         "Vault resumes serving with the data of the surviving pods.",
         VOTERS_DURATION,
-        *last,
+        *last_steps,
         settings={"pods": survivors},
     )
     peers_deleted = draft.add(
@@ -133,14 +133,14 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         settings={"manifest": peers_manifest},
         natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY_CONFIG_MAP}",
     )
-    joined = [_add_unseal(draft, pod, peers_deleted) for pod in pods if pod not in survivors]
+    join_steps = [_add_unseal(draft, pod, peers_deleted) for pod in pods if pod not in survivors]
     draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "The other Vault pods replicate the data and are then promoted to voters.",
         VOTERS_DURATION,
-        *joined,
+        *join_steps,
         settings={"pods": pods},
     )
 

@@ -67,10 +67,10 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
             )
         pods = require_vault_access(draft, observed)
         source = _resolve_snapshot(observed.context, snapshot)
-        lost = _list_discarded_changes(observed, pods, source)
-        _add_restore_steps(draft, pods, source, initialised=lost is not None)
-        if lost:
-            draft.edits["vault/restore"] = lost
+        discarded_changes = _list_discarded_changes(observed, pods, source)
+        _add_restore_steps(draft, pods, source, initialised=discarded_changes is not None)
+        if discarded_changes:
+            draft.edits["vault/restore"] = discarded_changes
 
     name = f"Restore Vault in {topology.name} from a snapshot"
     return build_plan(
@@ -145,7 +145,7 @@ def _add_restore_steps(
     draft: PlanBuilder, pods: list[str], source: RestoreSource, *, initialised: bool
 ) -> None:
     taken_at = f"{source.taken_at:%Y-%m-%d %H:%M:%S} UTC"
-    last = draft.add(
+    last_step = draft.add(
         "vault/restore",
         "vault.restore",
         f"Overwrite all Vault data with the snapshot of {taken_at}",
@@ -155,23 +155,25 @@ def _add_restore_steps(
         settings={"pods": pods, **source.settings},
     )
     if not initialised:
-        last = draft.add(
+        last_step = draft.add(
             f"vault/restart-{pods[0]}",
             "vault.restart",
             f"Restart {pods[0]}",
             "Vault loads the snapshot's seal configuration only after a restart.",
             POD_START_DURATION,
-            last,
+            last_step,
             settings={"pods": [pods[0]]},
         )
-    unsealed = add_unseal_steps(draft, pods, "An older snapshot may need its original unseal keys.", last)
+    unseal_steps = add_unseal_steps(
+        draft, pods, "An older snapshot may need its original unseal keys.", last_step
+    )
     voters_ready = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "Every Vault pod must replicate the restored data.",
         VOTERS_DURATION,
-        *unsealed,
+        *unseal_steps,
         settings={"pods": pods},
     )
     if "copy" in source.settings:

@@ -135,11 +135,11 @@ def _add_steps(component: CaComponent, draft: PlanBuilder, observed: ObservedSta
         if current_phase == "alone"
         else ROTATION_STAGES[ROTATION_STAGES.index(current_phase) :]
     )
-    last: Sequence[str] = ()
+    last_steps: Sequence[str] = ()
     for phase in phases:
-        last = _add_phase(draft, component, phase, last)
+        last_steps = _add_phase(draft, component, phase, last_steps)
         if component == "kubernetes":
-            last = _add_pod_updates(draft, phase, last, pods)
+            last_steps = _add_pod_updates(draft, phase, last_steps, pods)
 
 
 def get_rotated_component(plan: Plan) -> CaComponent | None:
@@ -174,7 +174,7 @@ def _add_omni_rotation(
         )
     except StepFailed as error:
         raise CannotPlan(f"cannot determine the current CA: {error}") from None
-    requested = draft.add(
+    request_step = draft.add(
         f"omni/{component}-authority",
         "omni.authority",
         f"Rotate the {name} CA through Omni",
@@ -185,28 +185,28 @@ def _add_omni_rotation(
         caution=_OMNI_ROTATION_WARNING if component == "kubernetes" else "",
     )
     per_node = NODE_UPDATE_DURATIONS[component]
-    done = draft.add(
+    completion_step = draft.add(
         f"omni/{component}-rotated",
         "omni.rotated",
         f"Wait for Omni to rotate the CA on {count} nodes",
         "In three passes, each node trusts the new CA, gets new certificates and drops the old CA.",
         replace(per_node, median=3 * count * per_node.median, embedded=3 * count * per_node.embedded),
-        requested,
+        request_step,
         intent="check",
         settings=request_settings | {"machines": count},
     )
     if component == "kubernetes":
-        published = draft.add(
+        publish_step = draft.add(
             "kubernetes/authority-told",
             "kubernetes.authority-told",
             "Wait for kube-root-ca.crt to contain only the new CA",
             "Pods get the CA from kube-controller-manager, which Omni updates last.",
             ROLLOUT_DURATION,
-            done,
+            completion_step,
             intent="check",
             settings={"former": old_fingerprints},
         )
-        vault_updated = _add_pod_updates(draft, "alone", [published], pods)
+        vault_updated = _add_pod_updates(draft, "alone", [publish_step], pods)
         _add_pod_updates(draft, "issuing", vault_updated, pods)
 
 
@@ -247,8 +247,8 @@ def _require_known_cas(
 def _extract_ca_fingerprints(config: Secret[str], ca_name: RotatableCA) -> set[str]:
     """Return the fingerprints of the issuing and accepted CAs in a machine config."""
     documents = [document for document in yaml_text.load_all(config.reveal()) if document]
-    main = next(document for document in documents if "machine" in document)
-    issuing, _, accepted = extract_cas(main[CONFIG_SECTION_BY_CA[ca_name]])
+    machine_document = next(document for document in documents if "machine" in document)
+    issuing, _, accepted = extract_cas(machine_document[CONFIG_SECTION_BY_CA[ca_name]])
     return {
         fingerprint
         for text in (issuing, *accepted)
@@ -261,7 +261,7 @@ def _add_phase(
 ) -> list[str]:
     """Add one phase: update the secret store, then one machine at a time."""
     title, reason = _PHASE_DESCRIPTIONS[phase]
-    last = draft.add(
+    last_step = draft.add(
         f"strongbox/{component}-{phase}",
         "strongbox.authority",
         title.format(name=component.capitalize()),
@@ -280,13 +280,13 @@ def _add_phase(
         else "Restarts the node's kubelet and any API server. Pods keep running; clients use another API server."
     )
     for machine in machines:
-        last = draft.add(
+        last_step = draft.add(
             f"talos/{component}-{phase}-{machine.name}",
             "strongbox.followed",
             _NODE_STEP_TITLES[phase].format(machine=machine.name),
             reason,
             NODE_UPDATE_DURATIONS[component],
-            last,
+            last_step,
             settings={
                 "authority": CA_BY_COMPONENT[component],
                 "address": machine.address,
@@ -295,7 +295,7 @@ def _add_phase(
             },
             natural_key=f"machine config of {machine.address}",
         )
-    return [last]
+    return [last_step]
 
 
 def _add_pod_updates(
@@ -335,7 +335,7 @@ def _add_pod_updates(
     if pods:
         last_steps = [_add_vault_voters_wait(draft, pods, "before", last_steps)]
     for pod in pods:
-        restarted = draft.add(
+        restart_step = draft.add(
             f"vault/restart-{pod}",
             "vault.restart",
             f"Restart {pod}",
@@ -347,8 +347,8 @@ def _add_pod_updates(
             effects=(Effect(machines[pod], during=State.SEALED),) if len(pods) > 2 else (),
             only="hashicorp",
         )
-        unsealed = add_unseal_steps(draft, [pod], "Vault is sealed after a restart.", restarted)
-        last_steps = [_add_vault_voters_wait(draft, pods, f"after-{pod}", unsealed)]
+        unseal_steps = add_unseal_steps(draft, [pod], "Vault is sealed after a restart.", restart_step)
+        last_steps = [_add_vault_voters_wait(draft, pods, f"after-{pod}", unseal_steps)]
     return last_steps
 
 

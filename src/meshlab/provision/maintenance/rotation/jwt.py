@@ -52,7 +52,7 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
     ]
     if not nodes or JWT not in store:
         raise CannotPlan(f"{draft.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
-    last = draft.add(
+    last_step = draft.add(
         "strongbox/jwt",
         "chains.new-jwt",
         "Generate a new Engine API JWT secret",
@@ -61,16 +61,16 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         settings={"former": fingerprint_jwt(store)},
         natural_key="secret store",
     )
-    (last,) = add_chain_secret_steps(draft, "ethereum", "ethereum", last)
+    (last_step,) = add_chain_secret_steps(draft, "ethereum", "ethereum", last_step)
     for chain, name, machine in nodes:
         pod = f"{name}-0"
-        last = draft.add(
+        last_step = draft.add(
             f"chains/end-{name}",
             "chains.end-pod",
             f"Restart {pod}",
             "The execution and consensus clients restart together to load the new secret.",
             POD_RESTART_DURATION,
-            last,
+            last_step,
             settings={
                 "pod": pod,
                 "uid": call_with_retries(partial(get_pod_uid, observed.context, pod)) or "none",
@@ -80,12 +80,12 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         reason = "The Ethereum node keeps its data and catches up on missed blocks."
         settings = {"pods": {pod: machine}}
         title = f"Wait for {name} to serve RPC again"
-        last = draft.add(
+        last_step = draft.add(
             f"chains/{name}",
             "chains.serves",
             title,
             reason,
             STARTUP_DURATIONS[chain.role],
-            last,
+            last_step,
             settings=settings,
         )

@@ -76,11 +76,11 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         Vault already uses that seal, or cannot be migrated now.
     """
     workload = PlanBuilder(topology, target).find_vault()
-    desired = (workload and workload.seal) or "shamir"
+    desired_seal = (workload and workload.seal) or "shamir"
 
     def matches_request(plan: Plan) -> bool:
         return (
-            get_target_seal(plan) == desired
+            get_target_seal(plan) == desired_seal
             and attach(target, topology.name, plan.run).outcome in _RESUMABLE_OUTCOMES
         )
 
@@ -90,7 +90,7 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         assert workload is not None
         if keys.INIT_REPLY not in store:
             raise CannotPlan(
-                f"{topology.name} has no Vault yet: `meshlab apply` initialises it with the {desired} seal"
+                f"{topology.name} has no Vault yet: `meshlab apply` initialises it with the {desired_seal} seal"
             )
         if keys.PENDING_KEYS in store:
             raise CannotPlan("a Vault rekey is unfinished: complete it with `meshlab apply --rekey` first")
@@ -98,7 +98,11 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         add_migration_steps(draft, workload, pods, in_progress=keys.SEAL_MIGRATION_FLAG in store)
 
     return build_plan(
-        topology, target, f"Migrate Vault in {topology.name} to {desired}", add_steps, matches=matches_request
+        topology,
+        target,
+        f"Migrate Vault in {topology.name} to {desired_seal}",
+        add_steps,
+        matches=matches_request,
     )
 
 
@@ -127,48 +131,48 @@ def add_migration_steps(
     draft: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
 ) -> None:
     """Add the steps from the pods' current state to the workload's seal, or raise `CannotPlan`."""
-    desired = workload.seal or "shamir"
+    desired_seal = workload.seal or "shamir"
     names = [pod.name for pod in pods]
     _require_migratable(draft, workload, pods, in_progress=in_progress)
-    last = [] if in_progress else [add_vault_snapshot(draft, names)]
-    started = draft.add(
+    last_steps = [] if in_progress else [add_vault_snapshot(draft, names)]
+    start_step = draft.add(
         "vault/under-way",
         "vault.under-way",
         "Record the start of the seal migration",
         "Blocks other plans from changing Vault's configuration or keys during the migration.",
         VAULT_CALL_DURATION,
-        *last,
+        *last_steps,
     )
-    last = add_unseal_access_steps(draft, started) if desired == "awskms" else [started]
+    last_steps = add_unseal_access_steps(draft, start_step) if desired_seal == "awskms" else [start_step]
     # Unavailable pods go first, as restarting them costs no vote. The current leader cannot migrate, so it is last.
-    order = sorted(pods, key=lambda pod: (pod.is_serving, pod.is_leader))
-    if any(pod.needs_migration(desired) for pod in pods):
-        restarted = _add_rolling_restart(draft, workload, order, desired, last)
-        last = [
+    restart_order = sorted(pods, key=lambda pod: (pod.is_serving, pod.is_leader))
+    if any(pod.needs_migration(desired_seal) for pod in pods):
+        restart_step = _add_rolling_restart(draft, workload, restart_order, desired_seal, last_steps)
+        last_steps = [
             draft.add(
                 "vault/migrated",
                 "vault.migrated",
-                f"Verify that every Vault pod uses the {desired} seal",
+                f"Verify that every Vault pod uses the {desired_seal} seal",
                 "The old seal configuration can be removed only after every pod has migrated.",
                 VAULT_CALL_DURATION,
-                restarted,
-                settings={"pods": names, "seal": desired},
+                restart_step,
+                settings={"pods": names, "seal": desired_seal},
             )
         ]
     last_step = draft.add(
         "vault/shares",
         "vault.shares",
-        f"Store the key shares as {'unseal' if desired == 'shamir' else 'recovery'} keys",
+        f"Store the key shares as {'unseal' if desired_seal == 'shamir' else 'recovery'} keys",
         "The key shares themselves do not change and need no redistribution.",
         VAULT_CALL_DURATION,
-        _add_rolling_restart(draft, workload, order, "", last),
-        settings={"seal": desired},
+        _add_rolling_restart(draft, workload, restart_order, "", last_steps),
+        settings={"seal": desired_seal},
         natural_key="secret store",
     )
     last_step = add_vault_snapshot(draft, names, last_step, name="vault/save-after")
     last_step = (
         add_unseal_access_removal(draft, last_step)
-        if desired == "shamir" and draft.cloud_machines
+        if desired_seal == "shamir" and draft.cloud_machines
         else last_step
     )
     draft.add(
@@ -185,23 +189,25 @@ def add_migration_steps(
 def _require_migratable(
     draft: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
 ) -> None:
-    desired = workload.seal or "shamir"
+    desired_seal = workload.seal or "shamir"
     if other_images := sorted({pod.image for pod in pods} - {workload.image}):
         raise CannotPlan(
             f"Vault pods run {', '.join(other_images)}, but the spec has {workload.image}: change the image and seal"
             " separately"
         )
-    if desired == "awskms" and (reason := find_kms_problem(workload)):
+    if desired_seal == "awskms" and (reason := find_kms_problem(workload)):
         raise CannotPlan(reason)
     on_premises = sorted({pod.machine for pod in pods} - {machine.name for machine in draft.cloud_machines})
-    if desired == "awskms" and on_premises:
+    if desired_seal == "awskms" and on_premises:
         raise CannotPlan(f"{', '.join(on_premises)}: the awskms seal needs an EC2 instance with an IAM role")
     if all(pod.seal is None for pod in pods):
         raise CannotPlan(f"no Vault pod reports its seal type: check `kubectl -n {vault.NAMESPACE} logs`")
     if in_progress:
         return
-    if not any(pod.needs_migration(desired) for pod in pods):
-        raise CannotPlan(f"Vault already uses the {desired} seal: to migrate, change `seal:` in the spec")
+    if not any(pod.needs_migration(desired_seal) for pod in pods):
+        raise CannotPlan(
+            f"Vault already uses the {desired_seal} seal: to migrate, change `seal:` in the spec"
+        )
     if unavailable := [pod.name for pod in pods if not pod.is_serving]:
         raise CannotPlan(
             f"{', '.join(unavailable)}: sealed or unreachable. Before migrating, unseal all pods by running `meshlab"
@@ -224,7 +230,7 @@ def _add_rolling_restart(
     stateful_set = build_server_stateful_set(draft, workload)
     phase = "migrating" if target_seal else "usual"
     purpose = f"for migration to the {target_seal} seal" if target_seal else "for normal operation"
-    last = list(needs)
+    last_steps = list(needs)
     # The ConfigMap goes first, so that any pod that is marked as migrating has the matching configuration.
     for manifest, reason in (
         (
@@ -238,21 +244,21 @@ def _add_rolling_restart(
     ):
         kind = manifest["kind"]
         name = manifest["metadata"]["name"]
-        last = [
+        last_steps = [
             draft.add(
                 f"kubernetes/vault-{kind.lower()}-{phase}",
                 "kubernetes.apply",
                 f"Apply Vault's {kind} {purpose}",
                 reason,
                 APPLY_DURATION,
-                *last,
+                *last_steps,
                 settings={"manifest": manifest},
                 natural_key=f"{kind} {vault.NAMESPACE}/{name}",
             )
         ]
     names = sorted(pod.name for pod in order)
     for pod in order:
-        last = [
+        last_steps = [
             draft.add(
                 f"vault/{phase}-{pod.name}",
                 "vault.start-anew",
@@ -261,7 +267,7 @@ def _add_rolling_restart(
                 if target_seal
                 else "Confirms that the pod unseals with the new seal, and restores its Kubernetes health probes.",
                 POD_RESTART_DURATION,
-                *last,
+                *last_steps,
                 settings={"pods": names, "pod": pod.name, "migrates": target_seal},
                 preconditions=("all other Vault pods are voters and caught up with the leader",),
                 effects=(Effect(pod.machine, during=State.SEALED, after=State.UP),),
@@ -269,4 +275,4 @@ def _add_rolling_restart(
                 caution=_STEP_DOWN_WARNING if pod.is_leader and target_seal else "",
             )
         ]
-    return last[0]
+    return last_steps[0]

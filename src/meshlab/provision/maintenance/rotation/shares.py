@@ -44,14 +44,14 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
 
 def _add_rekey_steps(draft: PlanBuilder, pods: list[str], threshold: int, share_count: int) -> None:
     reason = "A Vault pod that is down during the rekey would still need the old keys."
-    unsealed = add_unseal_steps(draft, pods, reason)
+    unseal_steps = add_unseal_steps(draft, pods, reason)
     voters_ready = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "Every Vault pod must receive the new keys.",
         VOTERS_DURATION,
-        *unsealed,
+        *unseal_steps,
         settings={"pods": pods},
     )
     draft.add(

@@ -49,22 +49,22 @@ def read_recorded_locations(journal: Journal) -> set[AwsLocation]:
 
     Older releases could resume a run in another account than its preflight's, so a KMS key's ARN takes precedence.
     """
-    life = journal.read_generation()
-    by_run: dict[str, AwsLocation] = {}
-    created: set[tuple[str, str]] = set()
+    generation = journal.read_generation()
+    location_by_run: dict[str, AwsLocation] = {}
+    creating_steps: set[tuple[str, str]] = set()
     for row in journal.records():
-        if row.life != life or not row.step.startswith("aws/"):
+        if row.life != generation or not row.step.startswith("aws/"):
             continue
         if row.step == PREFLIGHT_STEP_ID:
             if "account" in row.data:
-                by_run[row.run] = AwsLocation.from_preflight(row.data)
+                location_by_run[row.run] = AwsLocation.from_preflight(row.data)
         elif row.kind in (*SETTLED, RecordKind.INTENT):
-            created.add((row.run, row.step))
+            creating_steps.add((row.run, row.step))
             if arn := _KEY_ARN_PATTERN.match(str(row.data.get("arn", ""))):
-                by_run[row.run] = AwsLocation(arn[2], arn[1])
+                location_by_run[row.run] = AwsLocation(arn[2], arn[1])
         elif row.kind is RecordKind.NEVER_HAPPENED or row.data.get("reaction") in ("stop", "retry"):
-            created.discard((row.run, row.step))
-    return {by_run[run] for run, _ in created if run in by_run}
+            creating_steps.discard((row.run, row.step))
+    return {location_by_run[run] for run, _ in creating_steps if run in location_by_run}
 
 
 def require_same_account(context: OperationContext) -> None:

@@ -1,7 +1,8 @@
-"""Base classes for AWS operations.
+"""Base classes for the operations that create and delete AWS resources.
 
-They tag resources, find them again after an interruption (by client token, natural key or tag), allow for
-eventually consistent reads, and translate AWS errors into `StepFailed`.
+They tag resources, find them again after an interruption (by client token, name or tag), and translate AWS
+errors into `StepFailed`. AWS reads are eventually consistent: the "read lag" is how long a read may miss a
+change. A resource's "part" is its role in the cluster, such as ``vpc``.
 """
 
 from __future__ import annotations
@@ -329,8 +330,8 @@ class AwsOperation(Operation):
 
     def undo(self, context: OperationContext) -> Result:
         """Delete all resources with this step's tags. After an interrupted creation, keep checking for the read lag."""
-        patience = context.target.patience
-        deadline = time.monotonic() + (patience.read_lag if self._was_creation_interrupted(context) else 0.0)
+        timeouts = context.target.patience
+        deadline = time.monotonic() + (timeouts.read_lag if self._was_creation_interrupted(context) else 0.0)
         while True:
             started_at = time.monotonic()
             with translate_aws_errors(self.step.title):
@@ -338,15 +339,15 @@ class AwsOperation(Operation):
             if removed or started_at >= deadline:
                 return {"request_id": context.connections.pop_request_ids()}
             context.say(_INTERRUPTED_MESSAGE)
-            self._wait(context, patience.poll)
+            self._wait(context, timeouts.poll)
 
     def _remove_when_free(self, context: OperationContext) -> list[Any]:
         """Retry the deletion while the resource is in use: a load balancer's interfaces outlive it by minutes."""
         from meshlab.live.aws.errors import AwsError, ErrorKind
 
-        patience = context.target.patience
+        timeouts = context.target.patience
         reported = False
-        deadline = time.monotonic() + patience.deletion
+        deadline = time.monotonic() + timeouts.deletion
         while True:
             try:
                 return self._remove_all(context)
@@ -354,12 +355,12 @@ class AwsOperation(Operation):
                 if error.kind is not ErrorKind.DEPENDENCY:
                     raise
                 if time.monotonic() >= deadline:
-                    message = f"still in use after {patience.deletion:g} s: {error}; delete its dependents and resume"
+                    message = f"still in use after {timeouts.deletion:g} s: {error}; delete its dependents and resume"
                     raise StepFailed(f"{self.step.title}: {message}", "needs-you", error.request_id) from None
                 if not reported:
                     context.say(f"the resource is still in use: {error}")
                 reported = True
-            self._wait(context, patience.poll)
+            self._wait(context, timeouts.poll)
 
     def _remove_all(self, context: OperationContext, *, is_retry: bool = False) -> list[Any]:
         """Delete and return the listed resources.
@@ -394,11 +395,11 @@ class AwsOperation(Operation):
         except Fenced:
             journal = context.journal
             assert journal is not None
-            patience = context.target.patience
-            deadline = time.monotonic() + patience.read_lag + patience.retries
-            while not (settled_id := _get_settled_id(journal, self.step.id)) and time.monotonic() < deadline:
-                time.sleep(patience.poll)
-            if settled_id and settled_id != created.id:
+            timeouts = context.target.patience
+            deadline = time.monotonic() + timeouts.read_lag + timeouts.retries
+            while not (recorded_id := _get_settled_id(journal, self.step.id)) and time.monotonic() < deadline:
+                time.sleep(timeouts.poll)
+            if recorded_id and recorded_id != created.id:
                 with permission.guard_requests(lambda: None), translate_aws_errors(self.step.title):
                     ignore_not_found(lambda: self.remove(created, context.connections.aws, context))
             raise
@@ -438,8 +439,8 @@ def _get_remaining_lag_s(context: OperationContext, since: float) -> float:
 
 def _get_settled_id(journal: Journal, step: str) -> str:
     """Return the resource id that a step recorded since the last destroy; empty if it has not completed."""
-    settled = [record for record in journal.read_step_history(step) if record.kind in SETTLED]
-    return str(settled[-1].data.get("id", "")) if settled else ""
+    completions = [record for record in journal.read_step_history(step) if record.kind in SETTLED]
+    return str(completions[-1].data.get("id", "")) if completions else ""
 
 
 def _get_journaled_ids(context: OperationContext) -> set[str]:
@@ -447,11 +448,11 @@ def _get_journaled_ids(context: OperationContext) -> set[str]:
     journal = context.journal
     if journal is None:
         return set()
-    life = journal.read_generation()
+    generation = journal.read_generation()
     return {
         str(record.data.get("id"))
         for record in journal.records()
-        if record.life == life and record.kind in SETTLED
+        if record.life == generation and record.kind in SETTLED
     }
 
 

@@ -67,10 +67,10 @@ def _iter_required_egress(topology: Topology) -> Iterator[tuple[str, int, str]]:
 
 def uses_default_rules(draft: PlanBuilder) -> bool:
     """Whether default rules replace a firewall that an imported design does not specify; never on a real target."""
-    unstated = any(
+    is_unspecified = any(
         not is_specified(draft.topology[machine.site], "firewall") for machine in draft.cloud_machines
     )
-    return unstated and not draft.target.real and _find_specified_firewall(draft) is None
+    return is_unspecified and not draft.target.real and _find_specified_firewall(draft) is None
 
 
 def _find_specified_firewall(draft: PlanBuilder) -> Firewall | None:

@@ -212,7 +212,7 @@ class Ec2Instance(AwsOperation):
         # keys. It is sent over the Talos API in maintenance mode, or comes from Omni, which needs only a
         # short-lived join token.
         join_config = context.strongbox.require(JOIN_CONFIG) if self.settings.get("joins") else None
-        launched = run_instance(
+        instance = run_instance(
             aws,
             token=context.token,
             template=context.require_result("aws/launch-template")["id"],
@@ -223,7 +223,7 @@ class Ec2Instance(AwsOperation):
             volume=parse_volume_settings(self.settings) if "volume_gib" in self.settings else None,
             kms_key=_get_disk_key_arn(self.step, context),
         )
-        return self.describe(launched)
+        return self.describe(instance)
 
     def _update_instance(self, resource: Any, context: OperationContext, aws: AwsSession) -> None:
         """Update the volume, then the instance type (which requires a stop), and start the instance."""
@@ -300,11 +300,15 @@ class InstancesRunning(AwsWaitOperation):
         addresses: Result = {}
         with translate_aws_errors(self.step.title):
             expect_recent_resources(context)
-            listed = {resource.id: resource for resource in find_cluster_resources(context, Ec2Instance.kind)}
+            instances_by_id = {
+                resource.id: resource for resource in find_cluster_resources(context, Ec2Instance.kind)
+            }
         for step in self.settings["instances"]:
             instance_id = context.require_result(step)["id"]
             with translate_aws_errors(self.step.title):
-                current = listed.get(instance_id) or get_instance(context.connections.aws, instance_id)
+                current = instances_by_id.get(instance_id) or get_instance(
+                    context.connections.aws, instance_id
+                )
             if current.state in ("shutting-down", "terminated", "stopping", "stopped"):
                 reason = current.state_reason or "no reason reported by AWS"
                 return self.fail_if_persistent(

@@ -283,8 +283,8 @@ class SecurityGroupOperation(AwsOperation):
                 if peers:
                     authorize(aws, group, replace(rule, peers=peers))
                 existing |= flatten_rules((rule,))
-            for protocol, first, last, peer in sorted(existing - flatten_rules(rules)):
-                revoke(aws, group, GroupRule(protocol, first, last, (peer,)))
+            for protocol, first_port, last_port, peer in sorted(existing - flatten_rules(rules)):
+                revoke(aws, group, GroupRule(protocol, first_port, last_port, (peer,)))
         return {"id": group}
 
     def remove(self, resource: Any, aws: AwsSession, context: OperationContext) -> None:
@@ -308,8 +308,8 @@ def _parse_rules(rule_settings: Iterable[Mapping[str, Any]]) -> tuple[GroupRule,
 
 
 def _format_rule(rule: tuple[str, int, int, str], direction: str) -> str:
-    protocol, first, last, peer = rule
-    ports = str(first) if first == last else f"{first}-{last}"
+    protocol, first_port, last_port, peer = rule
+    ports = str(first_port) if first_port == last_port else f"{first_port}-{last_port}"
     traffic = "all traffic" if protocol == "-1" else f"{protocol} {ports}"
     preposition = "from" if direction == "in" else "to"
     return f"{traffic} {preposition} {peer}"

@@ -213,16 +213,16 @@ class _AccountChecks:
         from meshlab.live.aws import compute
 
         problems = []
-        for needs in self.settings["instance_store"]:
-            instance_type = needs["instance_type"]
+        for requirement in self.settings["instance_store"]:
+            instance_type = requirement["instance_type"]
             sizes = compute.nvme_instance_store(self.aws, instance_type)
-            if len(sizes) < len(needs["sizes"]) or min(sizes) < max(needs["sizes"]):
+            if len(sizes) < len(requirement["sizes"]) or min(sizes) < max(requirement["sizes"]):
                 available, required = (
                     " + ".join(f"{size / 1e9:,.0f} GB" for size in disk_sizes)
-                    for disk_sizes in (sizes, needs["sizes"])
+                    for disk_sizes in (sizes, requirement["sizes"])
                 )
                 problems.append(
-                    f"{needs['name']} lists {required} of data disks,"
+                    f"{requirement['name']} lists {required} of data disks,"
                     f" but {instance_type} has {available or 'no'} NVMe instance storage"
                 )
         if problems:
@@ -294,15 +294,17 @@ class _AccountChecks:
         cluster = self.context.cluster
         settings = self.settings
         launch = None
-        needed = build_statements(
+        statements = build_statements(
             settings.get("rights", ()), cluster, self.aws.region, settings.get("name", "")
         )
-        needed.append(build_lease_statement(cluster, self.aws.region))
+        statements.append(build_lease_statement(cluster, self.aws.region))
         if self.check_image().status == "pass":
-            kind = template["instance_type"]
-            hops = template["hop_limit"]
-            launch = LaunchSpec(self.ami.id, kind, (), parse_volume_settings(template), hop_limit=hops)
-        return check_permissions(self.aws, self.identity, cluster, needed, launch)
+            instance_type = template["instance_type"]
+            hop_limit = template["hop_limit"]
+            launch = LaunchSpec(
+                self.ami.id, instance_type, (), parse_volume_settings(template), hop_limit=hop_limit
+            )
+        return check_permissions(self.aws, self.identity, cluster, statements, launch)
 
 
 def _has_completed(context: OperationContext, step: str) -> bool:
@@ -310,9 +312,10 @@ def _has_completed(context: OperationContext, step: str) -> bool:
     journal = context.journal
     if journal is None:
         return False
-    life = journal.read_generation()
+    generation = journal.read_generation()
     return any(
-        record.life == life and record.kind in SETTLED and record.step == step for record in journal.records()
+        record.life == generation and record.kind in SETTLED and record.step == step
+        for record in journal.records()
     )
 
 

@@ -1,4 +1,4 @@
-"""Opt-in Auto Scaling groups that cannot cost the quorum: one per machine, with scaling suspended.
+"""Optional EC2 Auto Scaling groups that cannot endanger etcd's quorum: one per machine, with scaling suspended.
 
 A group cannot give a replacement its fixed address, configure Talos or remove the old etcd member, and its health
 checks terminate an instance that is merely stopped. So meshlab launches each instance itself and attaches it.
@@ -57,19 +57,19 @@ def _read_recorded_groups(draft: PlanBuilder) -> dict[str, bool]:
     if not path.exists():
         return {}
     with Journal(path) as journal:
-        life = journal.read_generation()
+        generation = journal.read_generation()
         return {
             row.step.rpartition("/")[2]: not (row.step.startswith(REMOVE_PREFIX) and row.kind in SETTLED)
             for row in journal.records()
-            if row.life == life and row.step.removeprefix(REMOVE_PREFIX).startswith(_STEP_PREFIX)
+            if row.life == generation and row.step.removeprefix(REMOVE_PREFIX).startswith(_STEP_PREFIX)
         }
 
 
 def add_group_steps(draft: PlanBuilder) -> None:
     """Add a group for each machine that requests one, and remove the groups that the spec no longer requests."""
-    requested = list_grouped_machines(draft.topology)
+    grouped_machines = list_grouped_machines(draft.topology)
     previous: tuple[str, ...] = ()  # one at a time: at most one voter is Pending
-    for machine in (candidate for candidate in draft.cloud_machines if candidate.name in requested):
+    for machine in (candidate for candidate in draft.cloud_machines if candidate.name in grouped_machines):
         subnet = f"aws/subnet-{machine.zone}"
         inputs = (f"aws/{machine.name}", _TEMPLATE_STEP_ID, subnet)
         draft.add(
@@ -88,7 +88,7 @@ def add_group_steps(draft: PlanBuilder) -> None:
         )
         previous = (_STEP_PREFIX + machine.name,)
     for name, exists in _read_recorded_groups(draft).items():
-        if exists and name not in requested:
+        if exists and name not in grouped_machines:
             _add_group_removal(draft, name, "aws/preflight")
 
 
@@ -176,8 +176,8 @@ class AutoScalingGroup(AwsOperation):
             ("launch template", resource.template, _TEMPLATE_STEP_ID),
             ("subnet", resource.subnets, self.settings["subnet"]),
         ):
-            if actual != (wanted := context.get_result_value(step, "id")):
-                yield FieldDiff(label, actual or None, wanted or step)
+            if actual != (expected_id := context.get_result_value(step, "id")):
+                yield FieldDiff(label, actual or None, expected_id or step)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         name = self.settings["name"]
@@ -193,11 +193,11 @@ class AutoScalingGroup(AwsOperation):
         attaching = group is not None and instance in group.pending
         processes = (process for process in scaling.SUSPENDED if process != "Launch" or not attaching)
         scaling.suspend(aws, name, processes)
-        if others := set(members) - {instance}:
-            self._reject_unknown_members(context, others)
-            self._detach(context, group, others)
+        if extra_members := set(members) - {instance}:
+            self._reject_unknown_members(context, extra_members)
+            self._detach(context, group, extra_members)
         desired = int(instance in members)
-        matches = not others and desired == (group.desired if group else 0)
+        matches = not extra_members and desired == (group.desired if group else 0)
         with self._suspend_afterwards(aws):
             scaling.update(aws, name, template, subnet, None if matches else desired)
             if attaching or instance not in members:
@@ -208,7 +208,8 @@ class AutoScalingGroup(AwsOperation):
             self._wait_for_groups(
                 context,
                 lambda groups: any(
-                    instance in listed.members and instance not in listed.pending for listed in groups
+                    instance in listed_group.members and instance not in listed_group.pending
+                    for listed_group in groups
                 ),
                 f"{instance} is not attached yet",
             )
@@ -236,10 +237,10 @@ class AutoScalingGroup(AwsOperation):
         if not resource.deleting:
             scaling.suspend(aws, resource.id)
             self._reject_unknown_members(context, resource.members)
-            if alive := find_existing_ids(aws, resource.members):
-                self._detach(context, resource, alive)
+            if existing_ids := find_existing_ids(aws, resource.members):
+                self._detach(context, resource, existing_ids)
             # A forced deletion terminates all members, so it is used only for those that are already terminated.
-            scaling.delete(aws, resource.id, force=len(alive) < len(resource.members))
+            scaling.delete(aws, resource.id, force=len(existing_ids) < len(resource.members))
         self._wait_for_groups(context, lambda groups: not groups, f"{resource.id} is being deleted")
 
     def _reject_unknown_members(self, context: OperationContext, members: Collection[str]) -> None:
@@ -262,17 +263,19 @@ class AutoScalingGroup(AwsOperation):
         if pending := group.pending.intersection(ids):
             self._wait_for_groups(
                 context,
-                lambda groups: all(pending.isdisjoint(listed.pending) for listed in groups),
+                lambda groups: all(pending.isdisjoint(listed_group.pending) for listed_group in groups),
                 f"{', '.join(sorted(pending))} cannot be detached while Pending",
             )
-        leaving = ("Detach", "Terminat")
-        attached = [member for member in ids if not group.members[member].startswith(leaving)]
-        if attached:
+        leaving_state_prefixes = ("Detach", "Terminat")
+        attached_ids = [
+            member for member in ids if not group.members[member].startswith(leaving_state_prefixes)
+        ]
+        if attached_ids:
             with self._retry_if_stale():
-                scaling.detach(context.connections.aws, group, attached)
+                scaling.detach(context.connections.aws, group, attached_ids)
         self._wait_for_groups(
             context,
-            lambda groups: all(set(ids).isdisjoint(listed.members) for listed in groups),
+            lambda groups: all(set(ids).isdisjoint(listed_group.members) for listed_group in groups),
             f"{', '.join(sorted(ids))} is not detached yet",
         )
 

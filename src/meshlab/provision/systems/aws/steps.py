@@ -63,14 +63,15 @@ def add_aws_steps(draft: PlanBuilder) -> None:
     if not draft.cloud_machines:
         return
     _validate_machines(draft.cloud_machines)
-    first = len(draft.steps)
+    preflight_index = len(draft.steps)
     _add_network_steps(draft, _add_preflight_step(draft))
     _add_machine_steps(draft)
     scaling.add_group_steps(draft)
     # The preflight step lists the permissions of all AWS steps.
-    iam_actions = list(collect_iam_actions(draft.steps[first:], OPERATIONS, include_repairs=False))
-    draft.steps[first] = replace(
-        draft.steps[first], settings={**draft.steps[first].settings, "rights": iam_actions}
+    iam_actions = list(collect_iam_actions(draft.steps[preflight_index:], OPERATIONS, include_repairs=False))
+    draft.steps[preflight_index] = replace(
+        draft.steps[preflight_index],
+        settings={**draft.steps[preflight_index].settings, "rights": iam_actions},
     )
 
 
@@ -97,13 +98,13 @@ def _get_aws_site(draft: PlanBuilder) -> Site:
 
 def _list_instance_store_needs(draft: PlanBuilder) -> list[dict[str, Any]]:
     """Return the data disk sizes of each instance that keeps user volumes on data disks."""
-    local = [
+    local_workloads = [
         workload for workload in draft.topology.workloads if workload.volume == "local" and workload.volumes
     ]
     return [
         {"name": machine.name, "instance_type": machine.instance_type, "sizes": sizes}
         for machine in draft.cloud_machines
-        if any(machine.name in workload.machines for workload in local)
+        if any(machine.name in workload.machines for workload in local_workloads)
         and (sizes := [int(disk.size) for disk in machine.disks if not disk.system])
     ]
 
@@ -124,7 +125,11 @@ def _add_preflight_step(draft: PlanBuilder) -> str:
             "machines": len(machines),
             "addresses": sum(machine.elastic_ip for machine in machines),
             "name": get_managed_dns_name(draft),
-            **({"instance_store": needs} if (needs := _list_instance_store_needs(draft)) else {}),
+            **(
+                {"instance_store": requirements}
+                if (requirements := _list_instance_store_needs(draft))
+                else {}
+            ),
         },
     )
 
@@ -226,7 +231,7 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
     key = add_disk_key_step(draft, preflight_step)
     volumes = {machine.name: build_volume_settings(machine) for machine in machines}
     auto_unseal_steps = add_auto_unseal_steps(draft, preflight_step)
-    grouped = scaling.list_grouped_machines(draft.topology)
+    grouped_machines = scaling.list_grouped_machines(draft.topology)
     template = draft.add(
         "aws/launch-template",
         "aws.launch-template",
@@ -247,16 +252,16 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
             "hop_limit": 2 if auto_unseal_steps else 1,
             "profile": get_unseal_resource_name(draft) if auto_unseal_steps else None,
             # Creating a group checks ec2:RunInstances on the bare template, which the IAM policy allows only if tagged.
-            **({"tags": {CLUSTER_TAG: draft.topology.name}} if grouped else {}),
+            **({"tags": {CLUSTER_TAG: draft.topology.name}} if grouped_machines else {}),
         },
         natural_key="client token; template name",
     )
-    launched = [
+    launch_steps = [
         draft.add(
             f"aws/{machine.name}",
             "aws.instance",
             f"Launch {machine.name} in {machine.zone}",
-            _GROUPED_INSTANCE_REASON if machine.name in grouped else _STANDALONE_INSTANCE_REASON,
+            _GROUPED_INSTANCE_REASON if machine.name in grouped_machines else _STANDALONE_INSTANCE_REASON,
             AWS_CALL_DURATION,
             template,
             key,
@@ -280,19 +285,19 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
         )
         for machine in machines
     ]
-    running = draft.add(
+    running_step = draft.add(
         "aws/running",
         "aws.running",
         "Wait for the EC2 instances to start",
         "An accepted EC2 launch can still fail (capacity, KMS key); this step reports the reason from AWS.",
         INSTANCE_START_DURATION,
-        *launched,
-        reads=tuple(launched),
-        settings={"instances": launched},
+        *launch_steps,
+        reads=tuple(launch_steps),
+        settings={"instances": launch_steps},
     )
     for machine in machines:
         if machine.elastic_ip:
-            add_elastic_ip_step(draft, machine, running, f"aws/{machine.name}")
+            add_elastic_ip_step(draft, machine, running_step, f"aws/{machine.name}")
 
 
 def _validate_machines(machines: tuple[Machine, ...]) -> None:
@@ -310,28 +315,32 @@ def _validate_machines(machines: tuple[Machine, ...]) -> None:
 
 def _build_creation_steps(draft: PlanBuilder) -> dict[str, Step]:
     """Return the creation steps by id, including Elastic IPs and a DNS zone that an earlier spec may have had."""
-    creation = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
-    add_aws_steps(creation)
-    for machine in creation.cloud_machines:
-        add_elastic_ip_step(creation, machine)
-    if creation.cloud_machines:
-        add_endpoint_step(creation, get_managed_dns_name(creation), "aws/vpc")
-    return {step.id: step for step in creation.steps}
+    creation_builder = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_aws_steps(creation_builder)
+    for machine in creation_builder.cloud_machines:
+        add_elastic_ip_step(creation_builder, machine)
+    if creation_builder.cloud_machines:
+        add_endpoint_step(creation_builder, get_managed_dns_name(creation_builder), "aws/vpc")
+    return {step.id: step for step in creation_builder.steps}
 
 
 def add_aws_removal_steps(draft: PlanBuilder) -> None:
     """Add the steps that delete all AWS resources, in dependency order."""
-    by_id = _build_creation_steps(draft)
+    creation_steps = _build_creation_steps(draft)
     if draft.copies:
-        by_id.pop("aws/vault-key", None)
-    before = [step.id for step in draft.steps]
-    subnets = [step for step in by_id if step.startswith("aws/subnet-")]
-    groups = scaling.add_group_removals(draft, *before)
-    last = []
+        creation_steps.pop("aws/vault-key", None)
+    earlier_steps = [step.id for step in draft.steps]
+    subnets = [step for step in creation_steps if step.startswith("aws/subnet-")]
+    groups = scaling.add_group_removals(draft, *earlier_steps)
+    last_steps = []
     for machine in draft.cloud_machines:
-        needs = [groups.pop(machine.name)] if machine.name in groups else before
-        last.append(_add_removal_step(draft, by_id[f"aws/{machine.name}"], TERMINATE_DURATION, *needs))
-    last += groups.values()
+        prerequisites = [groups.pop(machine.name)] if machine.name in groups else earlier_steps
+        last_steps.append(
+            _add_removal_step(
+                draft, creation_steps[f"aws/{machine.name}"], TERMINATE_DURATION, *prerequisites
+            )
+        )
+    last_steps += groups.values()
     for group in (
         [
             *(f"aws/address-{machine.name}" for machine in draft.cloud_machines),
@@ -346,22 +355,26 @@ def add_aws_removal_steps(draft: PlanBuilder) -> None:
         subnets,
         ["aws/vpc"],
     ):
-        last = [
-            _add_removal_step(draft, by_id[step_id], AWS_CALL_DURATION, *last)
+        last_steps = [
+            _add_removal_step(draft, creation_steps[step_id], AWS_CALL_DURATION, *last_steps)
             for step_id in group
-            if step_id in by_id
-        ] or last
+            if step_id in creation_steps
+        ] or last_steps
 
 
 def add_instance_removal_steps(draft: PlanBuilder, machine: Machine, *needs: str) -> str:
     """Add the steps that terminate an instance and release its Elastic IP. Return the last step's id."""
-    by_id = _build_creation_steps(draft)
+    creation_steps = _build_creation_steps(draft)
     group = scaling.add_group_removals(draft, *needs, only=machine.name).values()
-    terminated = _add_removal_step(draft, by_id[f"aws/{machine.name}"], TERMINATE_DURATION, *needs, *group)
+    termination_step = _add_removal_step(
+        draft, creation_steps[f"aws/{machine.name}"], TERMINATE_DURATION, *needs, *group
+    )
     return (
-        _add_removal_step(draft, by_id[f"aws/address-{machine.name}"], AWS_CALL_DURATION, terminated)
+        _add_removal_step(
+            draft, creation_steps[f"aws/address-{machine.name}"], AWS_CALL_DURATION, termination_step
+        )
         if machine.elastic_ip
-        else terminated
+        else termination_step
     )
 
 

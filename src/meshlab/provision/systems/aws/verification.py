@@ -23,13 +23,20 @@ def check_public_ports(
     with translate_aws_errors("reading the security group"):
         groups = find_by_tag(context.connections.aws, "security-group", {CLUSTER_TAG: context.cluster})
     rules = {rule for group in groups for rule in flatten_rules(group.ingress)}
-    public = {(protocol, first, last) for protocol, first, last, peer in rules if peer in _ANYWHERE}
+    public_rules = {
+        (protocol, first_port, last_port)
+        for protocol, first_port, last_port, peer in rules
+        if peer in _ANYWHERE
+    }
     exposed_ports = [
         port
         for port in (6443, 50000)
-        if any(protocol in ("tcp", "-1") and first <= port <= last for protocol, first, last in public)
+        if any(
+            protocol in ("tcp", "-1") and first_port <= port <= last_port
+            for protocol, first_port, last_port in public_rules
+        )
     ]
-    open_ports = ", ".join(f"{protocol} {first}" for protocol, first, _ in sorted(public))
+    open_ports = ", ".join(f"{protocol} {first_port}" for protocol, first_port, _ in sorted(public_rules))
     yield VerificationResult(
         "the Kubernetes API (6443) and Talos API (50000) are closed to the internet",
         f"open to the internet: {open_ports or 'nothing'}",

@@ -1,4 +1,4 @@
-"""Wait for chain nodes to serve RPC after their manifests are applied."""
+"""Wait for blockchain ("chain") nodes to serve RPC after their manifests are applied."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The names and Kubernetes status of chain node pods."""
+"""The names and Kubernetes status of the pods that run blockchain ("chain") nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Warn that a chain node may have to resync after its machine or disk is replaced, and estimate how long."""
+"""Warn that a blockchain node may have to resync after its machine or disk is replaced, and estimate how long."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plan steps for chain nodes: one replica each, pinned to the worker that has its disk."""
+"""Plan steps for blockchain ("chain") nodes: one replica each, pinned to the worker that has its disk."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def add_chain_steps(draft: PlanBuilder) -> None:
                 storage=sizes["storage"],
                 claim=(chains.NAMESPACE, f"data-{name}-0"),
             )
-            needs = [
+            prerequisites = [
                 service,
                 *policy_steps,
                 *add_chain_secret_steps(draft, role, name, namespace_step),
@@ -79,13 +79,13 @@ def add_chain_steps(draft: PlanBuilder) -> None:
                     *find_volume_wait_steps(draft, machine),
                 ),
             ]
-            applied = add_apply_step(
+            apply_step = add_apply_step(
                 draft,
                 f"{name}-statefulset",
                 chains.build_stateful_set(role, name=name, machine=machine, **sizes),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
                 " slashing (loss of stake)." + _describe_port_forwarding(draft, role, machine),
-                *needs,
+                *prerequisites,
             )
             draft.add(
                 f"chains/{name}",
@@ -93,7 +93,7 @@ def add_chain_steps(draft: PlanBuilder) -> None:
                 f"Wait for {name} to serve RPC on {machine}",
                 "Does not wait for the initial blockchain sync, which takes days; follow that with `meshlab status`.",
                 STARTUP_DURATIONS[role],
-                applied,
+                apply_step,
                 settings={"pods": {f"{name}-0": machine}},
                 effects=(Effect(role, during=State.SYNCING, after=final_state),),
             )

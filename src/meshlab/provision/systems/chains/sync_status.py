@@ -1,4 +1,4 @@
-"""Measure how far chain nodes lag, from the time of their latest block, and estimate when they will catch up."""
+"""Measure how far blockchain nodes lag behind their network, and estimate when they will catch up."""
 
 from __future__ import annotations
 
@@ -68,10 +68,12 @@ def measure_sync_status(
     """
     first_samples = {pod: (_measure_lag_s(kubernetes, pod, role), clock()) for pod, role in nodes.items()}
     statuses = {pod: ChainSyncStatus(lag_s) for pod, (lag_s, _) in first_samples.items()}
-    lagging = [pod for pod, status in statuses.items() if status.lag_s is not None and not status.is_synced]
-    if lagging:
+    lagging_pods = [
+        pod for pod, status in statuses.items() if status.lag_s is not None and not status.is_synced
+    ]
+    if lagging_pods:
         sleep(SAMPLE_INTERVAL_S)
-    for pod in lagging:
+    for pod in lagging_pods:
         lag_s = _measure_lag_s(kubernetes, pod, nodes[pod])
         first_lag_s, first_sampled_at = first_samples[pod]
         if lag_s is not None and first_lag_s is not None:
@@ -86,8 +88,8 @@ def _measure_lag_s(kubernetes: KubernetesApi, pod: str, role: str) -> float | No
 
     for _ in range(_MAX_ATTEMPTS):
         try:
-            last = _fetch_latest_block_time(kubernetes, pod, role)
-            return max(0.0, time.time() - last)
+            block_time = _fetch_latest_block_time(kubernetes, pod, role)
+            return max(0.0, time.time() - block_time)
         except KubernetesError:
             continue
         except (KeyError, TypeError, ValueError):
@@ -115,10 +117,10 @@ def _fetch_latest_block_time(kubernetes: KubernetesApi, pod: str, role: str) -> 
         clock = call("getAccountInfo", _SOLANA_CLOCK_SYSVAR, {"encoding": "jsonParsed"})
         return float(clock["value"]["data"]["parsed"]["info"]["unixTimestamp"])
     syncing = call("eth_syncing")
-    latest = float(int(call("eth_getBlockByNumber", "latest", False)["timestamp"], 16))
+    latest_block_time = float(int(call("eth_getBlockByNumber", "latest", False)["timestamp"], 16))
     # geth 1.17.10 reports progress even at the head, until it has indexed all transactions.
-    if isinstance(syncing, dict) and time.time() - latest >= MAX_HEAD_AGE_S:
+    if isinstance(syncing, dict) and time.time() - latest_block_time >= MAX_HEAD_AGE_S:
         # The latest block is the genesis block until the state is complete.
-        missing = int(syncing["highestBlock"], 16) - int(syncing["currentBlock"], 16)
-        return time.time() - max(missing * _ETHEREUM_SLOT_S, float(MAX_HEAD_AGE_S))
-    return latest
+        missing_blocks = int(syncing["highestBlock"], 16) - int(syncing["currentBlock"], 16)
+        return time.time() - max(missing_blocks * _ETHEREUM_SLOT_S, float(MAX_HEAD_AGE_S))
+    return latest_block_time

@@ -1,4 +1,4 @@
-"""Register the operations, plan steps and verification checks of the chain nodes."""
+"""Register the operations, plan steps and verification checks of the blockchain ("chain") nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Verification checks for the chain nodes."""
+"""Verify after a bring-up that each blockchain ("chain") node serves from the right worker and disk."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from meshlab.model.profiles import PROFILES
-from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
+from meshlab.provision.manifests.chains import NAMESPACE as CHAINS_NAMESPACE
 from meshlab.provision.systems.chains.pods import POD_STATUS_PERMISSIONS, find_pod_problems
 from meshlab.provision.systems.chains.sync_status import get_proxy_name, measure_sync_status
 from meshlab.provision.systems.context import OperationContext
@@ -26,7 +26,10 @@ def check_chain_nodes(
         problems = find_pod_problems(
             kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]}
         )
-        claims = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolumeClaim", CHAINS)}
+        claims = {
+            item["metadata"]["name"]: item
+            for item in kube.list("v1", "PersistentVolumeClaim", CHAINS_NAMESPACE)
+        }
         volumes = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolume")}
     sync_status = measure_sync_status(
         kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]}
@@ -65,15 +68,15 @@ def get_check_permissions(nodes: list[dict[str, str]]) -> set[Permission]:
         allow_kubernetes(
             "get" if PROFILES[node["role"]].rpc_method == "GET" else "create",
             "pods/proxy",
-            CHAINS,
+            CHAINS_NAMESPACE,
             get_proxy_name(node["pod"], node["role"]),
         )
         for node in nodes
     )
-    volumes = allow_kubernetes("list", "persistentvolumeclaims", CHAINS) | allow_kubernetes(
+    volumes = allow_kubernetes("list", "persistentvolumeclaims", CHAINS_NAMESPACE) | allow_kubernetes(
         "list", "persistentvolumes"
     )
-    vault_login = allow_kubernetes("create", "serviceaccounts/token", CHAINS, "default")
+    vault_login = allow_kubernetes("create", "serviceaccounts/token", CHAINS_NAMESPACE, "default")
     return volumes.union(POD_STATUS_PERMISSIONS, vault_login, *proxy_access)
 
 

@@ -44,7 +44,7 @@ class Baseline:
         """Record the workloads of these Nodes from a snapshot that covers `KINDS`."""
         boot_ids = {node.name: get_boot_id(node) for node in nodes}
         counts: Counter[str] = Counter()
-        affected = set()
+        affected_workloads = set()
         degraded = set()
         containers = []
         for workload, pod in _iter_serving_pods(snapshot):
@@ -55,34 +55,41 @@ class Baseline:
             if pod.node in boot_ids:
                 containers.append(_hash_containers(pod))
                 if _is_replaced(pod):
-                    affected.add(workload)
-        return cls({name: counts[name] for name in sorted(affected)}, sorted(degraded), boot_ids, containers)
+                    affected_workloads.add(workload)
+        return cls(
+            {name: counts[name] for name in sorted(affected_workloads)},
+            sorted(degraded),
+            boot_ids,
+            containers,
+        )
 
     def find_unrecovered(self, snapshot: Snapshot, nodes: Collection[Record]) -> dict[str, str]:
         """Return the workloads that have not recovered, each with the reason."""
         names = {node.name for node in nodes}
-        rebooted = {node.name for node in nodes if get_boot_id(node) != self.boot_ids.get(node.name)}
+        rebooted_nodes = {node.name for node in nodes if get_boot_id(node) != self.boot_ids.get(node.name)}
         containers = set(self.containers)
         degraded = set(self.degraded)
         counts: Counter[str] = Counter()
         reasons = {}
-        missing = {}
+        unrecovered_workloads = {}
         for workload, pod in _iter_serving_pods(snapshot):
             health = snapshot.health(pod)
             # After a quick reboot, a pod stays Ready in the API until the kubelet reports it again.
-            stale = pod.node in rebooted and _hash_containers(pod) in containers
+            stale = pod.node in rebooted_nodes and _hash_containers(pod) in containers
             if health.state == "up" and not stale:
                 counts[workload] += 1
                 continue
             reasons[workload] = f"{pod.name}: {'not reported since the reboot' if stale else health.reason}"
             if pod.node in names and workload not in degraded:
-                missing[workload] = reasons[workload]
-        for workload, before in self.ready.items():
-            needed = _count_required_pods(snapshot, workload, before)
-            if counts[workload] < needed:
+                unrecovered_workloads[workload] = reasons[workload]
+        for workload, baseline_count in self.ready.items():
+            required_count = _count_required_pods(snapshot, workload, baseline_count)
+            if counts[workload] < required_count:
                 reason = reasons.get(workload, "no replacement pod yet")
-                missing[workload] = f"{counts[workload]} of {needed} pods Ready; {reason}"
-        return dict(sorted(missing.items()))
+                unrecovered_workloads[workload] = (
+                    f"{counts[workload]} of {required_count} pods Ready; {reason}"
+                )
+        return dict(sorted(unrecovered_workloads.items()))
 
 
 def get_boot_id(node: Record) -> str:
@@ -94,8 +101,8 @@ def _iter_serving_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
     """Yield each pod that should be Ready, with its workload. Talos reports the readiness of static pods."""
     for pod in snapshot.get_records("Pod"):
         key = pod.owner or pod.key
-        leaving = pod.health.state == "finished" or pod.get("metadata", "deletionTimestamp")
-        if leaving or is_static(pod) or key[0] == "Job":
+        is_ending = pod.health.state == "finished" or pod.get("metadata", "deletionTimestamp")
+        if is_ending or is_static(pod) or key[0] == "Job":
             continue
         if key[0] == "ReplicaSet" and (replica_set := snapshot.find(*key)):
             key = replica_set.owner or key
@@ -121,5 +128,7 @@ def _count_required_pods(snapshot: Snapshot, workload: str, before: int) -> int:
 
 def _hash_containers(pod: Record) -> str:
     statuses = pod.status.get("containerStatuses") or ()
-    runs = [(status.get("containerID"), dig(status, "state", "running", "startedAt")) for status in statuses]
-    return hashlib.sha256(repr((pod.key, runs)).encode()).hexdigest()[:12]
+    container_starts = [
+        (status.get("containerID"), dig(status, "state", "running", "startedAt")) for status in statuses
+    ]
+    return hashlib.sha256(repr((pod.key, container_starts)).encode()).hexdigest()[:12]

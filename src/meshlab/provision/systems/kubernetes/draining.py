@@ -35,10 +35,14 @@ class DrainNode(Operation):
             node = api.find("v1", "Node", str(self.settings["node"]))
             if node is None:
                 return Found({"said": "the node is not in the cluster"})
-        remaining = self._list_evictable_pods(context)
+        remaining_pods = self._list_evictable_pods(context)
         if not node["spec"].get("unschedulable"):
             return Absent("the node is not cordoned")
-        return Absent(f"pods to evict: {', '.join(pod.name for pod in remaining)}") if remaining else Found()
+        return (
+            Absent(f"pods to evict: {', '.join(pod.name for pod in remaining_pods)}")
+            if remaining_pods
+            else Found()
+        )
 
     def perform(self, context: OperationContext) -> Result:
         name = str(self.settings["node"])
@@ -56,15 +60,19 @@ class DrainNode(Operation):
         def evict_remaining() -> Probe:
             with translate_kubernetes_errors(self.step.title):
                 api = context.connections.kubernetes
-                remaining = self._list_evictable_pods(context)
-                not_terminating = [pod for pod in remaining if not pod.get("metadata", "deletionTimestamp")]
-                blocked = [
+                remaining_pods = self._list_evictable_pods(context)
+                not_terminating = [
+                    pod for pod in remaining_pods if not pod.get("metadata", "deletionTimestamp")
+                ]
+                blocked_pods = [
                     pod.name for pod in not_terminating if not _try_evict(api, pod.namespace, pod.name)
                 ]
-            if blocked:
-                return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(blocked)}")
+            if blocked_pods:
+                return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(blocked_pods)}")
             return (
-                Absent(f"terminating: {', '.join(pod.name for pod in remaining)}") if remaining else Found()
+                Absent(f"terminating: {', '.join(pod.name for pod in remaining_pods)}")
+                if remaining_pods
+                else Found()
             )
 
         return context.wait_until(

@@ -54,8 +54,8 @@ def list_required_images(draft: PlanBuilder) -> dict[str, list[Machine]]:
         for image in (workload.image, *(program.image for program in programs if program.image)):
             add(image, map(topology.machine, workload.machines))
     if draft.mode == "direct":
-        cloud = {machine.name for machine in draft.cloud_machines}
-        on_premises = (machine for machine in topology.machines if machine.name not in cloud)
+        cloud_names = {machine.name for machine in draft.cloud_machines}
+        on_premises = (machine for machine in topology.machines if machine.name not in cloud_names)
         add(f"ghcr.io/siderolabs/installer:{versions.talos}", on_premises)
     for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
         add(f"{repository}:{versions.kubernetes}", topology.machines)
@@ -92,13 +92,15 @@ def check_images(context: OperationContext, draft: PlanBuilder) -> list[CheckRes
             CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
         )
     images = list_required_images(draft)
-    offline = _get_offline_reason(target)
+    offline_reason = _get_offline_reason(target)
     with ThreadPoolExecutor(8, "registry") as pool:
-        checked = list(pool.map(lambda image: _check_image(image, images[image], logins, target), images))
-    results += filter(None, checked)
+        image_results = list(
+            pool.map(lambda image: _check_image(image, images[image], logins, target), images)
+        )
+    results += filter(None, image_results)
     unchecked = []
-    if offline:
-        unchecked.append(f"{checked.count(None)} images in remote registries ({offline})")
+    if offline_reason:
+        unchecked.append(f"{image_results.count(None)} images in remote registries ({offline_reason})")
     else:
         if draft.mode == "omni":
             unchecked.append("the installer image, which Omni chooses")
@@ -129,7 +131,7 @@ def _check_image(
             return None
         if reference.local and not _get_offline_reason(target):
             raise RegistryError("unavailable", "a loopback address means the node itself, not this machine")
-        available = fetch_architectures(
+        architectures = fetch_architectures(
             reference, logins.get(reference.host), timeout_s=min(10.0, target.patience.call)
         )
     except RegistryError as error:
@@ -137,16 +139,16 @@ def _check_image(
         return CheckResult(
             check, "unknown" if error.kind == "unavailable" else "fail", detail, _FIXES[error.kind]
         )
-    detail = f"{image} is available for {', '.join(sorted(available)) or 'no Linux platform'}"
+    detail = f"{image} is available for {', '.join(sorted(architectures)) or 'no Linux platform'}"
     for machine in machines:
         declared = _get_architecture(machine)
-        if (needed := declared or "amd64") not in available:
+        if (needed := declared or "amd64") not in architectures:
             detail += f", but {machine.name} is {declared or 'assumed to be amd64'}"
             label = (
                 "" if declared else f", or set the label {_ARCHITECTURE_LABEL} on {machine.name} in the spec"
             )
             return CheckResult(check, "fail", detail, f"push a linux/{needed} build{label}")
-    if "arm64" not in available and not all(map(_get_architecture, machines)):
+    if "arm64" not in architectures and not all(map(_get_architecture, machines)):
         detail += " (unlabelled machines are assumed to be amd64)"
     return CheckResult(check, "pass", detail)
 

@@ -139,14 +139,17 @@ class ApplyManifest(Operation):
 def _add_last_writer(edits: tuple[FieldDiff, ...], live: Mapping[str, Any]) -> tuple[FieldDiff, ...]:
     """Append the latest field manager and its write time to the last diff, unless that manager is meshlab."""
     writers = [entry for entry in live["metadata"].get("managedFields", ()) if not entry.get("subresource")]
-    last = max(
+    last_writer = max(
         writers, key=lambda entry: (entry.get("time", ""), entry["manager"] != "meshlab"), default=None
     )
-    if not edits or last is None or last["manager"] == "meshlab":
+    if not edits or last_writer is None or last_writer["manager"] == "meshlab":
         return edits
     return (
         *edits[:-1],
-        replace(edits[-1], description=f"{edits[-1]}: changed by {last['manager']} at {last.get('time')}"),
+        replace(
+            edits[-1],
+            description=f"{edits[-1]}: changed by {last_writer['manager']} at {last_writer.get('time')}",
+        ),
     )
 
 

@@ -32,9 +32,9 @@ def find_existing_object(
     ownership = context.ownership
     owner = (metadata.get("annotations") or {}).get(OWNER_ANNOTATION, "")
     # The server lists no manager that owns no field, as for a ServiceAccount or after `kubectl replace`.
-    applied = any(entry.get("manager") == "meshlab" for entry in metadata.get("managedFields", ()))
-    created = datetime.fromisoformat(metadata["creationTimestamp"])
-    legacy = applied or ownership.created_by_legacy_step(step, created)
+    applied_by_meshlab = any(entry.get("manager") == "meshlab" for entry in metadata.get("managedFields", ()))
+    created_at = datetime.fromisoformat(metadata["creationTimestamp"])
+    legacy = applied_by_meshlab or ownership.created_by_legacy_step(step, created_at)
     return [ownership.classify(description, metadata["uid"], owner, legacy=legacy)]
 
 
@@ -43,10 +43,10 @@ def apply_owned(context: OperationContext, manifest: Mapping[str, Any]) -> dict[
     metadata = manifest["metadata"]
     ownership = context.ownership
     annotations = {**metadata.get("annotations", {}), OWNER_ANNOTATION: ownership.owner_id()}
-    marked = {**manifest, "metadata": {**metadata, "annotations": annotations}}
-    applied = context.connections.kubernetes.apply(marked)
-    ownership.record([applied["metadata"]["uid"]])
-    return applied
+    annotated_manifest = {**manifest, "metadata": {**metadata, "annotations": annotations}}
+    live_object = context.connections.kubernetes.apply(annotated_manifest)
+    ownership.record([live_object["metadata"]["uid"]])
+    return live_object
 
 
 def identify_cluster(context: OperationContext) -> list[LiveResource]:
@@ -56,18 +56,18 @@ def identify_cluster(context: OperationContext) -> list[LiveResource]:
     """
     connections = context.connections
     clients = context.target.clients
-    bound = clients is not None and clients.kubernetes is not None
-    if not bound and (not context.target.kubeconfig or connections.named_kubeconfig_has_our_ca):
+    has_bound_client = clients is not None and clients.kubernetes is not None
+    if not has_bound_client and (not context.target.kubeconfig or connections.named_kubeconfig_has_our_ca):
         return []
     with translate_kubernetes_errors("identifying the Kubernetes cluster"):
-        nodes = _list_node_uids(connections.kubernetes)
-    if not nodes:
+        node_uids = _list_node_uids(connections.kubernetes)
+    if not node_uids:
         raise StepFailed("the Kubernetes cluster cannot be identified until a Node has registered", "retry")
-    known = nodes & context.ownership.uids or nodes & _list_owned_node_uids(context)
+    owned_uids = node_uids & context.ownership.uids or node_uids & _list_owned_node_uids(context)
     # One resource per Node, so that the cluster is still recognized after some of them were replaced.
     return [
-        LiveResource(f"Kubernetes cluster at {connections.kubernetes.server}", uid, bool(known))
-        for uid in sorted(nodes)
+        LiveResource(f"Kubernetes cluster at {connections.kubernetes.server}", uid, bool(owned_uids))
+        for uid in sorted(node_uids)
     ]
 
 

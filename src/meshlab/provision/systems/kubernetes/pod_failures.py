@@ -170,10 +170,16 @@ def describe_failure(
 
 def _excerpt_log(lines: list[str]) -> list[str]:
     """Return the last lines, preceded by a panic message that its stack trace has pushed out of them."""
-    earlier = lines[:-_QUOTED_LINES]
-    last = lines[-_QUOTED_LINES:]
-    fatal = next((number for number, line in enumerate(earlier) if _FATAL_LINE_PATTERN.search(line)), None)
-    return last if fatal is None else [*earlier[fatal : fatal + 2], "...", *last]
+    earlier_lines = lines[:-_QUOTED_LINES]
+    last_lines = lines[-_QUOTED_LINES:]
+    fatal_index = next(
+        (number for number, line in enumerate(earlier_lines) if _FATAL_LINE_PATTERN.search(line)), None
+    )
+    return (
+        last_lines
+        if fatal_index is None
+        else [*earlier_lines[fatal_index : fatal_index + 2], "...", *last_lines]
+    )
 
 
 def get_pod_read_permissions(namespace: str) -> set[Permission]:

@@ -93,15 +93,15 @@ def remove_probes(context: OperationContext, pods: Placement) -> None:
 
 
 def _list_probe_pods(context: OperationContext, pods: Placement) -> dict[str, Pod]:
-    labelled = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, labels=probe.LABEL)
-    return {pod["metadata"]["name"]: pod for pod in labelled if pod["metadata"]["name"] in pods}
+    labelled_pods = context.connections.kubernetes.list("v1", "Pod", probe.NAMESPACE, labels=probe.LABEL)
+    return {pod["metadata"]["name"]: pod for pod in labelled_pods if pod["metadata"]["name"] in pods}
 
 
 def _run_checks(context: OperationContext, pods: Placement) -> Iterator[VerificationResult]:
     from meshlab.live.kubernetes import KubernetesError
 
     try:
-        running = _start_pods(context, pods)
+        running_pods = _start_pods(context, pods)
     except KubernetesError as error:
         yield from skip_checks(f"the cluster does not allow the probe pods: {error}")
         return
@@ -111,17 +111,19 @@ def _run_checks(context: OperationContext, pods: Placement) -> Iterator[Verifica
         yield VerificationResult(SCHEDULING_CHECK, str(error), False)
         yield from skip_checks("the probe pods did not start")[1:]
         return
-    node_by_pod = {name: str(pod["spec"]["nodeName"]) for name, pod in running.items()}
+    node_by_pod = {name: str(pod["spec"]["nodeName"]) for name, pod in running_pods.items()}
     yield VerificationResult(SCHEDULING_CHECK, f"running on {', '.join(node_by_pod.values())}", True)
     yield _run_commands(
-        context, DNS_CHECK, {f"from {node_by_pod[name]}": (name, probe.RESOLVE_COMMAND) for name in running}
+        context,
+        DNS_CHECK,
+        {f"from {node_by_pod[name]}": (name, probe.RESOLVE_COMMAND) for name in running_pods},
     )
     paths = {
         f"{node_by_pod[source]} to {node_by_pod[destination]}": (
             source,
-            probe.build_download_command(running[destination]["status"]["podIP"]),
+            probe.build_download_command(running_pods[destination]["status"]["podIP"]),
         )
-        for source, destination in permutations(running, 2)
+        for source, destination in permutations(running_pods, 2)
     }
     yield (
         _run_commands(context, CONNECTIVITY_CHECK, paths)
@@ -169,8 +171,8 @@ def _require_unused(context: OperationContext, name: str) -> None:
 
 def _filter_schedulable(context: OperationContext, nodes: Sequence[str]) -> list[str]:
     """Drop cordoned nodes, which the pod's toleration would otherwise accept."""
-    listed = context.connections.kubernetes.list("v1", "Node")
-    cordoned = {node["metadata"]["name"] for node in listed if node.get("spec", {}).get("unschedulable")}
+    live_nodes = context.connections.kubernetes.list("v1", "Node")
+    cordoned = {node["metadata"]["name"] for node in live_nodes if node.get("spec", {}).get("unschedulable")}
     if cordoned >= set(nodes):
         raise StepFailed(f"cordoned: {', '.join(nodes)}; run `kubectl uncordon`")
     return [node for node in nodes if node not in cordoned]
@@ -183,8 +185,8 @@ def _run_commands(
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.kubernetes_streams import CommandFailed, run
 
-    patience = context.target.patience
-    deadline = time.monotonic() + patience.retries
+    timeouts = context.target.patience
+    deadline = time.monotonic() + timeouts.retries
     for label, (pod, command) in commands.items():
         while True:
             try:
@@ -195,7 +197,7 @@ def _run_commands(
                 code = error.exit_status if isinstance(error, CommandFailed) else None
                 if error.status == 403 or code in _NOT_EXECUTABLE:
                     return VerificationResult.skipped(check, problem)
-            if time.monotonic() >= deadline or context.stop.wait(patience.poll):
+            if time.monotonic() >= deadline or context.stop.wait(timeouts.poll):
                 if code is not None and (policies := _describe_blocking_policies(context, check)):
                     return VerificationResult.skipped(
                         check, f"{problem}; NetworkPolicy {policies} may isolate the probe pods"
@@ -229,6 +231,6 @@ def find_isolating_policies(policies: Sequence[Mapping[str, Any]], check: str) -
             for name, spec in specs.items()
             if direction in spec.get("policyTypes", ("Ingress",))
         }
-        if all(any(rule.values()) for listed in rules.values() for rule in listed):
+        if all(any(rule.values()) for policy_rules in rules.values() for rule in policy_rules):
             names.update(rules)
     return sorted(names)

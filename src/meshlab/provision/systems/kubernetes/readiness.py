@@ -133,25 +133,25 @@ class WorkloadsRecovered(_WorkloadCheck):
         snapshot, nodes = self.read(context)
         if unregistered := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):
             return Absent(f"nodes not registered: {join_truncated(unregistered)}")
-        missing = baseline.find_unrecovered(snapshot, nodes)
-        if not missing:
+        unrecovered = baseline.find_unrecovered(snapshot, nodes)
+        if not unrecovered:
             return Found({"workloads": len(baseline.ready)})
         if any(node.labels.get(SKIP_LABEL) == get_boot_id(node)[:8] for node in nodes):
             return Found(
                 {
-                    "skipped": list(missing),
-                    "said": f"skipped by label; not recovered: {join_truncated(missing)}",
+                    "skipped": list(unrecovered),
+                    "said": f"skipped by label; not recovered: {join_truncated(unrecovered)}",
                 }
             )
         return Absent(
-            f"not recovered: {join_truncated((f'{name} ({reason})' for name, reason in missing.items()), 5)}",
+            f"not recovered: {join_truncated((f'{name} ({reason})' for name, reason in unrecovered.items()), 5)}",
             "Repair these workloads and resume. To continue without them, first run"
             f" `kubectl label node {nodes[0].name} {SKIP_LABEL}={get_boot_id(nodes[0])[:8]} --overwrite`",
         )
 
     def perform(self, context: OperationContext) -> Result:
-        patience = context.target.patience
-        deadline = patience.chains_ready if self.settings.get("chains") else patience.pods_running
+        timeouts = context.target.patience
+        deadline = timeouts.chains_ready if self.settings.get("chains") else timeouts.pods_running
         return self.wait_until(context, lambda: self.probe(context), deadline)
 
 

@@ -1,4 +1,7 @@
-"""Read a snapshot for a step. A kind that could not be read fails the step instead of appearing empty."""
+"""Read Kubernetes objects into a `Snapshot` for a plan step.
+
+An object kind that could not be listed fails the step instead of appearing empty.
+"""
 
 from __future__ import annotations
 
@@ -30,14 +33,14 @@ def read_kinds(
     records: list[Record] = []
     reads: list[Coverage] = []
     for kind in kinds:
-        part = list_kind(api, kind, namespace, node=node)
-        for read in part.reads:
+        kind_snapshot = list_kind(api, kind, namespace, node=node)
+        for read in kind_snapshot.reads:
             if read.outcome is Outcome.DENIED:
                 raise StepFailed(f"{action}: {read.detail}")
             if read.outcome is not Outcome.READ:
                 raise StepFailed(f"{action}: {read.detail}", "retry", silent=True)
-        records += part
-        reads += part.reads
+        records += kind_snapshot
+        reads += kind_snapshot.reads
     return Snapshot(records, reads)
 
 
@@ -51,8 +54,8 @@ def get_read_permissions(*kinds: str) -> set[Permission]:
 
 def find_node(snapshot: Snapshot, name: str, address: str = "") -> Record | None:
     """Return a machine's Node by name, or by address if meshlab did not name it."""
-    if named := snapshot.find("Node", "", name):
-        return named
+    if node_by_name := snapshot.find("Node", "", name):
+        return node_by_name
     for node in snapshot.get_records("Node"):
         if any(entry.get("address") == address for entry in node.status.get("addresses") or ()):
             return node

@@ -44,7 +44,7 @@ def add_kubernetes_steps(draft: PlanBuilder) -> None:
         "talos/etcd-voters",
         settings={"control_plane": draft.control_plane},
     )
-    network = _add_pod_network_wait(draft)
+    network_steps = _add_pod_network_wait(draft)
     draft.add(
         "kubernetes/nodes",
         "kubernetes.nodes",
@@ -52,7 +52,7 @@ def add_kubernetes_steps(draft: PlanBuilder) -> None:
         "Pods can be scheduled once each node's kubelet and pod network are working.",
         NODES_READY_DURATION,
         API_READY_STEP,
-        *network,
+        *network_steps,
         settings={"machines": [machine.name for machine in draft.topology.machines]},
     )
     add_apply_step(
@@ -61,7 +61,7 @@ def add_kubernetes_steps(draft: PlanBuilder) -> None:
         storage.build_storage_class(),
         "Volumes are on local disks, so binding waits until the pod is scheduled.",
         API_READY_STEP,
-        *network,
+        *network_steps,
     )
 
 

@@ -96,10 +96,10 @@ def _wait_for_lease_renewal(context: OperationContext, name: str) -> tuple[str, 
         lease = context.connections.kubernetes.find("coordination.k8s.io/v1", "Lease", name, SYSTEM_NAMESPACE)
         return dict((lease or {}).get("spec") or {})
 
-    first = lease = read()
-    deadline = time.monotonic() + min(first.get("leaseDurationSeconds", 15), 60)
+    initial_lease = lease = read()
+    deadline = time.monotonic() + min(initial_lease.get("leaseDurationSeconds", 15), 60)
     while holder := str(lease.get("holderIdentity") or "").partition("_")[0]:
-        if lease.get("renewTime") != first.get("renewTime"):
+        if lease.get("renewTime") != initial_lease.get("renewTime"):
             return f"renewed by {holder}", True
         if time.monotonic() > deadline or context.stop.wait(min(1.0, context.target.patience.poll)):
             return f"{holder} has not renewed it since {lease.get('renewTime')}", False

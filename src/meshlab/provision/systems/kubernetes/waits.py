@@ -72,11 +72,13 @@ def read_static_pod_log(context: OperationContext, container: ContainerState) ->
     """Return the log of a container from `iter_static_pods`, through the Talos API."""
     prefix = f"{SYSTEM_NAMESPACE}/{container.pod['metadata']['name']}:{container.name}"
     with context.connections.talos(container.pod["status"]["hostIP"]) as client:
-        runs = [run for run in client.pod_containers() if run.id.startswith(prefix)]
-        if not runs:
+        instances = [instance for instance in client.pod_containers() if instance.id.startswith(prefix)]
+        if not instances:
             raise LiveError("Talos does not list the container")
-        exited = next((run for run in runs if run.status == "CONTAINER_EXITED"), runs[0])
-        return b"".join(client.read_container_log(exited.id)).decode(errors="replace")
+        failed_instance = next(
+            (instance for instance in instances if instance.status == "CONTAINER_EXITED"), instances[0]
+        )
+        return b"".join(client.read_container_log(failed_instance.id)).decode(errors="replace")
 
 
 class NodesReady(PodWatchingOperation, WaitOperation):

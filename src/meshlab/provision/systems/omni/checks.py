@@ -68,21 +68,21 @@ def _check_machine(
     context: OperationContext, omni: OmniClient, address: str, needs: Mapping[str, Any], talos: str
 ) -> Iterator[CheckResult]:
     name = needs["hostname"]
-    check = f"talos.reachable/{name}"
+    check_id = f"talos.reachable/{name}"
     try:
         machine = find_machine(list_eligible_machines(context, omni), {"address": address}, "")
     except StepFailed as error:
-        yield CheckResult(check, "fail", str(error), f"leave one machine at {address}")
+        yield CheckResult(check_id, "fail", str(error), f"leave one machine at {address}")
         return
     if machine is None:
-        yield CheckResult(check, "unknown", f"no machine at {address} has joined Omni", BOOT_MEDIA_HINT)
+        yield CheckResult(check_id, "unknown", f"no machine at {address} has joined Omni", BOOT_MEDIA_HINT)
         return
     if not machine.spec.connected:
         yield CheckResult(
-            check, "unknown", f"{name} is disconnected from Omni", "check its power and network"
+            check_id, "unknown", f"{name} is disconnected from Omni", "check its power and network"
         )
         return
-    yield CheckResult(check, "pass", f"{name} is connected to Omni as {machine.id}")
+    yield CheckResult(check_id, "pass", f"{name} is connected to Omni as {machine.id}")
     if machine.spec.cluster:
         return
     if identity := check_identity(context, name, machine):
@@ -101,12 +101,12 @@ def _read_omni_version(omni: OmniClient) -> str:
 
 
 def _check_releases(omni: OmniClient, cluster: str, talos: str, kubernetes: str) -> CheckResult:
-    offered = omni.find(types.TALOS_VERSION, talos.removeprefix("v"))
-    if offered is None:
+    release = omni.find(types.TALOS_VERSION, talos.removeprefix("v"))
+    if release is None:
         problem = f"Talos {talos} is not available"
-    elif (offered.spec.deprecated or offered.spec.unsupported) and not omni.find(types.CLUSTER, cluster):
+    elif (release.spec.deprecated or release.spec.unsupported) and not omni.find(types.CLUSTER, cluster):
         problem = f"this Omni does not support Talos {talos} for new clusters"
-    elif kubernetes.removeprefix("v") not in offered.spec.compatible_kubernetes_versions:
+    elif kubernetes.removeprefix("v") not in release.spec.compatible_kubernetes_versions:
         problem = f"Kubernetes {kubernetes} is not available with Talos {talos}"
     else:
         return CheckResult("omni.releases", "pass", f"Omni offers Talos {talos} with Kubernetes {kubernetes}")
@@ -114,16 +114,16 @@ def _check_releases(omni: OmniClient, cluster: str, talos: str, kubernetes: str)
 
 
 def _check_extensions(omni: OmniClient, talos: str, names: Sequence[str]) -> CheckResult:
-    check = "omni.extensions"
+    check_id = "omni.extensions"
     number = talos.removeprefix("v")
     catalog = omni.find(types.TALOS_EXTENSIONS, number)
     fix = f"choose `extensions` from `omnictl get talosextensions {number} -o yaml`"
     if catalog is None:
-        return CheckResult(check, "unknown", f"Omni has no extension catalog for Talos {talos}", fix)
-    offered = {item.name for item in catalog.spec.items}
-    if missing := [name for name in names if not offered & {name, f"siderolabs/{name}"}]:
-        return CheckResult(check, "fail", f"not available for Talos {talos}: {', '.join(missing)}", fix)
-    return CheckResult(check, "pass", f"Omni offers {', '.join(names)}")
+        return CheckResult(check_id, "unknown", f"Omni has no extension catalog for Talos {talos}", fix)
+    available_names = {item.name for item in catalog.spec.items}
+    if missing := [name for name in names if not available_names & {name, f"siderolabs/{name}"}]:
+        return CheckResult(check_id, "fail", f"not available for Talos {talos}: {', '.join(missing)}", fix)
+    return CheckResult(check_id, "pass", f"Omni offers {', '.join(names)}")
 
 
 def check_backups(omni: OmniClient) -> CheckResult:

@@ -103,11 +103,11 @@ class SyncOmniCluster(Operation):
         from meshlab.live.omni import clusters
 
         machines = self._get_uuids(context)
-        others = [
+        extra_resources = [
             *build_extra_resources(self.settings, machines),
             *registries.build_patches(context, machines.values()),
         ]
-        changes = clusters.diff_template(omni, render_template(self.settings, machines), others)
+        changes = clusters.diff_template(omni, render_template(self.settings, machines), extra_resources)
         return list(preserve_unmanaged(context, changes))
 
     def probe(self, context: OperationContext) -> Probe:
@@ -124,13 +124,13 @@ class SyncOmniCluster(Operation):
             return Found({"resources": len(remaining)}) if remaining else Absent()
         context.require_present(*self.settings["joined_by"].values())
         with connect_to_omni(context, self.step.title) as omni:
-            differing = self._compute_changes(context, omni)
-            if any(change.kind.plural == "Clusters" and change.verb == "create" for change in differing):
+            changes = self._compute_changes(context, omni)
+            if any(change.kind.plural == "Clusters" and change.verb == "create" for change in changes):
                 return Absent()
-            authors_by_resource = read_authors(omni) if differing else {}
-            nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context)) if differing else {}
+            authors_by_resource = read_authors(omni) if changes else {}
+            nodes = list_running_nodes(omni, context.cluster, self._get_uuids(context)) if changes else {}
         return Found(
-            {"cluster": context.cluster}, tuple(_describe_changes(differing, authors_by_resource, nodes))
+            {"cluster": context.cluster}, tuple(_describe_changes(changes, authors_by_resource, nodes))
         )
 
     def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
@@ -179,12 +179,12 @@ class SyncOmniCluster(Operation):
         for address in self.settings["cloud"]:
             at_address = [machine for machine in machines if has_address(machine, address)]
             if any(machine.id in current_uuids for machine in at_address):
-                others = (
+                replaced_machines = (
                     machine
                     for machine in at_address
                     if machine.spec.cluster == context.cluster and machine.id not in current_uuids
                 )
-                for machine in find_offline_machines(context, others):
+                for machine in find_offline_machines(context, replaced_machines):
                     omni.remove(types.LINK, machine.id)
 
     def find_unmet_preconditions(self, context: OperationContext) -> tuple[str, ...]:
@@ -200,25 +200,25 @@ class SyncOmniCluster(Operation):
             live_extensions = (
                 omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if live_cluster else None
             )
-            allocated = (
+            allocated_nodes = (
                 omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
                 if live_cluster
                 else []
             )
-            machines = omni.machines() if allocated else []
-            moved = self._find_class_changes(context.cluster, allocated, machines)
+            machines = omni.machines() if allocated_nodes else []
+            moved_machines = self._find_class_changes(context.cluster, allocated_nodes, machines)
             backups = check_backups(omni) if "backup_every" in self.settings else None
         if backups and backups.status == "fail":
             return (str(backups),)
-        if moved:
-            return (_CLASS_CHANGED_MESSAGE.format(", ".join(moved)),)
-        if dropped := self._find_dropped_machines(context, allocated, machines):
-            return (_MACHINE_DROPPED_MESSAGE.format(", ".join(dropped)),)
-        if others := self._find_unmanaged_sets(context.cluster, allocated):
-            return (_UNMANAGED_SETS_MESSAGE.format(", ".join(others)),)
+        if moved_machines:
+            return (_CLASS_CHANGED_MESSAGE.format(", ".join(moved_machines)),)
+        if dropped_machines := self._find_dropped_machines(context, allocated_nodes, machines):
+            return (_MACHINE_DROPPED_MESSAGE.format(", ".join(dropped_machines)),)
+        if unmanaged_sets := self._find_unmanaged_sets(context.cluster, allocated_nodes):
+            return (_UNMANAGED_SETS_MESSAGE.format(", ".join(unmanaged_sets)),)
         extensions = self.settings.get("extensions")
         if (
-            allocated
+            allocated_nodes
             and extensions
             and extensions != (list(live_extensions.spec.extensions) if live_extensions else [])
         ):
@@ -245,20 +245,22 @@ class SyncOmniCluster(Operation):
         self, context: OperationContext, nodes: list[Resource], machines: list[Resource]
     ) -> list[str]:
         """Return the members that a sync would wipe without a drain or a quorum check, except replaced instances."""
-        joins = self.settings["joined_by"].values()
-        if not all(step in context.results for step in joins):
+        join_steps = self.settings["joined_by"].values()
+        if not all(step in context.results for step in join_steps):
             # Nothing can be synced until every machine has joined.
             return []
-        surplus = {node.id for node in nodes} - {get_machine_uuid(context, step) for step in joins}
-        dropped = [machine for machine in machines if machine.id in surplus]
+        surplus = {node.id for node in nodes} - {get_machine_uuid(context, step) for step in join_steps}
+        dropped_machines = [machine for machine in machines if machine.id in surplus]
         instances = [
             machine
-            for machine in dropped
+            for machine in dropped_machines
             if any(has_address(machine, address) for address in self.settings["cloud"])
         ]
         replaced = {machine.id for machine in find_offline_machines(context, instances)}
         return [
-            machine.spec.network.hostname or machine.id for machine in dropped if machine.id not in replaced
+            machine.spec.network.hostname or machine.id
+            for machine in dropped_machines
+            if machine.id not in replaced
         ]
 
     @staticmethod
@@ -266,9 +268,11 @@ class SyncOmniCluster(Operation):
         """Return the machine sets that have machines and that no meshlab template defines."""
         from meshlab.live.omni import resources as types
 
-        used = {node.labels[types.LABEL_MACHINE_SET] for node in nodes}
-        used -= {f"{cluster}-control-planes", f"{cluster}-workers"}
-        return sorted(name for name in used if not name.startswith(f"{cluster}-{get_machine_set_name('')}"))
+        machine_sets = {node.labels[types.LABEL_MACHINE_SET] for node in nodes}
+        machine_sets -= {f"{cluster}-control-planes", f"{cluster}-workers"}
+        return sorted(
+            name for name in machine_sets if not name.startswith(f"{cluster}-{get_machine_set_name('')}")
+        )
 
     def _find_class_changes(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Return the machines whose machine class differs between the spec and Omni."""
@@ -298,17 +302,19 @@ class SyncOmniCluster(Operation):
         from meshlab.live.omni import clusters
         from meshlab.live.omni import resources as types
 
-        left_out = self.settings.get("left_out", ())
-        cloud = self.settings.get("cloud", ())
+        skipped_addresses = self.settings.get("left_out", ())
+        cloud_addresses = self.settings.get("cloud", ())
         with connect_to_omni(context, self.step.title, changing=True) as omni:
             machines = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
             instances = [
-                machine for machine in machines if any(has_address(machine, address) for address in cloud)
+                machine
+                for machine in machines
+                if any(has_address(machine, address) for address in cloud_addresses)
             ]
             excluded = {
                 machine.id
                 for machine in machines
-                if any(has_address(machine, address) for address in left_out)
+                if any(has_address(machine, address) for address in skipped_addresses)
             }
             for id in sorted(
                 excluded | {machine.id for machine in find_offline_machines(context, instances)}

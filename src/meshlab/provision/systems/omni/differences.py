@@ -28,18 +28,20 @@ _SECRET_VALUE = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]",
 def diff_resource(change: TemplateChange) -> list[FieldDiff]:
     """Return one edit for each setting that differs, or one for a resource that is created or deleted."""
     name = f"{change.kind.plural} {change.id}"
-    before = _extract_settings(change.existing)
-    after = _extract_settings(change.wanted)
+    current_settings = _extract_settings(change.existing)
+    desired_settings = _extract_settings(change.wanted)
     if change.existing is None:
-        return [FieldDiff(name, None, _format_settings(after), f"{name} is missing")]
+        return [FieldDiff(name, None, _format_settings(desired_settings), f"{name} is missing")]
     if change.wanted is None:
-        return [FieldDiff(name, _format_settings(before), None, f"{name} is not in the plan")]
+        return [FieldDiff(name, _format_settings(current_settings), None, f"{name} is not in the plan")]
     edits = [
         FieldDiff(
-            f"{name} {path}", _mask_if_secret(path, before.get(path)), _mask_if_secret(path, after.get(path))
+            f"{name} {path}",
+            _mask_if_secret(path, current_settings.get(path)),
+            _mask_if_secret(path, desired_settings.get(path)),
         )
-        for path in sorted(before.keys() | after.keys())
-        if before.get(path) != after.get(path)
+        for path in sorted(current_settings.keys() | desired_settings.keys())
+        if current_settings.get(path) != desired_settings.get(path)
     ]
     return edits or [FieldDiff(name, description=f"{name} differs")]
 
@@ -67,11 +69,11 @@ def _extract_settings(item: DesiredResource | Resource | None) -> dict[str, Any]
 
 def _flatten(value: Any, path: str) -> Iterator[tuple[str, Any]]:
     if isinstance(value, Mapping):
-        for key, inner in value.items():
-            yield from _flatten(inner, f"{path}.{key}" if path else str(key))
+        for key, child in value.items():
+            yield from _flatten(child, f"{path}.{key}" if path else str(key))
     elif isinstance(value, list):
-        for index, inner in enumerate(value):
-            yield from _flatten(inner, f"{path}[{index}]")
+        for index, child in enumerate(value):
+            yield from _flatten(child, f"{path}[{index}]")
     else:
         yield path, value if isinstance(value, (bool, int, float)) else str(value)
 

@@ -1,6 +1,7 @@
 """Inspect on-premises machines before Omni installs Talos on them.
 
-Omni wipes the install disk as soon as a machine is in a machine set, whatever the disk holds.
+Omni wipes the install disk as soon as a machine is in a machine set, whatever the disk holds. A schematic is
+the Image Factory definition of a boot image: its kernel arguments and system extensions.
 """
 
 from __future__ import annotations
@@ -65,22 +66,24 @@ def check_image(
     From Talos 1.13 it reboots unconfigured, with only the kernel arguments of its schematic (Omni v1.10.4,
     ``GetSchematicInfo`` and ``talos/lifecycle/decide.go``). `renewed` is a join token that the run will make valid.
     """
-    check = f"omni.image/{name}"
+    check_id = f"omni.image/{name}"
     schematic = machine.spec.schematic
     if machine.id in list_installed_machines(omni):
-        return CheckResult(check, "pass", f"Talos is already installed on {name}")
+        return CheckResult(check_id, "pass", f"Talos is already installed on {name}")
     tokens = [token for token in omni.resources(types.JOIN_TOKEN) if boots_with(machine, token)]
-    deleted = not tokens and any(_PLAIN_TOKEN.search(unquote(argument)) for argument in schematic.kernel_args)
-    if deleted or any(
+    token_deleted = not tokens and any(
+        _PLAIN_TOKEN.search(unquote(argument)) for argument in schematic.kernel_args
+    )
+    if token_deleted or any(
         not is_valid(token) and (renewed is None or token.id != renewed.id) for token in tokens
     ):
         detail = f"the join token in the image of {name} is no longer valid, but is needed after installation"
         return CheckResult(
-            check, "fail", detail, "run `meshlab media`; if the schematic changed, boot its image"
+            check_id, "fail", detail, "run `meshlab media`; if the schematic changed, boot its image"
         )
     keys = {argument.partition("=")[0] for argument in schematic.kernel_args}
     if "siderolink.api" in keys or "SideroLinkConfig" in schematic.raw:
-        return CheckResult(check, "pass", f"the image of {name} contains Omni's address")
+        return CheckResult(check_id, "pass", f"the image of {name} contains Omni's address")
     may_have_another_source = (
         not _is_schematic_known(machine)
         or schematic.in_agent_mode
@@ -89,7 +92,7 @@ def check_image(
         or parse_version(machine.spec.talos_version) < (1, 13)
     )
     return CheckResult(
-        check,
+        check_id,
         "unknown" if may_have_another_source else "fail",
         f"the schematic of {name} has no siderolink.api, and arguments added at boot are lost at installation",
         BOOT_MEDIA_HINT,
@@ -98,22 +101,22 @@ def check_image(
 
 def check_boot_version(omni: OmniClient, name: str, machine: Resource, desired: str) -> CheckResult:
     """Check that Omni would add a machine to a cluster of the `desired` version (v1.10.4 ``version_compat.go``)."""
-    check = f"talos.version/{name}"
+    check_id = f"talos.version/{name}"
     booted = machine.spec.talos_version
     booted_minor = parse_version(booted)[:2]
     desired_minor = parse_version(desired)[:2]
     fix = f"boot an image of Talos {desired}"
     if machine.spec.schematic.in_agent_mode:
-        return CheckResult(check, "pass", "the infrastructure provider chooses the image")
+        return CheckResult(check_id, "pass", "the infrastructure provider chooses the image")
     if not booted_minor:
-        return CheckResult(check, "unknown", f"Omni reports no Talos version for {name}", fix)
+        return CheckResult(check_id, "unknown", f"Omni reports no Talos version for {name}", fix)
     if booted_minor > desired_minor or (
         booted_minor < min(desired_minor, (1, 13)) and machine.id not in list_installed_machines(omni)
     ):
         return CheckResult(
-            check, "fail", f"{name} booted Talos {booted}, from which Omni cannot install {desired}", fix
+            check_id, "fail", f"{name} booted Talos {booted}, from which Omni cannot install {desired}", fix
         )
-    return CheckResult(check, "pass", f"booted Talos {booted}")
+    return CheckResult(check_id, "pass", f"booted Talos {booted}")
 
 
 def check_identity(context: OperationContext, name: str, machine: Resource) -> CheckResult | None:
@@ -121,19 +124,23 @@ def check_identity(context: OperationContext, name: str, machine: Resource) -> C
 
     Another site of the same Omni account can use the same private address. Omni does not expose certificates.
     """
-    check = f"talos.fingerprint/{name}"
-    named = (entry for entry in context.target.fingerprints.items() if has_address(machine, entry[0]))
-    address, expected = next(named, ("", ""))
+    check_id = f"talos.fingerprint/{name}"
+    matching_entries = (
+        entry for entry in context.target.fingerprints.items() if has_address(machine, entry[0])
+    )
+    address, expected = next(matching_entries, ("", ""))
     fix = "copy the UUID on the machine's console to `fingerprints` in the target file"
     if not expected:
         detail = f"{machine.id} is identified only by its address"
-        return CheckResult(check, "unknown", detail, fix) if context.target.real else None
+        return CheckResult(check_id, "unknown", detail, fix) if context.target.real else None
     if expected.endswith("="):
-        return CheckResult(check, "unknown", "a certificate fingerprint cannot be checked through Omni", fix)
+        return CheckResult(
+            check_id, "unknown", "a certificate fingerprint cannot be checked through Omni", fix
+        )
     if expected.lower() != machine.id.lower():
         detail = f"the machine at {address} is {machine.id}, not {expected}"
-        return CheckResult(check, "fail", detail, f"correct the address of {name}, or {fix}")
-    return CheckResult(check, "pass", "the UUID matches the target file")
+        return CheckResult(check_id, "fail", detail, f"correct the address of {name}, or {fix}")
+    return CheckResult(check_id, "pass", "the UUID matches the target file")
 
 
 def _is_schematic_known(machine: Resource) -> bool:
@@ -211,7 +218,7 @@ def guard_installation(
     names = {get_machine_uuid(context, step): name for name, step in settings["joined_by"].items()}
     classes = {f"{context.cluster}-{group}" for group in settings.get("classes", {}).values()}
     machines = {machine.id: machine for machine in omni.machines()}
-    on_disk = list_installed_machines(omni)
+    installed_uuids = list_installed_machines(omni)
     for uuid, machine in machines.items():
         if (
             uuid not in names
@@ -224,28 +231,28 @@ def guard_installation(
                 "needs-you",
             )
     nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
-    allocated = {node.id for node in nodes}
+    allocated_uuids = {node.id for node in nodes}
     for uuid, name in names.items():
         disk = settings["nodes"][name]["install_disk"]
         if not disk:  # EC2 instances boot an installed image
             continue
-        if uuid in allocated:
-            if uuid not in on_disk and any(_changes_disk(change, uuid) for change in changes):
+        if uuid in allocated_uuids:
+            if uuid not in installed_uuids and any(_changes_disk(change, uuid) for change in changes):
                 raise StepFailed(
                     f"{name} is waiting to be installed on another disk, and {disk} cannot be inspected while it is"
                     f" in the cluster: restore the spec's system disk, or remove {name} from the cluster in Omni",
                     "needs-you",
                 )
         elif uuid in machines:
-            needs = {"hostname": name, "install_disk": disk}
+            disk_settings = {"hostname": name, "install_disk": disk}
             disk_description = inspect_machine(
-                context, omni, machines[uuid], needs, settings["cluster"]["talos_version"]
+                context, omni, machines[uuid], disk_settings, settings["cluster"]["talos_version"]
             )
             context.say(f"{name}: {disk_description}")
         else:
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {BOOT_MEDIA_HINT}", "needs-you")
         node = settings["nodes"][name]
-        pending = uuid not in allocated or any(_changes_volumes(change, uuid) for change in changes)
+        pending = uuid not in allocated_uuids or any(_changes_volumes(change, uuid) for change in changes)
         if pending and node["user_volumes"] and uuid in machines:
             guard_data_disks(node, read_machine_disks(context, omni, uuid, machines[uuid].spec.cluster))
 
@@ -253,15 +260,15 @@ def guard_installation(
 def _changes_volumes(change: TemplateChange, uuid: str) -> bool:
     if change.wanted is None or install_disks.get_patch_machine(change.wanted) != uuid:
         return False
-    before = install_disks.user_volumes(change.existing) if change.existing else []
-    return any(volume not in before for volume in install_disks.user_volumes(change.wanted))
+    existing_volumes = install_disks.user_volumes(change.existing) if change.existing else []
+    return any(volume not in existing_volumes for volume in install_disks.user_volumes(change.wanted))
 
 
 def _changes_disk(change: TemplateChange, uuid: str) -> bool:
     if change.wanted is None or uuid not in (change.id, install_disks.get_patch_machine(change.wanted)):
         return False
-    before = install_disks.get_disk_selection(change.existing) if change.existing else ""
-    return install_disks.get_disk_selection(change.wanted) not in ("", before)
+    current_disk = install_disks.get_disk_selection(change.existing) if change.existing else ""
+    return install_disks.get_disk_selection(change.wanted) not in ("", current_disk)
 
 
 class InspectMachine(WaitOperation):
@@ -301,10 +308,10 @@ class InspectMachine(WaitOperation):
                 raise StepFailed(
                     f"Omni has no machine at {self.settings['address']}: {BOOT_MEDIA_HINT}", "retry"
                 )
-            needs = self.settings["disks"]
+            disk_settings = self.settings["disks"]
             talos = self.settings.get("talos", "")
             disk_description = (
-                "" if machine.spec.cluster else inspect_machine(context, omni, machine, needs, talos)
+                "" if machine.spec.cluster else inspect_machine(context, omni, machine, disk_settings, talos)
             )
         return {"uuid": machine.id, "said": disk_description}
 

@@ -46,20 +46,20 @@ class JoinToken(Operation):
             return Absent()
         with connect_to_omni(context, self.step.title) as omni:
             if self.step.intent == "remove":
-                valid = list_owned_tokens(context, omni)
-                return Found({"tokens": len(valid)}) if valid else Absent()
+                valid_tokens = list_owned_tokens(context, omni)
+                return Found({"tokens": len(valid_tokens)}) if valid_tokens else Absent()
             token = find_stored_token(context, omni)
             if token is not None and is_valid(token, RENEWAL_WINDOW):
                 return Found({"kept": JOIN_TOKEN})
             required = self.settings.get("media") or self._is_in_use(context, omni, token)
             if not required and self._have_all_joined(context, omni):
                 return Found({"kept": JOIN_TOKEN})
-            after = "extended by two days" if self._should_renew(context, omni, token) else "replaced"
+            planned_state = "extended by two days" if self._should_renew(context, omni, token) else "replaced"
         if token is None:
-            before = "deleted"
+            current_state = "deleted"
         else:
-            before = "revoked" if token.spec.revoked else "expiring or expired"
-        return Found({"kept": JOIN_TOKEN}, (FieldDiff("join token", before, after),))
+            current_state = "revoked" if token.spec.revoked else "expiring or expired"
+        return Found({"kept": JOIN_TOKEN}, (FieldDiff("join token", current_state, planned_state),))
 
     def would_create(self, context: OperationContext, omni: OmniClient) -> bool:
         """Return whether the step would create a token, which needs the Admin role."""
@@ -71,16 +71,16 @@ class JoinToken(Operation):
         from meshlab.live.omni.roles import check_role
 
         with connect_to_omni(context, self.step.title) as omni:
-            creates = self.step.intent != "remove" and self.would_create(context, omni)
-            role = check_role(omni, "Admin" if creates else "Operator")
+            creates_token = self.step.intent != "remove" and self.would_create(context, omni)
+            role = check_role(omni, "Admin" if creates_token else "Operator")
         return (str(role),) if role.status == "fail" else ()
 
     def _is_in_use(self, context: OperationContext, omni: OmniClient, token: Resource | None) -> bool:
         """Return whether a machine of the spec needs the token to rejoin after its installation."""
-        on_disk = list_installed_machines(omni)
+        installed_uuids = list_installed_machines(omni)
         return token is not None and any(
             boots_with(machine, token)
-            and (machine.id not in on_disk or (machine.spec.cluster and machine.spec.maintenance))
+            and (machine.id not in installed_uuids or (machine.spec.cluster and machine.spec.maintenance))
             for machine in list_eligible_machines(context, omni)
             if any(has_address(machine, address) for address in self.settings["racked"])
         )

@@ -42,7 +42,7 @@ class OmniClusterMember(Operation):
         from meshlab.live.omni import resources as types
 
         ids = self._find_uuids(context)
-        owned = partial(may_delete, context.ownership)
+        is_deletable = partial(may_delete, context.ownership)
 
         def try_release() -> Probe:
             with connect_to_omni(context, self.step.title, changing=True) as omni:
@@ -50,7 +50,9 @@ class OmniClusterMember(Operation):
                     for uuid in ids:
                         omni.remove(types.LINK, uuid)
                 remaining = [
-                    part for uuid in ids for part in clusters.release(omni, context.cluster, uuid, owned)
+                    resource
+                    for uuid in ids
+                    for resource in clusters.release(omni, context.cluster, uuid, is_deletable)
                 ]
                 # The status is the last resource that Omni deletes for an unlinked machine.
                 has_status = any(omni.find(types.CLUSTER_MACHINE_STATUS, uuid) for uuid in ids)
@@ -77,13 +79,13 @@ class StaleOmniMachines(Operation):
 
     def _find_stale_uuids(self, context: OperationContext) -> list[str]:
         """Return our terminated or disconnected instances that are in no cluster. Other VPCs reuse the addresses."""
-        launched = get_recorded_ids(context)
+        recorded_ids = get_recorded_ids(context)
         with connect_to_omni(context, self.step.title) as omni:
             machines = omni.machines()
         instances = (
             machine
             for machine in machines
-            if machine.spec.platform_metadata.instance_id in launched
+            if machine.spec.platform_metadata.instance_id in recorded_ids
             and not machine.spec.cluster
             and any(has_address(machine, address) for address in self.settings["addresses"])
         )

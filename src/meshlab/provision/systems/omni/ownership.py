@@ -1,4 +1,4 @@
-"""Ownership of resources in Omni, and syncing a template without undoing what others have added."""
+"""Decide which Omni resources meshlab owns, and sync a cluster template without undoing other people's changes."""
 
 from __future__ import annotations
 

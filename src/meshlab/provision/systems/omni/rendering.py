@@ -31,9 +31,8 @@ def render_template(settings: Mapping[str, Any], machines: Mapping[str, str]) ->
     ----------
     settings
         The step's settings: `cluster` and `nodes` (by name), as in direct mode, and `disk_encryption` (Omni
-        stores the
-        keys). Optional: `backup_every` (seconds), `extensions`, `workers_at_once` and `classes` (group by
-        worker name).
+        stores the keys). Optional: `backup_every` (seconds), `extensions`, `workers_at_once` and `classes`
+        (group by worker name).
     machines
         The Omni UUID of each machine, by name.
     """

@@ -36,23 +36,23 @@ def add_omni_steps(draft: PlanBuilder) -> None:
             f"Omni does not accept the cluster name {topology.name!r}: use letters, digits, '-' and '_' in `name`"
         )
     add_join_token_steps(draft)
-    joined = {machine.name: _add_join_wait(draft, machine) for machine in topology.machines}
-    inspected = [
-        _add_inspection(draft, machine, joined[machine.name])
+    join_steps = {machine.name: _add_join_wait(draft, machine) for machine in topology.machines}
+    inspection_steps = [
+        _add_inspection(draft, machine, join_steps[machine.name])
         for machine in topology.machines
         if machine not in draft.cloud_machines
     ]
-    cluster = draft.add(
+    cluster_step = draft.add(
         "omni/cluster",
         "omni.cluster",
         f"Create the cluster {topology.name} in Omni",
         "Applies a cluster template. Omni generates the CAs, configures the machines and bootstraps etcd.",
         OMNI_CALL_DURATION,
-        *joined.values(),
-        *inspected,
-        reads=tuple(joined.values()),
+        *join_steps.values(),
+        *inspection_steps,
+        reads=tuple(join_steps.values()),
         settings={
-            "joined_by": joined,
+            "joined_by": join_steps,
             # Omni adds the machines and its proxy to the API server's certificate.
             "cluster": build_cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
@@ -63,15 +63,15 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         },
         natural_key=f"the cluster {topology.name} in Omni",
     )
-    ready = draft.add(
+    ready_step = draft.add(
         "omni/running",
         "omni.running",
         "Wait for the cluster to be ready in Omni",
         "Machines install Talos, boot and join etcd one at a time; Omni reports their progress.",
         CLUSTER_READY_DURATION,
-        cluster,
-        reads=tuple(joined.values()),
-        settings={"joined_by": joined},
+        cluster_step,
+        reads=tuple(join_steps.values()),
+        settings={"joined_by": join_steps},
         effects=tuple(Effect(machine.name, after=State.UP) for machine in topology.machines),
     )
     draft.add(
@@ -80,18 +80,18 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         "Revoke the join token",
         "Once installed, machines keep their own credentials on disk and no longer need the join token.",
         OMNI_CALL_DURATION,
-        *joined.values(),
-        ready,
+        *join_steps.values(),
+        ready_step,
         reads=(JOIN_TOKEN_STEP,),
         natural_key="token name in Omni",
     )
-    talosconfig = draft.add(
+    talosconfig_step = draft.add(
         "omni/talosconfig",
         "omni.talosconfig",
         "Fetch the talosconfig",
         "Talos API calls go through Omni, signed by the service account; the talosconfig holds no key.",
         OMNI_CALL_DURATION,
-        cluster,
+        cluster_step,
         natural_key="secret store",
     )
     draft.add(
@@ -100,10 +100,10 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         "Fetch the kubeconfig",
         "Saves an admin token for Omni's Kubernetes API proxy in the secret store.",
         OMNI_CALL_DURATION,
-        cluster,
+        cluster_step,
         natural_key="secret store",
     )
-    _add_etcd_and_mesh_waits(draft, ready, talosconfig)
+    _add_etcd_and_mesh_waits(draft, ready_step, talosconfig_step)
 
 
 def add_join_token_steps(draft: PlanBuilder, *, media: bool = False) -> None:
@@ -245,18 +245,23 @@ def add_omni_removal(draft: PlanBuilder) -> None:
     """Add the step that deletes the cluster in Omni, which resets its machines."""
     if draft.mode != "omni":
         return
-    before = [step.id for step in draft.steps]
-    excluded = [machine.address for machine in draft.topology.machines if machine.name in draft.left_out]
+    prerequisites = [step.id for step in draft.steps]
+    skipped_addresses = [
+        machine.address for machine in draft.topology.machines if machine.name in draft.left_out
+    ]
     draft.add(
         "remove/omni/cluster",
         "omni.cluster",
         f"Delete the cluster {draft.topology.name} in Omni and wipe its nodes",
         "Destroys etcd data, cluster keys and system data on every node. User volumes (blockchain data) are kept.",
         RESET_DURATION,
-        *before,
+        *prerequisites,
         system="omni",
         intent="remove",
-        settings={"left_out": excluded, "cloud": [machine.address for machine in draft.cloud_machines]},
+        settings={
+            "left_out": skipped_addresses,
+            "cloud": [machine.address for machine in draft.cloud_machines],
+        },
         natural_key=f"the cluster {draft.topology.name} in Omni",
         effects=tuple(
             Effect(machine.name, during=State.BOOTING, after=State.DOWN)
@@ -271,13 +276,13 @@ def describe_omni_leftovers(draft: PlanBuilder) -> list[str]:
     if draft.mode != "omni":
         return []
     instances = ", ".join(machine.name for machine in draft.cloud_machines)
-    others = ", ".join(
+    on_premises_names = ", ".join(
         machine.name for machine in draft.topology.machines if machine not in draft.cloud_machines
     )
     return [
         f"the cluster {draft.topology.name} in Omni, and its join token if that is still valid",
         *([f"Omni's records of {instances}"] if instances else []),
-        *([f"the machine config and cluster keys on {others}"] if others else []),
+        *([f"the machine config and cluster keys on {on_premises_names}"] if on_premises_names else []),
     ]
 
 
@@ -285,14 +290,14 @@ def add_omni_cleanup(draft: PlanBuilder) -> None:
     """Add the steps that revoke the remaining join tokens and remove terminated instances from Omni."""
     if draft.mode != "omni":
         return
-    before = draft.leaf_steps
+    prerequisites = draft.leaf_steps
     draft.add(
         "remove/omni/join-token",
         "omni.join-token",
         "Revoke remaining join tokens",
         "An interrupted bring-up may have left a valid join token.",
         OMNI_CALL_DURATION,
-        *before,
+        *prerequisites,
         system="omni",
         intent="remove",
         natural_key="token name in Omni",
@@ -304,7 +309,7 @@ def add_omni_cleanup(draft: PlanBuilder) -> None:
             "Remove the terminated instances from Omni",
             "Omni would otherwise list the instances as disconnected. Bare-metal machines stay registered.",
             OMNI_CALL_DURATION,
-            *before,
+            *prerequisites,
             system="omni",
             intent="remove",
             settings={"addresses": [machine.address for machine in draft.cloud_machines]},

@@ -248,20 +248,24 @@ def wait_for_upgrade(
     """
     tracker = UpgradeTracker(step)
     timeout_s = context.target.patience.machine_running
-    remaining = len(step.settings["machines"]) + 1
+    remaining_count = len(step.settings["machines"]) + 1
 
     def check_progress() -> Probe:
-        missing = on_poll() if on_poll else ""
+        pending_message = on_poll() if on_poll else ""
         probe = tracker.poll(context)
-        if isinstance(probe, Absent) and tracker.remaining < remaining:
+        if isinstance(probe, Absent) and tracker.remaining < remaining_count:
             return Found({"left": tracker.remaining})
-        return Absent(missing) if missing or (on_poll and not isinstance(probe, Found)) else probe
+        return (
+            Absent(pending_message)
+            if pending_message or (on_poll and not isinstance(probe, Found))
+            else probe
+        )
 
     while True:
         result = context.wait_until(lambda: tolerate_transient_errors(check_progress), timeout_s, step.title)
         if "left" not in result:
             return result
-        remaining = int(result["left"])
+        remaining_count = int(result["left"])
 
 
 class WaitForOmniUpgrade(WaitOperation):

@@ -119,10 +119,10 @@ class UpdateMachineCas(Operation):
         return self._check_in_effect(context, {})
 
     def perform(self, context: OperationContext) -> Result:
-        before: dict[str, str] = {}
+        old_process_ids: dict[str, str] = {}
         desired = self._build_updated_config(context, self._read_config(context))
         if desired is not None:
-            before = self._identify_processes(context) if self._ca_name == "kubernetes" else {}
+            old_process_ids = self._identify_processes(context) if self._ca_name == "kubernetes" else {}
             with (
                 translate_talos_errors(self.step.title, changing=True),
                 self._connect_talos(context) as client,
@@ -130,7 +130,7 @@ class UpdateMachineCas(Operation):
                 client.apply_configuration(desired, mode="no-reboot")
         timeout_s = context.target.patience.kubernetes_api
         return context.wait_until(
-            lambda: tolerate_transient_errors(lambda: self._check_in_effect(context, before)),
+            lambda: tolerate_transient_errors(lambda: self._check_in_effect(context, old_process_ids)),
             timeout_s,
             self.step.title,
         )
@@ -163,9 +163,11 @@ class UpdateMachineCas(Operation):
         """Check that the machine uses its configured CAs. `before` identifies the processes that must restart."""
         if self._ca_name == "os":
             return self._check_talos_api(context)
-        current = self._identify_processes(context)
+        process_ids = self._identify_processes(context)
         programs = ("kubelet", "kube-apiserver") if self.settings["master"] else ("kubelet",)
-        pending = [program for program in programs if current.get(program, "") in ("", before.get(program))]
+        pending = [
+            program for program in programs if process_ids.get(program, "") in ("", before.get(program))
+        ]
         if pending:
             return Absent(f"waiting for {' and '.join(pending)} to restart")
         with translate_kubernetes_errors(self.step.title):

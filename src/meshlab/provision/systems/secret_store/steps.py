@@ -12,7 +12,7 @@ def add_secret_store_steps(draft: PlanBuilder) -> None:
     """Add the steps that generate the CAs and an admin talosconfig. In Omni mode, Omni manages both."""
     if draft.mode == "omni":
         return
-    secrets = draft.add(
+    secrets_step = draft.add(
         "strongbox/talos-secrets",
         "strongbox.talos-secrets",
         "Generate the cluster's CAs and tokens",
@@ -26,7 +26,7 @@ def add_secret_store_steps(draft: PlanBuilder) -> None:
         "Issue an admin talosconfig",
         "Configured nodes accept only client certificates signed by the cluster's Talos CA.",
         SECRET_STORE_DURATION,
-        secrets,
+        secrets_step,
         settings={"endpoints": draft.control_plane},
         natural_key="secret store",
     )

@@ -218,8 +218,8 @@ def read_kubespan_status(context: OperationContext, address: str) -> tuple[int, 
         context.connections.talos(address, timeout_s=PROBE_TIMEOUT_S) as client,
     ):
         peers = client.list(KUBESPAN_PEER_STATUS)
-    up = [peer for peer in peers if str(peer.data.get("state", "")) == "up"]
-    return len(up), max((_get_handshake_time(peer) for peer in up), default=0.0)
+    connected_peers = [peer for peer in peers if str(peer.data.get("state", "")) == "up"]
+    return len(connected_peers), max((_get_handshake_time(peer) for peer in connected_peers), default=0.0)
 
 
 def _get_handshake_time(peer: Any) -> float:

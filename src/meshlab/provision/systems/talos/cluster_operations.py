@@ -31,8 +31,8 @@ class ReadyToBootstrap(WaitOperation):
     patience = "machine_running"
 
     def check(self, context: OperationContext) -> Probe:
-        if pending := list_unconfigured(context, self.settings):
-            return Absent(f"{', '.join(pending)}: not configured yet")
+        if unconfigured_addresses := list_unconfigured(context, self.settings):
+            return Absent(f"{', '.join(unconfigured_addresses)}: not configured yet")
         states = {address: read_etcd_state(context, address) for address in self.settings["control_plane"]}
         unready = {
             address: state for address, state in states.items() if state not in ("Preparing", "Running")
@@ -55,8 +55,10 @@ class BootstrapEtcd(Operation):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
-        pending = list_unconfigured(context, self.settings)
-        addresses = [address for address in self.settings["control_plane"] if address not in pending]
+        unconfigured_addresses = list_unconfigured(context, self.settings)
+        addresses = [
+            address for address in self.settings["control_plane"] if address not in unconfigured_addresses
+        ]
         members_by_node = {address: list_etcd_members(context, address) for address in addresses}
         clusters = {
             frozenset(member.id for member in members) for members in members_by_node.values() if members
@@ -122,9 +124,9 @@ class WaitForEtcdVoters(WaitOperation):
 
     def check(self, context: OperationContext) -> Probe:
         context.require_present(*self.settings.get("reached_by", ()))
-        if pending := list_unconfigured(context, self.settings):
-            return Absent(f"{', '.join(pending)}: not configured yet")
-        expected = len(self.settings["control_plane"])
+        if unconfigured_addresses := list_unconfigured(context, self.settings):
+            return Absent(f"{', '.join(unconfigured_addresses)}: not configured yet")
+        expected_count = len(self.settings["control_plane"])
         ids_by_node: dict[str, frozenset[int]] = {}
         for address in self.settings["control_plane"]:
             members = list_etcd_members(context, address, require_response=True)
@@ -135,8 +137,10 @@ class WaitForEtcdVoters(WaitOperation):
             removed = list(self.settings.get("without", ()))
             if any({member.hostname, *get_peer_hosts(member)}.intersection(removed) for member in members):
                 return Absent(f"{removed[0]} is still a member of etcd")
-            if len(members) < expected:
-                return Absent(f"{address} lists {len(members)} of {expected} etcd members", _REPAIR_HINT)
+            if len(members) < expected_count:
+                return Absent(
+                    f"{address} lists {len(members)} of {expected_count} etcd members", _REPAIR_HINT
+                )
             if learners:
                 return Absent(f"{', '.join(learners)} is still an etcd learner", _REPAIR_HINT)
             ids_by_node[address] = frozenset(member.id for member in members)
@@ -147,7 +151,7 @@ class WaitForEtcdVoters(WaitOperation):
             context.connections.talos(next(iter(ids_by_node)), timeout_s=PROBE_TIMEOUT_S) as client,
         ):
             leader = int(client.etcd_status().leader)
-        return Found({"voters": expected}) if leader else Absent("etcd has no leader yet")
+        return Found({"voters": expected_count}) if leader else Absent("etcd has no leader yet")
 
 
 def diff_client_certificate_expiry(certificate: str) -> tuple[FieldDiff, ...]:
@@ -190,13 +194,15 @@ class RemoveEtcdMember(Operation):
         StepFailed
             No other node lists any members, so etcd has no quorum.
         """
-        for other in self.settings["control_plane"]:
-            if members := list_etcd_members(context, other):
+        for peer_address in self.settings["control_plane"]:
+            if members := list_etcd_members(context, peer_address):
                 if member_id := self.settings.get("member"):
-                    return other, next(
+                    return peer_address, next(
                         (member for member in members if format_member_id(member) == member_id), None
                     )
-                return other, find_member(members, self.settings.get("machine"), self.settings["address"])
+                return peer_address, find_member(
+                    members, self.settings.get("machine"), self.settings["address"]
+                )
         raise StepFailed(
             f"{self.step.title}: cannot list etcd members; quorum may be lost", "retry", silent=True
         )
@@ -296,16 +302,16 @@ class WaitForMesh(WaitOperation):
 
     def check(self, context: OperationContext) -> Probe:
         context.require_present(*self.settings.get("reached_by", ()))
-        if pending := list_unconfigured(context, self.settings):
-            return Absent(f"{', '.join(pending)}: not configured yet")
+        if unconfigured_addresses := list_unconfigured(context, self.settings):
+            return Absent(f"{', '.join(unconfigured_addresses)}: not configured yet")
         machines: dict[str, str] = dict(self.settings["machines"])
         incomplete: list[str] = []
         handshakes: list[float] = []
         for name, address in machines.items():
-            up, newest = read_kubespan_status(context, address)
-            if up < len(machines) - 1:
-                incomplete.append(f"{name} {up}/{len(machines) - 1}")
-            handshakes.append(newest)
+            peer_count, latest_handshake = read_kubespan_status(context, address)
+            if peer_count < len(machines) - 1:
+                incomplete.append(f"{name} {peer_count}/{len(machines) - 1}")
+            handshakes.append(latest_handshake)
         if incomplete:
             return Absent("KubeSpan peers up: " + ", ".join(incomplete))
         return Found({"tunnels": len(machines) * (len(machines) - 1)})

@@ -46,9 +46,9 @@ def patch_applies_in_place(desired: str, live: str) -> bool:
         desired_documents,
         live_documents,
     ):  # report settings, not the sections that only one patch has
-        main = documents.setdefault("v1alpha1", {})
-        for section, inner in (("machine", "kubelet"), ("cluster", "etcd")):
-            main[section] = {inner: {}} | (main.get(section) or {})
+        main_document = documents.setdefault("v1alpha1", {})
+        for section, subsection in (("machine", "kubelet"), ("cluster", "etcd")):
+            main_document[section] = {subsection: {}} | (main_document.get(section) or {})
     edits = _diff_documents(desired_documents, live_documents)
     return not edits or applies_in_place(edits)
 
@@ -90,8 +90,10 @@ def _parse_documents(text: Secret[str]) -> dict[str, Any]:
 def _diff_values(desired: Any, live: Any, path: str, secret: bool = False) -> Iterator[FieldDiff]:
     if isinstance(desired, Mapping) and isinstance(live, Mapping):
         for key in sorted(desired.keys() | live.keys()):
-            inner = f"{path}{'' if not path or path.endswith(':') else '.'}{key}"
-            yield from _diff_values(desired.get(key), live.get(key), inner, secret or key in _SECRET_KEYS)
+            child_path = f"{path}{'' if not path or path.endswith(':') else '.'}{key}"
+            yield from _diff_values(
+                desired.get(key), live.get(key), child_path, secret or key in _SECRET_KEYS
+            )
     elif desired != live and not (_is_empty(desired) and _is_empty(live)):
         if _is_empty(live):
             shown_live = None

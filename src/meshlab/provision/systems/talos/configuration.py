@@ -62,8 +62,8 @@ class WaitForMaintenanceMode(WaitOperation):
             return Found({"version": authenticated.version, "configured": True})
         if insecure := query_version(context, address, maintenance=True):
             result = {"version": insecure.version, "configured": False}
-            if needs := self.settings.get("disks"):
-                result["said"] = guard_disks(context, needs, read_maintenance_disks(context, address))
+            if disk_settings := self.settings.get("disks"):
+                result["said"] = guard_disks(context, disk_settings, read_maintenance_disks(context, address))
             return Found(result)
         return explain_unreachable(context, address, authenticated, insecure)
 
@@ -105,11 +105,9 @@ class ApplyConfiguration(Operation):
         notice: Result = {}
         if not state["configured"]:
             self._send(context, maintenance=True)
-        elif changed := read_config_diffs(context, self.settings):
+        elif diffs := read_config_diffs(context, self.settings):
             address = str(self.settings["address"])
-            if any(edit.path == "machine.install.disk" for edit in changed) and is_installing(
-                context, address
-            ):
+            if any(edit.path == "machine.install.disk" for edit in diffs) and is_installing(context, address):
                 problem = f"{address} is installing Talos on another disk, and the new one was not inspected"
                 raise StepFailed(f"{problem}: let it finish, or reboot it into maintenance mode", "needs-you")
             if self._send(context, maintenance=False):
@@ -118,7 +116,7 @@ class ApplyConfiguration(Operation):
                     "staged": True,
                     "said": f"the new config takes effect after `meshlab apply --reboot {name}`",
                 }
-            elif any(edit.path.startswith("cluster.etcd.") for edit in changed):
+            elif any(edit.path.startswith("cluster.etcd.") for edit in diffs):
                 notice = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
         result = context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)),
@@ -229,8 +227,8 @@ def is_installing(context: OperationContext, address: str) -> bool:
             (resource.data for resource in client.list(VOLUME_STATUS) if resource.id == "STATE"), {}
         )
         stages = {resource.data["stage"] for resource in client.list(MACHINE_STATUS)}
-    located = state.get("location") or state.get("phase") == "ready"
-    return not located or bool(stages & {"maintenance", "installing"})
+    has_state_partition = state.get("location") or state.get("phase") == "ready"
+    return not has_state_partition or bool(stages & {"maintenance", "installing"})
 
 
 def render_desired_config(context: OperationContext, settings: Any) -> Secret[str]:

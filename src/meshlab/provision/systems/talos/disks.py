@@ -26,7 +26,11 @@ from meshlab.provision.systems.talos.layout import build_disk_settings as build_
 
 @dataclass(frozen=True)
 class OccupiedDisk(CheckResult):
-    """A failed check that an approval ending in ``wipe`` and `disk` (``machine:device:serial``) overrules."""
+    """A failed check for an install disk that holds data.
+
+    The user overrules it by adding ``wipe DISK`` to the approval phrase. `disk` has the form
+    ``machine:device:serial``.
+    """
 
     disk: str = ""
 
@@ -53,10 +57,12 @@ def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[
     """Check an unconfigured machine's disks against `build_disk_settings`. The install disk's result is first."""
     machine = str(needs["hostname"])
     path = str(needs["install_disk"])
-    check = f"disk.install/{machine}"
-    if system := next((disk for disk in disks if disk.system), None):
-        installed = CheckResult(check, "pass", f"Talos is already installed on {system}; no disk is wiped")
-        return [installed, *_check_volumes(needs, disks)]
+    check_id = f"disk.install/{machine}"
+    if system_disk := next((disk for disk in disks if disk.system), None):
+        installed_result = CheckResult(
+            check_id, "pass", f"Talos is already installed on {system_disk}; no disk is wiped"
+        )
+        return [installed_result, *_check_volumes(needs, disks)]
     disk = next((disk for disk in disks if path in (disk.path, *disk.symlinks)), None)
     min_size_bytes = layout.INSTALLED_SIZE + layout.MIN_EPHEMERAL
     if disk is None:
@@ -66,28 +72,32 @@ def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[
     elif disk.size < min_size_bytes:
         problem = f"{disk} is smaller than the {min_size_bytes / GIB:.1f} GiB that Talos needs"
     else:
-        after = [layout.predict_installed_disk(device) if device is disk else device for device in disks]
-        install_result = CheckResult(check, "pass", f"Talos will be installed on {disk}")
-        return [install_result, _check_contents(machine, disk), *_check_volumes(needs, after)]
-    return [CheckResult(check, "fail", problem, f"correct the `system: true` disk of {machine} in the spec")]
+        disks_after_install = [
+            layout.predict_installed_disk(device) if device is disk else device for device in disks
+        ]
+        install_result = CheckResult(check_id, "pass", f"Talos will be installed on {disk}")
+        return [install_result, _check_contents(machine, disk), *_check_volumes(needs, disks_after_install)]
+    return [
+        CheckResult(check_id, "fail", problem, f"correct the `system: true` disk of {machine} in the spec")
+    ]
 
 
 def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
-    check = f"disk.contents/{machine}"
+    check_id = f"disk.contents/{machine}"
     if disk.signature is not None and not disk.contents:
-        return CheckResult(check, "pass", f"Talos detects no partition or file system on {disk.path}")
+        return CheckResult(check_id, "pass", f"Talos detects no partition or file system on {disk.path}")
     # The serial comes from the machine and ends up in a shell command.
     name = re.sub(r"[^\w.:/-]+", "_", ":".join(filter(None, (machine, disk.name, disk.serial.strip()))))
     state = f"is not empty ({', '.join(disk.contents)})" if disk.contents else "has unknown contents"
     fix = f"choose another install disk, or destroy that data by adding `wipe {name}` to the approval phrase"
-    return OccupiedDisk(check, "fail", f"{disk} {state}, and installing Talos would erase it", fix, name)
+    return OccupiedDisk(check_id, "fail", f"{disk} {state}, and installing Talos would erase it", fix, name)
 
 
 def _check_overwrite(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> CheckResult | None:
     """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
     if not any(disk.system for disk in disks):
         disks = [disk for disk in disks if needs["install_disk"] not in (disk.path, *disk.symlinks)]
-    pending = [
+    disk_predicates = [
         layout.SELECTORS[volume["disk_match"]][1]
         for volume in needs.get("user_volumes", ())
         if not any(f"u-{volume['name']}" in disk.contents for disk in disks)
@@ -97,7 +107,7 @@ def _check_overwrite(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
         for disk in disks
         if disk.partitions
         and not (disk.signature or disk.readonly or disk.system)
-        and any(matches(disk) for matches in pending)
+        and any(matches(disk) for matches in disk_predicates)
     ]
     if not problems:
         return None
@@ -121,20 +131,20 @@ def guard_data_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
 def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
     if failed := _check_overwrite(needs, disks):
         return [failed]
-    check = f"disk.data/{needs['hostname']}"
-    placed = layout.allocate(needs, disks)
+    check_id = f"disk.data/{needs['hostname']}"
+    disk_by_volume = layout.allocate(needs, disks)
     details = []
     missing = []
     undersized = False
     fix = "correct `disks` or `storage` in the spec"
-    erasable: list[BlockDevice] = []
+    erasable_disks: list[BlockDevice] = []
     for volume in needs.get("user_volumes", ()):
         name = volume["name"]
         size = layout.parse_size(volume["min_size"])
-        if (disk := placed[name]) is None:
+        if (disk := disk_by_volume[name]) is None:
             medium, matches = layout.SELECTORS[volume["disk_match"]]
             missing.append(f"{name} needs {size / GIB:,.0f} GiB on {medium}")
-            erasable += [
+            erasable_disks += [
                 device
                 for device in disks
                 if matches(device) and device.contents and not device.system and device.size > size
@@ -147,16 +157,16 @@ def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> li
         else:
             preserved = f", keeping {', '.join(disk.contents)}" if disk.contents and not disk.system else ""
             details.append(f"{name} will be created on {disk}{preserved}")
-    if spare := next((disk for disk in erasable if disk not in placed.values()), None):
-        fix += f", or destroy the data on {spare.path} with `talosctl wipe disk {spare.name} --insecure`"
+    if spare_disk := next((disk for disk in erasable_disks if disk not in disk_by_volume.values()), None):
+        fix += f", or destroy the data on {spare_disk.path} with `talosctl wipe disk {spare_disk.name} --insecure`"
     if missing:
-        return [CheckResult(check, "fail", "; ".join([*missing, *map(_describe, disks)]), fix)]
+        return [CheckResult(check_id, "fail", "; ".join([*missing, *map(_describe, disks)]), fix)]
     if undersized:
         fix = "Talos does not grow it to the spec's size: delete the partition, or reduce `storage`"
-        return [CheckResult(check, "unknown", "; ".join(details), fix)]
-    if any(disk and disk.signature is None for disk in placed.values()):
-        return [CheckResult(check, "unknown", "Talos has not probed the data disk", "run the check again")]
-    return [CheckResult(check, "pass", "; ".join(details))] if details else []
+        return [CheckResult(check_id, "unknown", "; ".join(details), fix)]
+    if any(disk and disk.signature is None for disk in disk_by_volume.values()):
+        return [CheckResult(check_id, "unknown", "Talos has not probed the data disk", "run the check again")]
+    return [CheckResult(check_id, "pass", "; ".join(details))] if details else []
 
 
 def _describe(disk: BlockDevice) -> str:

@@ -1,5 +1,8 @@
 """Lay out a machine's user volumes on its disks, by the rules of the Talos volume manager.
 
+User volumes hold workload data. EPHEMERAL is the Talos partition for images, logs and etcd data. A selector is
+a Common Expression Language (CEL) expression that tells Talos which disks a volume may use.
+
 Source: Talos 1.13.9, ``controllers/block/internal/volumes`` (``disk.go``, ``locate.go``, ``partition.go``).
 """
 
@@ -16,13 +19,16 @@ from meshlab.provision.plan.builder import MIB, PlanBuilder
 
 GIB = 2**30
 BOOT_RESERVE = 5 * GIB
-"""For the boot, META and STATE partitions. The largest layout, the dual-boot amd64 disk image, takes 4,203 MiB."""
+"""Bytes reserved for the boot, META and STATE partitions.
+
+The largest layout, the dual-boot amd64 disk image, takes 4,203 MiB.
+"""
 INSTALLED_SIZE = 2_202 * MIB
 """The total size of the installer's boot, META and STATE partitions (``imager/quirks/partitions.go``)."""
 MIN_EPHEMERAL = 2 * GIB
 DEFAULT_EBS_SIZE = 50 * GIB
 DEFAULT_EPHEMERAL = 40 * GIB
-"""The cap on a bare-metal system disk of unknown size that also holds user volumes."""
+"""The maximum size of EPHEMERAL on a bare-metal system disk of unknown size that also holds user volumes."""
 
 SYSTEM = "system_disk"
 NVME = 'disk.transport == "nvme" && !system_disk'
@@ -49,13 +55,13 @@ SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
 
 def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
     """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap."""
-    system = next((disk for disk in machine.disks if disk.system), None)
-    hosted = [
+    system_disk = next((disk for disk in machine.disks if disk.system), None)
+    hosted_workloads = [
         workload
         for workload in draft.topology.workloads
         if machine.name in workload.machines and workload.volume == "local"
     ]
-    sizes = {name: size for workload in hosted for name, size in workload.volumes.items()}
+    sizes = {name: size for workload in hosted_workloads for name, size in workload.volumes.items()}
     selectors = _choose_selectors(draft, machine, sizes)
     volumes = [
         {
@@ -66,9 +72,9 @@ def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
         }
         for name, size in sizes.items()
     ]
-    needs: dict[str, Any] = {
+    disk_settings: dict[str, Any] = {
         "hostname": machine.name,
-        "install_disk": f"/dev/{system.name if system else 'xvda'}",
+        "install_disk": f"/dev/{system_disk.name if system_disk else 'xvda'}",
         "user_volumes": volumes,
         "extra_documents": [],
     }
@@ -82,34 +88,34 @@ def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
             else DEFAULT_EPHEMERAL
         )
         document = {"apiVersion": "v1alpha1", "kind": "VolumeConfig", "name": "EPHEMERAL"}
-        return needs | {
+        return disk_settings | {
             "extra_documents": [document | {"provisioning": {"maxSize": _format_mib(cap), "grow": False}}]
         }
     # A workload's only volume fills its data disk, unless that leaves no space for another volume.
-    single_volume_roles = {workload.role for workload in hosted if len(workload.volumes) == 1}
-    filled = needs | {
+    single_volume_roles = {workload.role for workload in hosted_workloads if len(workload.volumes) == 1}
+    uncapped_settings = disk_settings | {
         "user_volumes": [
             {**volume, "max_size": None} if volume["name"] in single_volume_roles else volume
             for volume in volumes
         ]
     }
-    fits = len(volumes) == 1 or all(allocate(filled, _build_data_disks(draft, machine)).values())
-    return filled if fits else needs
+    fits = len(volumes) == 1 or all(allocate(uncapped_settings, _build_data_disks(draft, machine)).values())
+    return uncapped_settings if fits else disk_settings
 
 
 def _choose_selectors(draft: PlanBuilder, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
     """Select, largest volume first, the fastest medium in the spec that still has space."""
-    data = [disk for disk in machine.disks if not disk.system]
-    if not data:
+    data_disks = [disk for disk in machine.disks if not disk.system]
+    if not data_disks:
         return dict.fromkeys(sizes, SYSTEM)
-    data.sort(key=lambda disk: list(SELECTORS).index(_get_selector(draft, machine, disk)))
-    free = [disk.size for disk in data]
-    chosen = {}
+    data_disks.sort(key=lambda disk: list(SELECTORS).index(_get_selector(draft, machine, disk)))
+    free_sizes = [disk.size for disk in data_disks]
+    selectors = {}
     for name in sorted(sizes, key=lambda name: -sizes[name]):
-        index = next((index for index, free_bytes in enumerate(free) if free_bytes >= sizes[name]), 0)
-        free[index] -= sizes[name]
-        chosen[name] = _get_selector(draft, machine, data[index])
-    return chosen
+        index = next((index for index, free_bytes in enumerate(free_sizes) if free_bytes >= sizes[name]), 0)
+        free_sizes[index] -= sizes[name]
+        selectors[name] = _get_selector(draft, machine, data_disks[index])
+    return selectors
 
 
 def _get_selector(draft: PlanBuilder, machine: Machine, disk: Disk) -> str:
@@ -122,12 +128,15 @@ def _get_selector(draft: PlanBuilder, machine: Machine, disk: Disk) -> str:
 
 
 def _build_data_disks(draft: PlanBuilder, machine: Machine) -> list[BlockDevice]:
-    data = [(disk, _get_selector(draft, machine, disk)) for disk in machine.disks if not disk.system]
+    data_disks = [(disk, _get_selector(draft, machine, disk)) for disk in machine.disks if not disk.system]
     return [
         BlockDevice(
-            disk.name, int(disk.size), transport="nvme" if match == NVME else "sata", rotational=match == HDD
+            disk.name,
+            int(disk.size),
+            transport="nvme" if selector == NVME else "sata",
+            rotational=selector == HDD,
         )
-        for disk, match in data
+        for disk, selector in data_disks
     ]
 
 
@@ -152,17 +161,17 @@ def predict_installed_disk(disk: BlockDevice) -> BlockDevice:
 
 def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str, BlockDevice | None]:
     """Return the disk on which Talos will find or create each user volume; None where no disk qualifies."""
-    usable = [disk for disk in disks if not disk.readonly and disk.signature in (None, "", "gpt")]
-    gaps = {disk.path: disk.gaps for disk in usable}
+    usable_disks = [disk for disk in disks if not disk.readonly and disk.signature in (None, "", "gpt")]
+    free_regions = {disk.path: disk.gaps for disk in usable_disks}
 
     def place(label: str, selector: str, min_bytes: int, max_bytes: int) -> BlockDevice | None:
         if existing := next((disk for disk in disks if label in disk.contents), None):
             return existing
-        for disk in filter(SELECTORS[selector][1], usable):
-            free = gaps[disk.path]
-            free.sort()
-            if free[-1] >= min_bytes:
-                free[-1] -= min(max_bytes or free[-1], free[-1])
+        for disk in filter(SELECTORS[selector][1], usable_disks):
+            free_sizes = free_regions[disk.path]
+            free_sizes.sort()
+            if free_sizes[-1] >= min_bytes:
+                free_sizes[-1] -= min(max_bytes or free_sizes[-1], free_sizes[-1])
                 return disk
         return None
 
@@ -190,31 +199,37 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
 
 def check_volume_sizes(draft: PlanBuilder, machine: Machine) -> CheckResult | None:
     """Check that a machine's user volumes fit on the disks in the spec; None if it has no user volumes."""
-    needs = build_disk_settings(draft, machine)
-    data = _build_data_disks(draft, machine)
-    if not needs["user_volumes"]:
+    disk_settings = build_disk_settings(draft, machine)
+    data_disks = _build_data_disks(draft, machine)
+    if not disk_settings["user_volumes"]:
         return None
-    check = f"volume.size/{machine.name}"
+    check_id = f"volume.size/{machine.name}"
     if unsized := [
         workload.name
         for workload in draft.topology.workloads
         if machine.name in workload.machines and not workload.storage
     ]:
         return CheckResult(
-            check, "fail", f"no volume size is stated for {', '.join(unsized)}", "set `storage` in the spec"
+            check_id,
+            "fail",
+            f"no volume size is stated for {', '.join(unsized)}",
+            "set `storage` in the spec",
         )
-    total = sum(parse_size(volume["min_size"]) for volume in needs["user_volumes"])
-    volumes = f"{total / GIB:,.0f} GiB of volumes ({', '.join(v['name'] for v in needs['user_volumes'])})"
-    sizes = [disk.size for disk in data] or [int(_get_system_disk_bytes(draft, machine))]
+    total = sum(parse_size(volume["min_size"]) for volume in disk_settings["user_volumes"])
+    volume_names = ", ".join(volume["name"] for volume in disk_settings["user_volumes"])
+    volumes = f"{total / GIB:,.0f} GiB of volumes ({volume_names})"
+    sizes = [disk.size for disk in data_disks] or [int(_get_system_disk_bytes(draft, machine))]
     if not all(sizes):
         fix = f"list the `disks` of {machine.name} with their sizes"
-        return CheckResult(check, "unknown", f"the spec has no disk size for {volumes}", fix)
+        return CheckResult(check_id, "unknown", f"the spec has no disk size for {volumes}", fix)
     sizes_gib = " + ".join(f"{size / GIB:,.0f}" for size in sizes)
-    where = f"the {sizes_gib} GiB {'data' if data else 'system'} disk"
+    disk_description = f"the {sizes_gib} GiB {'data' if data_disks else 'system'} disk"
     min_bytes = total + BOOT_RESERVE + MIN_EPHEMERAL
-    fits = all(allocate(needs, data).values()) if data else sizes[0] >= min_bytes
+    fits = all(allocate(disk_settings, data_disks).values()) if data_disks else sizes[0] >= min_bytes
     if fits:
-        return CheckResult(check, "pass", f"{volumes} fit on {where} in the spec")
-    larger = "a larger data disk" if data else f"a system disk of at least {-(-min_bytes // GIB):,} GiB"
-    fix = f"give {machine.name} {larger} in `disks`, or reduce `storage`"
-    return CheckResult(check, "fail", f"{volumes} do not fit on {where}", fix)
+        return CheckResult(check_id, "pass", f"{volumes} fit on {disk_description} in the spec")
+    larger_disk = (
+        "a larger data disk" if data_disks else f"a system disk of at least {-(-min_bytes // GIB):,} GiB"
+    )
+    fix = f"give {machine.name} {larger_disk} in `disks`, or reduce `storage`"
+    return CheckResult(check_id, "fail", f"{volumes} do not fit on {disk_description}", fix)

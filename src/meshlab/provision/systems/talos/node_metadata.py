@@ -1,8 +1,7 @@
 """Select the spec's node labels and taints that a machine config can set.
 
-Talos updates a worker's Node with the kubelet's credentials, so the NodeRestriction admission plugin applies,
-and one
-forbidden label blocks the whole update (Talos 1.13.9, ``controllers/k8s/node_apply.go``).
+Talos updates a worker's Node with the kubelet's credentials, so the NodeRestriction admission plugin applies.
+One forbidden label blocks the whole update (Talos 1.13.9, ``controllers/k8s/node_apply.go``).
 """
 
 from __future__ import annotations

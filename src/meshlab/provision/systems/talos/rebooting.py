@@ -28,11 +28,15 @@ class RebootMachine(Operation):
     ROLLBACK_NOTE = "it came back with the Talos that it had"
 
     def probe(self, context: OperationContext) -> Probe:
-        before = self._get_recorded_boot_id(context)
-        if not before:
+        old_boot_id = self._get_recorded_boot_id(context)
+        if not old_boot_id:
             return Absent("the node has not been rebooted in this run")
-        current = self._read_boot_id(context)
-        return Found({"boot_id": current}) if current != before else Absent("the node has not rebooted yet")
+        current_boot_id = self._read_boot_id(context)
+        return (
+            Found({"boot_id": current_boot_id})
+            if current_boot_id != old_boot_id
+            else Absent("the node has not rebooted yet")
+        )
 
     def _get_recorded_boot_id(self, context: OperationContext) -> str:
         """Return the boot ID that the last unfinished attempt wrote to the journal; empty if none."""
@@ -61,16 +65,18 @@ class RebootMachine(Operation):
         client.reboot()
 
     def perform(self, context: OperationContext) -> Result:
-        before = self._read_boot_id(context)
-        context.say(f"{self.BOOT_ID_PREFIX}{before}")
+        old_boot_id = self._read_boot_id(context)
+        context.say(f"{self.BOOT_ID_PREFIX}{old_boot_id}")
         with translate_talos_errors(self.step.title, changing=True), self._connect(context) as client:
             self.trigger_reboot(client)
         started_at = time.monotonic()
 
         def check_rebooted() -> Probe:
-            current = self._read_boot_id(context)
+            current_boot_id = self._read_boot_id(context)
             return (
-                Found({"boot_id": current}) if current != before else Absent("the node has not rebooted yet")
+                Found({"boot_id": current_boot_id})
+                if current_boot_id != old_boot_id
+                else Absent("the node has not rebooted yet")
             )
 
         timeout_s = context.target.patience.machine_running

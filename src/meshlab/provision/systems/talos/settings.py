@@ -30,7 +30,7 @@ def build_cluster_settings(draft: PlanBuilder) -> dict[str, Any]:
     if overlay and overlay.port != KUBESPAN_PORT:
         raise CannotPlan(f"{overlay.name}: the KubeSpan port must be {KUBESPAN_PORT}, got {overlay.port}")
     filters = overlay.endpoint_filters if overlay else ()
-    optional = {
+    optional_settings = {
         "allow_scheduling_on_control_planes": topology.settings.allow_scheduling,
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
         "etcd_extra_args": _build_etcd_flags(topology),
@@ -55,7 +55,7 @@ def build_cluster_settings(draft: PlanBuilder) -> dict[str, Any]:
             "advertise_kubernetes_networks": bool(overlay and overlay.advertise_kubernetes_networks),
             **({"endpoint_filters": list(filters)} if filters else {}),
         },
-    } | {setting: value for setting, value in optional.items() if value}
+    } | {setting: value for setting, value in optional_settings.items() if value}
 
 
 def _validate_flannel_policies(versions: Versions) -> bool:

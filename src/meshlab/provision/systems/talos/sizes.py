@@ -1,4 +1,4 @@
-"""Keep sizes that the spec does not state from becoming real volumes.
+"""Check that volume sizes come from the spec, so that no real volume is created with a guessed size.
 
 A missing or unusable volume size stops planning. A usable size that was assumed can be previewed and rehearsed, but
 fails the preflight checks of a real bring-up.

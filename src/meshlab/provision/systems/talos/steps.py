@@ -47,12 +47,12 @@ def add_talos_steps(draft: PlanBuilder) -> None:
     worker_steps = [
         _add_config_steps(draft, machine, credentials, *control_plane_steps) for machine in topology.workers
     ]
-    configured = [*control_plane_steps, *worker_steps]
+    config_steps = [*control_plane_steps, *worker_steps]
     etcd_settings = {
         "control_plane": control_plane,
         "configured_by": dict(zip(control_plane, control_plane_steps, strict=True)),
     }
-    ready = draft.add(
+    ready_step = draft.add(
         "talos/ready",
         "talos.ready-to-bootstrap",
         "Wait for etcd to be ready for bootstrap",
@@ -62,18 +62,18 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         reads=tuple(control_plane_steps),
         settings=etcd_settings,
     )
-    first = topology.control_plane[0]
+    bootstrap_node = topology.control_plane[0]
     bootstrap = draft.add(
         "talos/bootstrap",
         "talos.bootstrap",
-        f"Bootstrap etcd on {first.name}",
+        f"Bootstrap etcd on {bootstrap_node.name}",
         "The etcd bootstrap must run exactly once, on one node. Bootstrapping a second node would create"
         " a separate etcd cluster, and Talos does not prevent that.",
         BOOTSTRAP_DURATION,
-        ready,
+        ready_step,
         reads=tuple(control_plane_steps),
-        settings={"node": first.address, **etcd_settings},
-        natural_key=f"etcd member list on {first.name}",
+        settings={"node": bootstrap_node.address, **etcd_settings},
+        natural_key=f"etcd member list on {bootstrap_node.name}",
         preconditions=("etcd is Preparing on every control-plane node", "no node lists an etcd member"),
         irreversible=True,
     )
@@ -95,7 +95,7 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         "Saves an admin client certificate for the Kubernetes API in the secret store.",
         FETCH_DURATION,
         bootstrap,
-        settings={"node": first.address},
+        settings={"node": bootstrap_node.address},
     )
     draft.add(
         "talos/mesh",
@@ -103,8 +103,8 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         "Wait for the full KubeSpan mesh",
         f"Each node needs a WireGuard tunnel to every other node ({len(topology.machines) - 1} per node).",
         MESH_DURATION,
-        *configured,
-        reads=tuple(configured),
+        *config_steps,
+        reads=tuple(config_steps),
         settings={
             "machines": {node.name: node.address for node in topology.machines},
             "configured_by": {node.address: f"talos/{node.name}-config" for node in topology.machines},
@@ -117,16 +117,16 @@ def add_talos_steps(draft: PlanBuilder) -> None:
 def _add_volume_waits(draft: PlanBuilder) -> None:
     for machine in draft.topology.machines:
         if names := [volume["name"] for volume in build_disk_settings(draft, machine)["user_volumes"]]:
-            after = (f"talos/{machine.name}-config",)
-            through_omni = (f"omni/{machine.name}-joined", "omni/talosconfig", "omni/running")
+            prerequisites = (f"talos/{machine.name}-config",)
+            omni_prerequisites = (f"omni/{machine.name}-joined", "omni/talosconfig", "omni/running")
             draft.add(
                 f"talos/{machine.name}-volumes",
                 "talos.volumes",
                 f"Wait for the user volumes of {machine.name}",
                 "A pod whose volume Talos cannot provision would wait for its mount indefinitely.",
                 FETCH_DURATION,
-                *(through_omni if draft.mode == "omni" else after),
-                reads=through_omni if draft.mode == "omni" else after,
+                *(omni_prerequisites if draft.mode == "omni" else prerequisites),
+                reads=omni_prerequisites if draft.mode == "omni" else prerequisites,
                 settings={"address": machine.address, "volumes": names},
             )
 
@@ -204,7 +204,7 @@ def add_talos_removal(draft: PlanBuilder) -> None:
     CannotPlan
         `--leave-out` names something other than an on-premises machine.
     """
-    before = [step.id for step in draft.steps]
+    prerequisites = [step.id for step in draft.steps]
     on_premises = [node for node in draft.topology.machines if node not in draft.cloud_machines]
     for name in draft.left_out:
         if name not in [node.name for node in on_premises]:
@@ -222,7 +222,7 @@ def add_talos_removal(draft: PlanBuilder) -> None:
             "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes"
             " (blockchain data) are kept; `talosctl wipe disk` erases them.",
             RESET_DURATION,
-            *before,
+            *prerequisites,
             system="talos",
             intent="remove",
             settings={"address": machine.address},

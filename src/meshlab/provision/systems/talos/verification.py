@@ -111,14 +111,14 @@ def _read_unready_reason(context: OperationContext, address: str) -> str:
 
 def check_mesh(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """The KubeSpan mesh is full."""
-    expected = len(subject.machines) - 1
-    up = {
+    expected_peers = len(subject.machines) - 1
+    peer_counts = {
         machine["name"]: read_kubespan_status(context, machine["address"])[0] for machine in subject.machines
     }
     yield VerificationResult(
-        f"the KubeSpan mesh is full: {expected} peers up on each of {len(up)} machines",
-        ", ".join(f"{name} {count}" for name, count in up.items()),
-        all(count == expected for count in up.values()),
+        f"the KubeSpan mesh is full: {expected_peers} peers up on each of {len(peer_counts)} machines",
+        ", ".join(f"{name} {count}" for name, count in peer_counts.items()),
+        all(count == expected_peers for count in peer_counts.values()),
     )
 
 

@@ -1,8 +1,7 @@
 """Make a Vault pod reload its TLS certificate without downtime.
 
 Sources: openbao and hashicorp/vault, documentation of the ``tcp`` listener: ``tls_cert_file`` and
-``tls_key_file`` are
-read again on SIGHUP (OpenBao 2.7.2: after 5 ms, and it stays unsealed).
+``tls_key_file`` are read again on SIGHUP (OpenBao 2.7.2: after 5 ms, and it stays unsealed).
 """
 
 from __future__ import annotations
@@ -44,16 +43,21 @@ class ReloadVaultCertificate(WaitsOnVault):
     def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.talos.pki import expiry
 
-        latest = _get_stored_certificate(context)
-        served = self._fetch_served_certificate(context)
-        if not served:
+        stored_pem = _get_stored_certificate(context)
+        served_pem = self._fetch_served_certificate(context)
+        if not served_pem:
             return Absent(f"{self.pods[0]} is not running yet")
-        if _is_same_certificate(served, latest):
-            return Found({"until": f"{expiry(served):%Y-%m-%d}"}, diff_certificate_expiry(latest))
-        end = f"{expiry(served):%Y-%m-%d}"
-        description = f"{self.pods[0]} serves an outdated certificate, which expires on {end}"
+        if _is_same_certificate(served_pem, stored_pem):
+            return Found({"until": f"{expiry(served_pem):%Y-%m-%d}"}, diff_certificate_expiry(stored_pem))
+        expiry_date = f"{expiry(served_pem):%Y-%m-%d}"
+        description = f"{self.pods[0]} serves an outdated certificate, which expires on {expiry_date}"
         return Found(
-            {}, (FieldDiff("served certificate", f"expires on {end}", "latest certificate", description),)
+            {},
+            (
+                FieldDiff(
+                    "served certificate", f"expires on {expiry_date}", "latest certificate", description
+                ),
+            ),
         )
 
     def _fetch_served_certificate(self, context: OperationContext) -> str:
@@ -76,27 +80,30 @@ class ReloadVaultCertificate(WaitsOnVault):
 
         pod = self.pods[0]
         api = context.connections.kubernetes
-        latest = _get_stored_certificate(context)
+        stored_pem = _get_stored_certificate(context)
         pod_reference = {
             "apiVersion": "v1",
             "kind": "Pod",
             "metadata": {"name": pod, "namespace": manifests.NAMESPACE},
         }
         patch = {
-            "metadata": {"annotations": {_SERIAL_ANNOTATION: f"{load_certificate(latest).serial_number:x}"}}
+            "metadata": {
+                "annotations": {_SERIAL_ANNOTATION: f"{load_certificate(stored_pem).serial_number:x}"}
+            }
         }
         with translate_kubernetes_errors(self.step.title):
             api.merge(pod_reference, patch)
 
         def reload_if_outdated() -> Probe:
-            served = self._fetch_served_certificate(context)
-            if _is_same_certificate(served, latest):
-                return Found({"until": f"{expiry(latest):%Y-%m-%d}"})
-            if not served:
+            served_pem = self._fetch_served_certificate(context)
+            if _is_same_certificate(served_pem, stored_pem):
+                return Found({"until": f"{expiry(stored_pem):%Y-%m-%d}"})
+            if not served_pem:
                 return Absent(f"{pod} is not running yet")
             with translate_kubernetes_errors(self.step.title):
                 if not _is_same_certificate(
-                    run(api, manifests.NAMESPACE, pod, CONTAINER, ["cat", CERTIFICATE_PATH]).decode(), latest
+                    run(api, manifests.NAMESPACE, pod, CONTAINER, ["cat", CERTIFICATE_PATH]).decode(),
+                    stored_pem,
                 ):
                     return Absent(f"the kubelet has not updated the certificate file in {pod} yet")
                 run(api, manifests.NAMESPACE, pod, CONTAINER, ["sh", "-c", "kill -HUP 1"])

@@ -80,8 +80,10 @@ def list_unseal_shares(store: SecretStore) -> list[tuple[Secret[str], ...]]:
 
 
 def _list_entry_names(store: SecretStore) -> list[str]:
-    earlier = sorted((name for name in store.names() if name.startswith(PREVIOUS_KEYS_PREFIX)), reverse=True)
-    return [name for name in (INIT_REPLY, PENDING_KEYS, *earlier) if name in store]
+    previous_names = sorted(
+        (name for name in store.names() if name.startswith(PREVIOUS_KEYS_PREFIX)), reverse=True
+    )
+    return [name for name in (INIT_REPLY, PENDING_KEYS, *previous_names) if name in store]
 
 
 def store_pending_keys(store: SecretStore, keys: Sequence[Secret[str]], made_by: str) -> None:
@@ -90,8 +92,8 @@ def store_pending_keys(store: SecretStore, keys: Sequence[Secret[str]], made_by:
     encoded = [key.reveal() for key in keys]
     hex_keys = [base64.b64decode(key).hex() for key in encoded]
     field = "recovery_keys" if reply.get("recovery_keys_base64") else "keys"
-    new = reply | {field: hex_keys, f"{field}_base64": encoded, "made_by": made_by}
-    store.update({PENDING_KEYS: Secret(json.dumps(new), name=PENDING_KEYS)})
+    new_reply = reply | {field: hex_keys, f"{field}_base64": encoded, "made_by": made_by}
+    store.update({PENDING_KEYS: Secret(json.dumps(new_reply), name=PENDING_KEYS)})
 
 
 def promote_pending_keys(store: SecretStore) -> None:
@@ -108,16 +110,16 @@ def promote_pending_keys(store: SecretStore) -> None:
 def record_seal_migration(store: SecretStore) -> None:
     """Relabel unseal keys as recovery keys, or the reverse. The shares themselves do not change."""
     reply = _load_json(store, INIT_REPLY)
-    new = reply | {"migrations": max(key_set.migrations for key_set in list_key_sets(store)) + 1}
+    new_reply = reply | {"migrations": max(key_set.migrations for key_set in list_key_sets(store)) + 1}
     for destination, source in (("keys", "recovery_keys"), ("recovery_keys", "keys")):
-        new |= {
+        new_reply |= {
             destination: reply.get(source) or [],
             f"{destination}_base64": reply.get(f"{source}_base64") or [],
         }
     store.update(
         {
             _get_next_archive_name(store): store.require(INIT_REPLY),
-            INIT_REPLY: Secret(json.dumps(new), name=INIT_REPLY),
+            INIT_REPLY: Secret(json.dumps(new_reply), name=INIT_REPLY),
         }
     )
 

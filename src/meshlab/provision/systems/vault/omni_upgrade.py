@@ -27,8 +27,8 @@ class KeepUnsealed(VaultOperation):
         upgrade = UpgradeTracker(self.step).poll(context)
         if not isinstance(upgrade, Found):
             return upgrade
-        sealed = [pod for pod in self.pods if self._is_unavailable(context, pod)]
-        return Absent(f"sealed or unreachable: {', '.join(sealed)}") if sealed else Found()
+        sealed_pods = [pod for pod in self.pods if self._is_unavailable(context, pod)]
+        return Absent(f"sealed or unreachable: {', '.join(sealed_pods)}") if sealed_pods else Found()
 
     def _is_unavailable(self, context: OperationContext, pod: str) -> bool:
         """Return whether a pod is sealed, uninitialised or not responding."""
@@ -40,7 +40,7 @@ class KeepUnsealed(VaultOperation):
 
     def perform(self, context: OperationContext) -> Result:
         share_sets = keys.list_unseal_shares(context.strongbox)
-        unsealed = []
+        unsealed_pods = []
 
         def unseal() -> str:
             for pod in self.pods:
@@ -53,14 +53,14 @@ class KeepUnsealed(VaultOperation):
                             is_unsealed = submit_unseal_keys(client, share_sets)
                         if is_unsealed:
                             context.say(f"unsealed {pod}")
-                            unsealed.append(pod)
+                            unsealed_pods.append(pod)
                 except StepFailed:
                     continue  # the pod is starting or terminating
             unavailable = [pod for pod in self.pods if self._is_unavailable(context, pod)]
             return f"{', '.join(unavailable)} sealed or unreachable" if unavailable else ""
 
         wait_for_upgrade(self.step, context, unseal)
-        return {"unsealed": unsealed}
+        return {"unsealed": unsealed_pods}
 
 
 OPERATIONS = (KeepUnsealed,)

@@ -253,8 +253,8 @@ class InitializeVault(WaitsOnVault):
         journal = context.journal
         if journal is None:
             return False
-        life = journal.read_generation()
-        rows = [row for row in journal.records() if row.step == self.step.id and row.life == life]
+        generation = journal.read_generation()
+        rows = [row for row in journal.records() if row.step == self.step.id and row.life == generation]
         if any(row.kind in SETTLED for row in rows):
             return False
         loss_recorded = any(
@@ -455,11 +455,11 @@ class WaitForVaultVoters(WaitsOnVault, WaitOperation):
     def check(self, context: OperationContext) -> Probe:
         pods = self.pods
         state = fetch_autopilot_state(context, pods)
-        waiting = [server.node for server in state.servers if server.status not in ("leader", "voter")]
+        non_voters = [server.node for server in state.servers if server.status not in ("leader", "voter")]
         if len(state.voters) < len(pods):
             return Absent(
                 f"{len(state.voters)} of {len(pods)} Vault pods are voters"
-                + (f"; waiting for {', '.join(waiting)}" if waiting else "")
+                + (f"; waiting for {', '.join(non_voters)}" if non_voters else "")
             )
         if not state.healthy:
             return Absent("Vault autopilot is not reporting healthy yet")

@@ -115,10 +115,10 @@ class Rekey(VaultOperation):
         """Return whether the journal has an earlier attempt that did not complete."""
         if context.journal is None:
             return False
-        life = context.journal.read_generation()
+        generation = context.journal.read_generation()
         open_intents = 0
         for row in context.journal.records():
-            if row.step == self.step.id and row.life == life:
+            if row.step == self.step.id and row.life == generation:
                 open_intents = 0 if row.kind in SETTLED else open_intents + (row.kind is RecordKind.INTENT)
         return open_intents > 1  # this attempt has an open intent too
 

@@ -28,20 +28,22 @@ def find_changes_since(client: VaultClient, taken_at: datetime) -> tuple[FieldDi
         for path, mount in sorted(client.read("sys/mounts").items())
         if isinstance(mount, dict) and mount.get("type") not in (None, *_BUILTIN_ENGINES)
     }
-    versioned = [path for path, mount in mounts.items() if (mount.get("options") or {}).get("version") == "2"]
+    versioned_mounts = [
+        path for path, mount in mounts.items() if (mount.get("options") or {}).get("version") == "2"
+    ]
     snapshot_contents = f"contents as of {taken_at:%Y-%m-%d %H:%M:%S} UTC"
     edits = [
         FieldDiff(path, f"{mount['type']} secrets engine (modification times unknown)", snapshot_contents)
         for path, mount in mounts.items()
-        if path not in versioned
+        if path not in versioned_mounts
     ]
-    paths = (name for mount in versioned for name in _walk_secrets(client, f"{mount}metadata/"))
+    paths = (name for mount in versioned_mounts for name in _walk_secrets(client, f"{mount}metadata/"))
     for path in islice(paths, MAX_CHECKED_SECRETS):
         metadata = client.read(path)
-        written = datetime.fromisoformat(str(metadata["updated_time"]))
-        if written > taken_at:
+        written_at = datetime.fromisoformat(str(metadata["updated_time"]))
+        if written_at > taken_at:
             is_new = datetime.fromisoformat(str(metadata["created_time"])) > taken_at
-            current = f"version {metadata['current_version']}, written {written:%Y-%m-%d %H:%M:%S} UTC"
+            current = f"version {metadata['current_version']}, written {written_at:%Y-%m-%d %H:%M:%S} UTC"
             restored = "deleted (created after the snapshot)" if is_new else snapshot_contents
             edits.append(FieldDiff(path.replace("metadata/", "", 1), current, restored))
     if next(paths, None) is not None:

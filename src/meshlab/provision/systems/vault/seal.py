@@ -1,4 +1,7 @@
-"""Whether a Vault image supports the seal in the spec."""
+"""Check that a Vault image supports the seal in the spec.
+
+The seal protects Vault's root key: either Shamir key shares or AWS KMS auto-unseal (``awskms``).
+"""
 
 from __future__ import annotations
 

@@ -238,8 +238,8 @@ class RelabelKeyShares(Operation):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
-        unseal = bool(keys.get_current_keys(context.strongbox).unseal_keys)
-        return Found() if unseal == (self.settings["seal"] == "shamir") else Absent()
+        has_unseal_keys = bool(keys.get_current_keys(context.strongbox).unseal_keys)
+        return Found() if has_unseal_keys == (self.settings["seal"] == "shamir") else Absent()
 
     def perform(self, context: OperationContext) -> Result:
         if isinstance(self.probe(context), Absent):

@@ -141,7 +141,7 @@ def compute_performance_multiplier(group: RaftGroup) -> int:
 
 def _add_maintenance_volumes(draft: PlanBuilder, workload: Workload) -> list[str]:
     """Add the audit and snapshot volumes and their storage classes. Return the volumes' step ids."""
-    added = []
+    volume_steps = []
     for name, size_mib in VaultMaintenance.from_workload(workload).volumes.items():
         class_name = vault.get_storage_class_name(name)
         prefix = f"{workload.role}-{name}"
@@ -152,7 +152,7 @@ def _add_maintenance_volumes(draft: PlanBuilder, workload: Workload) -> list[str
             "A dedicated StorageClass keeps other PersistentVolumeClaims off these volumes.",
             API_READY_STEP,
         )
-        added += [
+        volume_steps += [
             add_apply_step(
                 draft,
                 f"{prefix}-{machine}",
@@ -169,7 +169,7 @@ def _add_maintenance_volumes(draft: PlanBuilder, workload: Workload) -> list[str
             )
             for machine in workload.machines
         ]
-    return added
+    return volume_steps
 
 
 def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str) -> list[str]:
@@ -177,7 +177,7 @@ def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str)
     if not workload.snapshot_storage:
         return []
     pods = vault.list_pod_names(workload.replicas)
-    allowed = draft.add(
+    permission_step = draft.add(
         "vault/may-save",
         "vault.may-save",
         "Allow Vault pods to take snapshots",
@@ -193,10 +193,10 @@ def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str)
         "Wait for each Vault pod to take a snapshot",
         "Confirms that scheduled snapshots work. Overdue snapshots are later reported as drift.",
         FIRST_SNAPSHOT_DURATION,
-        allowed,
+        permission_step,
         settings={"pods": pods, "every_s": round(workload.snapshot_every)},
     )
-    return [allowed]
+    return [permission_step]
 
 
 def add_vault_steps(draft: PlanBuilder) -> None:
@@ -206,8 +206,10 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         return
     if len(set(workload.machines)) < len(workload.machines):
         raise CannotPlan(f"{workload.name}: each Vault pod needs its own node; list each machine once")
-    if other := sorted({*workload.audit_devices} - {"file"}):
-        raise CannotPlan(f"{workload.name}: only `file` audit devices are supported, got {', '.join(other)}")
+    if unsupported := sorted({*workload.audit_devices} - {"file"}):
+        raise CannotPlan(
+            f"{workload.name}: only `file` audit devices are supported, got {', '.join(unsupported)}"
+        )
     if parse_image(workload.image) == _IMAGE_NEEDING_IPC_LOCK:
         raise CannotPlan(
             f"{workload.name}: {workload.image} requires the IPC_LOCK capability, which Pod Security `baseline`"
@@ -229,7 +231,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         "Sets the Pod Security level explicitly instead of relying on the cluster default.",
         API_READY_STEP,
     )
-    accounts = [
+    rbac_steps = [
         add_apply_step(
             draft,
             f"vault-{manifest['kind'].lower()}-{manifest['metadata']['name']}",
@@ -239,7 +241,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         )
         for manifest in vault.build_rbac()
     ]
-    tls = draft.add(
+    tls_step = draft.add(
         "kubernetes/vault-tls",
         "kubernetes.vault-tls",
         "Create Vault's TLS certificate and Secret",
@@ -257,14 +259,14 @@ def add_vault_steps(draft: PlanBuilder) -> None:
     )
     group = _find_raft_group(draft, workload)
     dead_server_after_s = group.dead_server_after if group else 0.0
-    config = add_apply_step(
+    config_step = add_apply_step(
         draft,
         "vault-config",
         build_server_config_map(draft, workload),
         "Configures Vault's Raft storage, TLS and the peers to join. Contains no secrets.",
         namespace_step,
     )
-    folder = draft.add(
+    directory_step = draft.add(
         "kubernetes/vault-storage",
         "vault.storage",
         "Set Vault's data directory",
@@ -275,7 +277,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         settings={"manifest": vault.build_data_directory_config()},
         natural_key=f"ConfigMap {vault.NAMESPACE}/vault-storage",
     )
-    services = [
+    service_steps = [
         add_apply_step(
             draft,
             f"vault-service-{manifest['metadata']['name']}",
@@ -285,14 +287,14 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         )
         for manifest in vault.build_services(openbao=is_openbao(draft, workload))
     ]
-    budget = add_apply_step(
+    budget_step = add_apply_step(
         draft,
         "vault-budget",
         vault.build_disruption_budget(),
         "Limits node drains to evicting one Vault pod at a time.",
         namespace_step,
     )
-    volumes = [
+    volume_steps = [
         add_apply_step(
             draft,
             f"vault-volume-{machine}",
@@ -308,15 +310,15 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         )
         for machine in workload.machines
     ]
-    applied = add_apply_step(
+    stateful_set_step = add_apply_step(
         draft,
         "vault-statefulset",
         build_server_stateful_set(draft, workload),
         "Runs each Vault pod on a separate node and zone. Updates are rolled out manually, standbys first.",
-        tls,
-        config,
-        folder,
-        budget,
+        tls_step,
+        config_step,
+        directory_step,
+        budget_step,
         *add_network_policy_step(
             draft,
             workload.name,
@@ -324,51 +326,51 @@ def add_vault_steps(draft: PlanBuilder) -> None:
             "Allows Raft traffic only between Vault pods.",
             namespace_step,
         ),
-        *accounts,
-        *services,
-        *volumes,
+        *rbac_steps,
+        *service_steps,
+        *volume_steps,
         *_add_maintenance_volumes(draft, workload),
     )
-    placed = draft.add(
+    pods_step = draft.add(
         "kubernetes/vault-pods",
         "kubernetes.pods",
         "Wait for the Vault pods to start",
         "One Vault pod runs on each control-plane node. The pods are not Ready until unsealed.",
         POD_START_DURATION,
-        applied,
+        stateful_set_step,
         settings={"namespace": vault.NAMESPACE, "pods": dict.fromkeys(pods, ""), "anywhere": True},
     )
-    listening = draft.add(
+    listening_step = draft.add(
         "vault/listening",
         "vault.listening",
         "Wait for each Vault pod to respond",
         "Connects over TLS through a Kubernetes port-forward; no Vault port is exposed outside the cluster.",
         POD_START_DURATION,
-        placed,
+        pods_step,
         settings={"pods": pods},
         effects=(Effect("vault", after=State.SEALED),),
     )
-    previous = listening
+    previous_step = listening_step
     for pod in pods:
-        previous = draft.add(
+        previous_step = draft.add(
             f"vault/certificate-{pod}",
             "vault.certificate",
             f"Ensure {pod} serves the latest certificate",
             "Vault reloads its certificate on SIGHUP, without downtime or sealing.",
             CERTIFICATE_RELOAD_DURATION,
-            tls,
-            previous,
+            tls_step,
+            previous_step,
             settings={"pods": [pod]},
         )
-    init = draft.add(
+    init_step = draft.add(
         "vault/init",
         "vault.init",
         "Initialise Vault",
         "Runs only once. The response holds the only copy of the unseal keys and is saved directly to the secret"
         " store.",
         INIT_DURATION,
-        listening,
-        reads=(applied,),
+        listening_step,
+        reads=(stateful_set_step,),
         settings={"pods": pods, "shares": 5, "threshold": 3, "seal": workload.seal or "shamir"},
         natural_key="sys/init of every pod; secret store",
         preconditions=(
@@ -378,19 +380,19 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         ),
         irreversible=True,
     )
-    unsealed = [
+    unseal_steps = [
         draft.add(
             f"vault/unseal-{pod}",
             "vault.unseal",
             f"Unseal {pod}",
             "With Shamir keys, Vault must be unsealed after every restart; with KMS it unseals itself.",
             UNSEAL_DURATION,
-            init,
+            init_step,
             settings={"pods": [pod]},
         )
         for pod in pods
     ]
-    autopilot = draft.add(
+    autopilot_step = draft.add(
         "vault/autopilot",
         "vault.autopilot",
         "Configure Vault autopilot",
@@ -398,61 +400,61 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         if not dead_server_after_s
         else "Removes dead Vault servers after the delay in the spec, keeping at least the set number of voters.",
         VAULT_CALL_DURATION,
-        *unsealed,
+        *unseal_steps,
         settings={
             "pods": pods,
             "min_quorum": replicas,
             **({"dead_server_after": dead_server_after_s} if dead_server_after_s else {}),
         },
     )
-    voters = draft.add(
+    voters_step = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {replicas} Vault voters",
         "New Vault pods are non-voters for at least 10 s. Losing the leader in that time loses quorum permanently.",
         VOTERS_DURATION,
-        autopilot,
+        autopilot_step,
         settings={"pods": pods},
         effects=(Effect("vault", after=State.UP),),
     )
-    audit = draft.add(
+    audit_step = draft.add(
         "vault/audit",
         "vault.audit",
         "Enable Vault audit logging",
         "Audit logging is enabled first so that the remaining Vault configuration is audited.",
         VAULT_CALL_DURATION,
-        autopilot,
+        autopilot_step,
         settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
     )
-    common = {"pods": pods}
-    policy = draft.add(
+    pod_settings = {"pods": pods}
+    policy_step = draft.add(
         "vault/policy",
         "vault.policy",
         "Write the Vault policy for chain nodes",
         "Blockchain nodes may read only their own secrets in Vault.",
         VAULT_CALL_DURATION,
-        audit,
-        settings=common | {"name": "chains", "policy": _CHAINS_POLICY},
+        audit_step,
+        settings=pod_settings | {"name": "chains", "policy": _CHAINS_POLICY},
     )
-    engine = draft.add(
+    engine_step = draft.add(
         "vault/kv",
         "vault.kv",
         "Enable the KV secrets engine",
         "KV version 2 keeps earlier versions of overwritten secrets.",
         VAULT_CALL_DURATION,
-        audit,
-        settings=common,
+        audit_step,
+        settings=pod_settings,
     )
-    auth = draft.add(
+    auth_step = draft.add(
         "vault/kubernetes-auth",
         "vault.kubernetes-auth",
         "Enable Vault's Kubernetes auth method",
         "Pods log in to Vault with their service account token.",
         VAULT_CALL_DURATION,
-        policy,
+        policy_step,
         settings=build_kubernetes_auth_settings(pods),
     )
-    snapshot_steps = _add_snapshot_steps(draft, workload, audit)
+    snapshot_steps = _add_snapshot_steps(draft, workload, audit_step)
     if draft.revoke_root:
         draft.add(
             "vault/revoke-root",
@@ -460,10 +462,10 @@ def add_vault_steps(draft: PlanBuilder) -> None:
             "Revoke Vault's root token",
             "Permanently invalidates the root token, which has unlimited access to Vault.",
             VAULT_CALL_DURATION,
-            voters,
-            engine,
-            auth,
+            voters_step,
+            engine_step,
+            auth_step,
             *snapshot_steps,
-            settings=common,
+            settings=pod_settings,
             caution=_LOCKOUT_CAUTION,
         )

@@ -1,4 +1,4 @@
-"""Verification checks for Vault."""
+"""Verify after a bring-up that Vault is unsealed, replicated and audited, and that pods can log in to it."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import json
 from collections.abc import Iterator
 
 from meshlab.live.secret import Secret
-from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
-from meshlab.provision.manifests.vault import NAMESPACE as VAULT
+from meshlab.provision.manifests.chains import NAMESPACE as CHAINS_NAMESPACE
+from meshlab.provision.manifests.vault import NAMESPACE as VAULT_NAMESPACE
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import VerificationResult, VerificationSubject
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
@@ -38,7 +38,7 @@ def check_raft_group(context: OperationContext, subject: VerificationSubject) ->
         and sum(status.active for status in states.values()) == 1,
     )
     with translate_kubernetes_errors("reading the Vault pods"):
-        pods = context.connections.kubernetes.list("v1", "Pod", VAULT)
+        pods = context.connections.kubernetes.list("v1", "Pod", VAULT_NAMESPACE)
     placement = {
         item["metadata"]["name"]: item["spec"].get("nodeName", "")
         for item in pods
@@ -77,10 +77,14 @@ def check_disruption_budget(
     if not subject.parts["vault"]:
         return
     with translate_kubernetes_errors("reading the disruption budget"):
-        budget = context.connections.kubernetes.find("policy/v1", "PodDisruptionBudget", "vault", VAULT)
-    allowed = (budget or {}).get("spec", {}).get("maxUnavailable")
+        budget = context.connections.kubernetes.find(
+            "policy/v1", "PodDisruptionBudget", "vault", VAULT_NAMESPACE
+        )
+    max_unavailable = (budget or {}).get("spec", {}).get("maxUnavailable")
     yield VerificationResult(
-        "a drain evicts one Vault pod at a time", f"maxUnavailable {allowed}", str(allowed) == "1"
+        "a drain evicts one Vault pod at a time",
+        f"maxUnavailable {max_unavailable}",
+        str(max_unavailable) == "1",
     )
 
 
@@ -92,7 +96,10 @@ def check_active_service(
         return
     with translate_kubernetes_errors("reading the vault-active endpoints"):
         slices = context.connections.kubernetes.list(
-            "discovery.k8s.io/v1", "EndpointSlice", VAULT, labels="kubernetes.io/service-name=vault-active"
+            "discovery.k8s.io/v1",
+            "EndpointSlice",
+            VAULT_NAMESPACE,
+            labels="kubernetes.io/service-name=vault-active",
         )
     endpoints = [endpoint for endpoint_slice in slices for endpoint in endpoint_slice.get("endpoints") or ()]
     pods = sorted(
@@ -118,8 +125,10 @@ def check_kubernetes_login(
         "spec": {"expirationSeconds": 600},
     }
     with translate_kubernetes_errors("requesting a service account token"):
-        issued = api.request(
-            "POST", api.path("v1", "ServiceAccount", CHAINS, "default") + "/token", body=token_request
+        token_response = api.request(
+            "POST",
+            api.path("v1", "ServiceAccount", CHAINS_NAMESPACE, "default") + "/token",
+            body=token_request,
         )
     # Send no Vault token, so that only the service account's credentials are tested.
     with (
@@ -127,11 +136,11 @@ def check_kubernetes_login(
         translate_vault_errors("Vault login"),
     ):
         response = client.request_secret(
-            "POST", "auth/kubernetes/login", {"role": "chains", "jwt": issued["status"]["token"]}
+            "POST", "auth/kubernetes/login", {"role": "chains", "jwt": token_response["status"]["token"]}
         )
         auth = json.loads(response.reveal())["auth"]
-        with client.with_token(Secret(auth["client_token"], name="Vault token")) as signed_in:
-            signed_in.revoke_self()
+        with client.with_token(Secret(auth["client_token"], name="Vault token")) as authenticated_client:
+            authenticated_client.revoke_self()
     policies = sorted(auth["policies"])
     yield VerificationResult(
         "a chain node's service account can log in to Vault and gets its policy",
@@ -144,9 +153,9 @@ def get_check_permissions(pods: list[str]) -> set[Permission]:
     """Return the permissions that the checks need."""
     if not pods:
         return set()
-    budget = allow_kubernetes("get", "poddisruptionbudgets.policy", VAULT, "vault")
-    listing = allow_kubernetes("list", "pods", VAULT) | allow_kubernetes(
-        "list", "endpointslices.discovery.k8s.io", VAULT
+    budget = allow_kubernetes("get", "poddisruptionbudgets.policy", VAULT_NAMESPACE, "vault")
+    listing = allow_kubernetes("list", "pods", VAULT_NAMESPACE) | allow_kubernetes(
+        "list", "endpointslices.discovery.k8s.io", VAULT_NAMESPACE
     )
     return allow_port_forward(pods) | listing | budget | READ_AUTOPILOT_PERMISSIONS | READ_AUDIT_PERMISSIONS
 

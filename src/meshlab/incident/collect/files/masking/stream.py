@@ -40,9 +40,9 @@ def mask_secrets(parts: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes
     buffer, begin = b"", 0  # bytes before `begin` were already yielded and serve as line context
     pending: list[bytes] = []
     size = 0
-    for part in parts:
-        pending.append(part)
-        size += len(part)
+    for chunk in parts:
+        pending.append(chunk)
+        size += len(chunk)
         if len(buffer) + size - begin < _SCAN_BATCH_BYTES:
             continue
         buffer = b"".join((buffer, *pending))
@@ -51,9 +51,9 @@ def mask_secrets(parts: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes
         end, spans = _find_secrets(buffer, begin, counts, ended=False)
         if end > begin:
             yield _mask_spans(buffer, begin, end, spans)
-            keep = max(buffer.rfind(b"\n", 0, end) + 1, end - _LOOKAHEAD_BYTES)
-            buffer = buffer[keep:]
-            begin = end - keep
+            context_start = max(buffer.rfind(b"\n", 0, end) + 1, end - _LOOKAHEAD_BYTES)
+            buffer = buffer[context_start:]
+            begin = end - context_start
     buffer = b"".join((buffer, *pending))
     end, spans = _find_secrets(buffer, begin, counts, ended=True)
     if end > begin:
@@ -63,10 +63,10 @@ def mask_secrets(parts: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes
 def _mask_spans(data: bytes, begin: int, end: int, spans: list[Span]) -> bytes:
     if not spans:
         return data[begin:end]
-    out = bytearray(data[begin:end])
-    for first, last in spans:
-        out[first - begin : last - begin] = data[first:last].translate(_MASK_TABLE)
-    return bytes(out)
+    masked_data = bytearray(data[begin:end])
+    for span_start, span_end in spans:
+        masked_data[span_start - begin : span_end - begin] = data[span_start:span_end].translate(_MASK_TABLE)
+    return bytes(masked_data)
 
 
 def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool) -> tuple[int, list[Span]]:
@@ -75,13 +75,13 @@ def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool)
     resolved_end = size if ended else max(data.rfind(b"\n", begin) + 1, begin, size - MAX_SECRET_BYTES)
     secrets: list[tuple[int, str, list[Span]]] = []
     open_spans: list[Span] = []  # a Secret's data can come long after its kind, past other secrets
-    for offset, form in _find_candidates(data, begin, resolved_end):
+    for offset, pattern in _find_candidates(data, begin, resolved_end):
         open_spans = [span for span in open_spans if span[1] > offset]
         if any(first <= offset for first, _ in open_spans):
             continue
         may_continue = not ended and size - offset < MAX_SECRET_BYTES
         spans = (
-            form.find_spans(data, offset, may_continue)
+            pattern.find_spans(data, offset, may_continue)
             if not may_continue or size - offset > _LOOKAHEAD_BYTES
             else NEEDS_MORE_INPUT
         )
@@ -92,7 +92,7 @@ def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool)
             any(outer_start <= span_start and span_end <= outer_end for outer_start, outer_end in open_spans)
             for span_start, span_end in spans
         ):
-            secrets.append((offset, form.label, spans))
+            secrets.append((offset, pattern.label, spans))
             open_spans += spans
     for offset, _, spans in reversed(secrets):
         if spans[-1][1] <= resolved_end or size - offset >= MAX_SECRET_BYTES:
@@ -105,14 +105,14 @@ def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool)
 
 
 def _find_candidates(data: bytes, begin: int, end: int) -> Iterator[tuple[int, SecretPattern]]:
-    """Yield the offset and form of each possible secret."""
+    """Yield the offset and pattern of each possible secret."""
     text = data[begin : end + _MAX_PREFIX_BYTES]  # a prefix may extend past `end`
-    for first, last in (
+    for line_start, line_end in (
         [(0, len(text))] if len(text) < _MIN_PREFILTER_BYTES else matching_lines(_compile_prefilter(), text)
     ):
-        for offset, form in find_secret_candidates(text[first:last].lower()):
-            if begin + first + offset < end:
-                yield begin + first + offset, form
+        for offset, pattern in find_secret_candidates(text[line_start:line_end].lower()):
+            if begin + line_start + offset < end:
+                yield begin + line_start + offset, pattern
 
 
 @cache

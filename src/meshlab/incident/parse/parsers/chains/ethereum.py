@@ -142,10 +142,10 @@ def _parse_geth(text: str) -> LogRecord | None:
     if match is None:
         return None
     level, month, day, hours, minutes, seconds, fraction, message = match.groups()
-    stamp = make_yearless_timestamp(
+    timestamp = make_yearless_timestamp(
         month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
     )
-    record = _make_record("erigon" if text[0] == "[" else "geth", stamp, normalize_level(level), message)
+    record = _make_record("erigon" if text[0] == "[" else "geth", timestamp, normalize_level(level), message)
     return record if message else record._replace(text=_PLACEHOLDER_TEXT, more=_GETH_CONTINUATION)
 
 
@@ -165,7 +165,7 @@ def _parse_lighthouse(text: str) -> LogRecord | None:
     if match is None:
         return None
     month, day, hours, minutes, seconds, fraction, level, message = match.groups()
-    stamp = make_yearless_timestamp(
+    timestamp = make_yearless_timestamp(
         month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
     )
     colon = message.find(": ")
@@ -174,7 +174,7 @@ def _parse_lighthouse(text: str) -> LogRecord | None:
         message[fields_start - 1 : fields_start] == ","
     ):  # log files use a comma where the terminal uses padding
         message = message[: fields_start - 1] + message[fields_start:]
-    return _make_record("lighthouse", stamp, normalize_level(level), message, _parse_lighthouse_fields)
+    return _make_record("lighthouse", timestamp, normalize_level(level), message, _parse_lighthouse_fields)
 
 
 def _parse_dated_line(text: str) -> LogRecord | None:
@@ -208,13 +208,17 @@ def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
     match = _TEKU.match(text)
     if match:
         day, hours, minutes, seconds, fraction, level, message = match.groups()
-        clock = parse_time_of_day(hours, minutes, seconds, fraction)
-        stamp = parse_iso_timestamp(text[:23]) if day else make_dateless_timestamp(clock, fraction)
-        return _make_record("teku", stamp, normalize_level(level), message)
+        time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
+        timestamp = (
+            parse_iso_timestamp(text[:23]) if day else make_dateless_timestamp(time_of_day_s, fraction)
+        )
+        return _make_record("teku", timestamp, normalize_level(level), message)
     match = _NETHERMIND_CONSOLE.match(text)
     if match:
-        stamp = make_yearless_timestamp(match[2], match[1], parse_time_of_day(match[3], match[4], match[5]))
-        return _make_record("nethermind", stamp, "", match[6])
+        timestamp = make_yearless_timestamp(
+            match[2], match[1], parse_time_of_day(match[3], match[4], match[5])
+        )
+        return _make_record("nethermind", timestamp, "", match[6])
     return None
 
 
@@ -282,7 +286,12 @@ def _make_record(
     kind, severity, fields = MESSAGES.classify(text)
     if not kind and level in ("warning", "error", "critical", ""):
         kind, severity = next(
-            ((kind, part_level) for part, kind, part_level in ERROR_SUBSTRINGS if part in text), ("", "")
+            (
+                (kind, substring_level)
+                for substring, kind, substring_level in ERROR_SUBSTRINGS
+                if substring in text
+            ),
+            ("", ""),
         )
         if not kind and level == "critical" and program in _EXITS_ON_CRITICAL:
             kind = "crash"
@@ -319,26 +328,26 @@ def _parse_json_log(item: Item) -> LogRecord | None:
     fields = item.get("fields")
     if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
         program = "reth"
-        stamp = item["timestamp"]
+        timestamp = item["timestamp"]
         level = item.get("level")
         text = fields["message"]
         extra_fields = {key: value for key, value in fields.items() if key != "message"}
     elif "msg" not in item:
         return None
     elif "lvl" in item:
-        program, stamp = ("nimbus", item["ts"]) if "ts" in item else ("geth", item.get("t"))
+        program, timestamp = ("nimbus", item["ts"]) if "ts" in item else ("geth", item.get("t"))
         level = item["lvl"]
         text = item["msg"]
         extra_fields = {key: value for key, value in item.items() if key not in ("lvl", "t", "ts", "msg")}
     elif "ts" in item and item.get("level") in ("TRCE", "DEBG", "INFO", "WARN", "ERRO", "CRIT"):
         program = "lighthouse"
-        stamp = item["ts"]
+        timestamp = item["ts"]
         level = item["level"]
         text = item["msg"]
         extra_fields = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
     elif "prefix" in item and "time" in item:
         program = "prysm"
-        stamp = item["time"]
+        timestamp = item["time"]
         level = item.get("level")
         text = item["msg"]
         extra_fields = {
@@ -354,7 +363,7 @@ def _parse_json_log(item: Item) -> LogRecord | None:
     }
     return _make_record(
         program,
-        parse_iso_timestamp(str(stamp)),
+        parse_iso_timestamp(str(timestamp)),
         normalize_level(str(level), "info"),
         f"{text} {details}",
         lambda _: values,
@@ -384,15 +393,15 @@ def _parse_beacon_response(data: Mapping[str, Any]) -> LogRecord | None:
     """Parse a response to /eth/v1/node/syncing or /eth/v1/node/peer_count."""
     if "sync_distance" in data and "head_slot" in data:
         slot = parse_api_integer(data["head_slot"])
-        behind = parse_api_integer(data["sync_distance"])
+        slots_behind = parse_api_integer(data["sync_distance"])
         offline = data.get("el_offline") is True
         fields = {
             "slot": slot,
-            "behind": behind,
+            "behind": slots_behind,
             "syncing": bool(data.get("is_syncing")),
             "el_offline": offline,
         }
-        text = f"the beacon node is at slot {slot}, {behind} behind" + (
+        text = f"the beacon node is at slot {slot}, {slots_behind} behind" + (
             "; its execution client is offline" if offline else ""
         )
         kind = "chain-behind" if data.get("is_syncing") else "state"

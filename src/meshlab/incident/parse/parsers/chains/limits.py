@@ -1,4 +1,4 @@
-"""Identify the operating system limit behind a chain node's error message."""
+"""Identify the operating system limit behind a blockchain node's error message."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ _LIMITS = (
     ("ap the data file", "vm.max_map_count"),
     ("max_map_count", "vm.max_map_count"),
 )
-"""The last two come from the Solana validator, which maps hundreds of thousands of files.
+"""Error substrings and the limit that each indicates. Some omit their first letter to match either case. The
+last two come from the Solana validator, which maps hundreds of thousands of files.
 
 With too many mappings, the kernel reports "Cannot allocate memory" regardless of free memory
 (accounts-db/src/append_vec.rs).
@@ -17,4 +18,4 @@ With too many mappings, the kernel reports "Cannot allocate memory" regardless o
 
 def find_exceeded_limit(text: str) -> str:
     """Return the name of the limit in an error message, or an empty string."""
-    return next((name for part, name in _LIMITS if part in text), "")
+    return next((name for substring, name in _LIMITS if substring in text), "")

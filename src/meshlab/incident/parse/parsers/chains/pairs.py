@@ -44,7 +44,7 @@ def parse_equals_pairs(text: str) -> dict[str, FieldValue]:
 
 def parse_colon_pairs(text: str) -> dict[str, FieldValue]:
     """Parse ``key: value, key: value``, ignoring commas inside brackets and quotes."""
-    parts = []
+    pair_texts = []
     begin = 0
     depth = 0
     for match in _DELIMITER.finditer(text):
@@ -54,7 +54,9 @@ def parse_colon_pairs(text: str) -> dict[str, FieldValue]:
         elif delimiter in ")]}":
             depth -= 1
         elif delimiter == "," and depth <= 0:
-            parts.append(text[begin : match.start()])
+            pair_texts.append(text[begin : match.start()])
             begin = match.end()
-    parts.append(text[begin:])
-    return {pair[1]: parse_field_value(pair[2]) for part in parts if (pair := _KEY.match(part))}
+    pair_texts.append(text[begin:])
+    return {
+        pair[1]: parse_field_value(pair[2]) for pair_text in pair_texts if (pair := _KEY.match(pair_text))
+    }

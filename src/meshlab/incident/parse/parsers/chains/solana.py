@@ -60,14 +60,14 @@ class SolanaParser(LogParser):
     name = "solana"
 
     def line(self, text: str) -> LogRecord | None:
-        first = text[:1]
-        if first == "[":
+        first_character = text[:1]
+        if first_character == "[":
             match = _LINE.match(text)
             return _parse_log_line(*match.groups()) if match else None
-        if first == "t":
+        if first_character == "t":
             match = _PANIC.match(text)
             return _parse_panic(match["thread"], match["said"]) if match else None
-        if first in ("n", "s") and _TRACE.match(text):
+        if first_character in ("n", "s") and _TRACE.match(text):
             return LogRecord(text, None, "info")
         if "(us:" in text:
             return _parse_catchup(text)
@@ -139,9 +139,9 @@ def _parse_catchup(text: str) -> LogRecord | None:
     """Parse the output of ``solana catchup``."""
     match = _CATCHUP.match(text)
     if match:
-        behind = int(match["behind"]) if match["where"] == "behind" else -int(match["behind"])
-        fields = {"behind": behind, "slot": int(match["slot"]), "head": int(match["head"])}
-        kind, level = ("chain-behind", "warning") if behind > 0 else ("state", "info")
+        slots_behind = int(match["behind"]) if match["where"] == "behind" else -int(match["behind"])
+        fields = {"behind": slots_behind, "slot": int(match["slot"]), "head": int(match["head"])}
+        kind, level = ("chain-behind", "warning") if slots_behind > 0 else ("state", "info")
         return LogRecord(text, None, level, "solana", "", kind, fields)
     match = _CAUGHT_UP.match(text)
     if match:
@@ -154,10 +154,10 @@ def _parse_rpc_response(result: object, error: object) -> LogRecord | None:
     """Parse a JSON-RPC response. The method is unknown, so a bare number is not interpreted."""
     if isinstance(error, dict):
         data = error.get("data")
-        behind = data.get("numSlotsBehind") if isinstance(data, dict) else None
+        slots_behind = data.get("numSlotsBehind") if isinstance(data, dict) else None
         text = str(error.get("message", ""))
-        if error.get("code") == -32005 or behind is not None:
-            kind, fields = ("chain-behind", {"behind": behind}) if behind else ("unhealthy", {})
+        if error.get("code") == -32005 or slots_behind is not None:
+            kind, fields = ("chain-behind", {"behind": slots_behind}) if slots_behind else ("unhealthy", {})
             return LogRecord(text, None, "warning", "solana", "", kind, fields)
         return LogRecord(f"JSON-RPC error: {text}", None, "error", fields={"error": text})
     if result == "ok":

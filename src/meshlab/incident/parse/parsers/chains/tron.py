@@ -51,10 +51,10 @@ class TronParser(LogParser):
         if match is None:
             return None
         hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
-        stamp = make_dateless_timestamp(parse_time_of_day(hours, minutes, seconds, fraction), fraction)
+        timestamp = make_dateless_timestamp(parse_time_of_day(hours, minutes, seconds, fraction), fraction)
         if location.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
-            return _parse_peer_stats(stamp, peers, message)
-        return _make_record(stamp, normalize_level(level), message.strip())
+            return _parse_peer_stats(timestamp, peers, message)
+        return _make_record(timestamp, normalize_level(level), message.strip())
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "solidityBlock" in item and "block" in item:
@@ -69,10 +69,10 @@ def _make_record(stamp: ParsedTimestamp | None, level: str, text: str) -> LogRec
     kind, severity, fields = _CLASSIFIER.classify(text)
     causes = _CAUSE.findall(text) if "\n" in text else []
     if level in ("warning", "error") and kind in ("", "bad-block"):
-        for part, part_kind, part_severity in _ERROR_SUBSTRINGS:
-            if part in text:
-                kind = part_kind
-                severity = part_severity
+        for substring, error_kind, error_severity in _ERROR_SUBSTRINGS:
+            if substring in text:
+                kind = error_kind
+                severity = error_severity
                 break
     if causes:
         fields = {**fields, "cause": causes[-1]}
@@ -108,7 +108,7 @@ def _parse_peer_stats(stamp: ParsedTimestamp | None, stats: re.Match[str], messa
 def _parse_node_info(item: Item) -> LogRecord:
     """Parse a ``/wallet/getnodeinfo`` response, which includes the time of the request."""
     time_ms = item.get("currentTimeMillis")
-    stamp = ParsedTimestamp(time_ms / 1000, 1e-3) if isinstance(time_ms, int) else None
+    timestamp = ParsedTimestamp(time_ms / 1000, 1e-3) if isinstance(time_ms, int) else None
     peers = as_object_list(item.get("peerList"))
     config = item.get("configNodeInfo")
     fields = {
@@ -125,7 +125,7 @@ def _parse_node_info(item: Item) -> LogRecord:
     kind = "chain-stands" if fields["peers"] == 0 else "state"
     if fields["behind"]:
         kind = "chain-behind"
-    return LogRecord(text, stamp, "info" if kind == "state" else "warning", "tron", "", kind, fields)
+    return LogRecord(text, timestamp, "info" if kind == "state" else "warning", "tron", "", kind, fields)
 
 
 def _parse_head_block(block: Mapping[str, Any]) -> LogRecord:

@@ -81,8 +81,8 @@ def _parse_df_row(cells: Mapping[str, str]) -> LogRecord:
     percent = int(_parse_number(used.rstrip("%")))
     resource = "files" if "iuse%" in cells else "space"
     fields = {"mount": mount, "device": cells["filesystem"], "what": resource, "used_percent": percent}
-    full = percent >= _FULL_PERCENT
-    kind, level = ("nospace", "critical") if full else ("state", "info")
+    is_full = percent >= _FULL_PERCENT
+    kind, level = ("nospace", "critical") if is_full else ("state", "info")
     return LogRecord(f"{mount}: {percent}% of the {resource} is used", None, level, "df", "", kind, fields)
 
 
@@ -152,13 +152,20 @@ def parse_smart(text: str) -> LogRecord | None:
         fields.get("media_errors") or fields.get("critical_warning") or fields.get("failing")
     )
     time_index = text.find("Local Time is:")
-    stamp = parse_ctime(text[time_index + 14 :].lstrip()) if time_index >= 0 else None
+    timestamp = parse_ctime(text[time_index + 14 :].lstrip()) if time_index >= 0 else None
     details = ", ".join(f"{name.replace('_', ' ')} {value}" for name, value in fields.items())
     kind, level = ("hardware", "error") if failing else ("state", "info")
     device, program = (nvme[1], "nvme") if nvme else ("", "smartctl")
     continuation = _NVME_CONTINUATION if nvme else _SMART_CONTINUATION
     return LogRecord(
-        f"the disk: {details or 'see below'}", stamp, level, program, device, kind, fields, more=continuation
+        f"the disk: {details or 'see below'}",
+        timestamp,
+        level,
+        program,
+        device,
+        kind,
+        fields,
+        more=continuation,
     )
 
 
@@ -174,13 +181,13 @@ def parse_fio(text: str) -> LogRecord | None:
     p99 = re.search(r"\b99\.00th=\[ *(\d+)\]", percentiles["rows"]) if percentiles else None
     if percentiles and p99:
         fields["sync_p99_s"] = int(p99[1]) / _PER_SECOND[percentiles["unit"]]
-    slow = float(fields.get("sync_p99_s", 0)) > 0.01
+    is_slow = float(fields.get("sync_p99_s", 0)) > 0.01
     details = ", ".join(
         f"{name.replace('_', ' ')} {value:g}"
         for name, value in fields.items()
         if isinstance(value, (int, float))
     )
-    kind, level = ("slow-disk", "warning") if slow else ("sample", "info")
+    kind, level = ("slow-disk", "warning") if is_slow else ("sample", "info")
     return LogRecord(
         f"fio's job {match['job']}: {details}",
         parse_ctime(match["when"]),

@@ -80,9 +80,9 @@ def parse_link(text: str) -> LogRecord | None:
             fields["addresses"] = " ".join(addresses)
         if dropped := [int(count) for counters in _DROPS.findall(match["rest"]) for count in counters]:
             fields["errors"] = sum(dropped)
-        down = fields["state"] in ("DOWN", "LOWERLAYERDOWN") or "NO-CARRIER" in match["flags"]
+        is_down = fields["state"] in ("DOWN", "LOWERLAYERDOWN") or "NO-CARRIER" in match["flags"]
         summary = f"{name} has MTU {match['mtu']}, {fields['state'] or 'state unknown'}"
-        kind, level = ("link", "warning") if down else ("mtu", "info")
+        kind, level = ("link", "warning") if is_down else ("mtu", "info")
         return LogRecord(summary, None, level, "ip", name, kind, fields)
     sizes = dict(_INTERFACE_MTU.findall(text)) if _INTERFACE_MTU.match(text) else {}
     if sizes:
@@ -91,14 +91,20 @@ def parse_link(text: str) -> LogRecord | None:
         return LogRecord(
             summary, None, "info", "ip", "", "mtu", {"interfaces": mtus, "mtu": min(mtus.values())}
         )
-    brief = _BRIEF.match(text)
-    if brief:
-        name = brief[1].partition("@")[0]
-        link_state = brief[2]
+    brief_match = _BRIEF.match(text)
+    if brief_match:
+        name = brief_match[1].partition("@")[0]
+        link_state = brief_match[2]
         kind = "link" if "DOWN" in link_state else "state"
-        link_fields = {"interface": name, "state": link_state, "addresses": brief[3] or ""}
+        link_fields = {"interface": name, "state": link_state, "addresses": brief_match[3] or ""}
         return LogRecord(
-            f"{name} is {link_state} {brief[3] or ''}".strip(), None, "info", "ip", name, kind, link_fields
+            f"{name} is {link_state} {brief_match[3] or ''}".strip(),
+            None,
+            "info",
+            "ip",
+            name,
+            kind,
+            link_fields,
         )
     return None
 
@@ -109,11 +115,11 @@ def parse_packet(text: str) -> LogRecord | None:
     if match is None:
         return LogRecord(text, None, "info", "tcpdump") if _TCPDUMP.match(text) else None
     if match["epoch"]:
-        stamp: ParsedTimestamp | None = ParsedTimestamp(float(f"{match['epoch']}.{match['f']}"), 1e-6)
+        timestamp: ParsedTimestamp | None = ParsedTimestamp(float(f"{match['epoch']}.{match['f']}"), 1e-6)
     elif match["day"]:
-        stamp = parse_iso_timestamp(text)
+        timestamp = parse_iso_timestamp(text)
     else:
-        stamp = make_dateless_timestamp(
+        timestamp = make_dateless_timestamp(
             parse_time_of_day(match["h"], match["m"], match["s"], match["f"]), match["f"]
         )
     description = match["said"]
@@ -122,7 +128,7 @@ def parse_packet(text: str) -> LogRecord | None:
     if too_big := _TOO_BIG.search(description):
         return LogRecord(
             description,
-            stamp,
+            timestamp,
             "warning",
             "tcpdump",
             "",
@@ -137,12 +143,12 @@ def parse_packet(text: str) -> LogRecord | None:
         ]
         is_request = bool(exchange["initiation"] or exchange["syn"] or exchange["request"])
         fields = {"source": hosts[0], "target": hosts[1], "protocol": protocol, "asks": is_request}
-        if stamp is not None:
+        if timestamp is not None:
             # Intervals between packets are valid even if the capture has no date.
-            fields["second"] = stamp.seconds
-        return LogRecord(description, stamp, "info", "tcpdump", "", "packet", fields)
+            fields["second"] = timestamp.seconds
+        return LogRecord(description, timestamp, "info", "tcpdump", "", "packet", fields)
     reset = "Flags [R" in description or "unreachable" in description
-    return LogRecord(description, stamp, "info", "tcpdump", "", "refused" if reset else "", fields)
+    return LogRecord(description, timestamp, "info", "tcpdump", "", "refused" if reset else "", fields)
 
 
 def parse_firewall_rule(text: str) -> LogRecord | None:
@@ -151,25 +157,37 @@ def parse_firewall_rule(text: str) -> LogRecord | None:
     if match:
         packets = _parse_count(match["packets"])
         verdict = match["verdict"]
-        blocks = bool(packets) and verdict.lower().startswith(("drop", "reject"))
+        has_blocked = bool(packets) and verdict.lower().startswith(("drop", "reject"))
         fields = {"packets": packets, "bytes": _parse_count(match["bytes"]), "verdict": verdict.lower()}
         summary = " ".join(f"{match['rule']} {verdict}".split())
-        if blocks:
+        if has_blocked:
             summary = f"{packets} packets were blocked by: {summary}"
         return LogRecord(
-            summary, None, "warning" if blocks else "info", "filter", "", "blocked" if blocks else "", fields
+            summary,
+            None,
+            "warning" if has_blocked else "info",
+            "filter",
+            "",
+            "blocked" if has_blocked else "",
+            fields,
         )
     chain = _CHAIN.match(text)
     if chain:
         packets = _parse_count(chain[3])
-        blocks = bool(packets) and chain[2] in ("DROP", "REJECT")
+        has_blocked = bool(packets) and chain[2] in ("DROP", "REJECT")
         fields = {"chain": chain[1], "packets": packets, "verdict": (chain[2] or "").lower()}
         return LogRecord(
-            text, None, "warning" if blocks else "info", "filter", "", "blocked" if blocks else "", fields
+            text,
+            None,
+            "warning" if has_blocked else "info",
+            "filter",
+            "",
+            "blocked" if has_blocked else "",
+            fields,
         )
-    saved = _IPTABLES_SAVE_LINE.match(text)
-    if saved:
-        return LogRecord(text, parse_ctime(saved["when"] or ""), "info", "filter")
+    save_match = _IPTABLES_SAVE_LINE.match(text)
+    if save_match:
+        return LogRecord(text, parse_ctime(save_match["when"] or ""), "info", "filter")
     if _TABLE.match(text) or _IPTABLES_HEADER.match(text):
         return LogRecord(text.strip(), None, "info", "filter")
     return None

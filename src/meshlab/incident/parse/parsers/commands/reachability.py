@@ -83,12 +83,12 @@ def parse_ping(text: str) -> LogRecord | None:
     if mtu:
         fields["mtu"] = int(mtu[1])
     times = [line[1] for line in _REPLY.finditer(text) if line[1]]
-    stamp = ParsedTimestamp(float(times[-1]), 1e-6) if times else None
+    timestamp = ParsedTimestamp(float(times[-1]), 1e-6) if times else None
     summary = f"{received} of {sent} pings of {size} bytes to {target} were answered"
     if not counts and not replies:
         return LogRecord(
             f"pings of {size} bytes to {target}",
-            stamp,
+            timestamp,
             "info",
             "ping",
             target,
@@ -107,7 +107,7 @@ def parse_ping(text: str) -> LogRecord | None:
         summary += f"; the path has MTU {mtu[1]}" if mtu else ""
     else:
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
-    return LogRecord(summary, stamp, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
+    return LogRecord(summary, timestamp, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
 
 
 def _parse_ping_fragment(text: str) -> LogRecord | None:
@@ -124,11 +124,11 @@ def _parse_ping_fragment(text: str) -> LogRecord | None:
         fields = {"target": target, "sent": sent, "received": received, "passed": received > 0}
         text = f"{received} of {sent} pings to {target or 'an unknown host'} were answered"
         return LogRecord(text, None, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
-    unknown = re.match(
+    dns_error = re.match(
         r"\S*ping6?: (\S+): (Name or service not known|.*[Nn]ame resolution.*|bad address.*)", text
     )
-    if unknown:
-        return LogRecord(text, None, "error", "ping", unknown[1], "dns", {"target": unknown[1]})
+    if dns_error:
+        return LogRecord(text, None, "error", "ping", dns_error[1], "dns", {"target": dns_error[1]})
     reply = re.match(r"(?:\[\d+\.\d+\] )?(\d+) bytes from (\S+?):? .*(?:icmp_)?seq=\d+ .*time=([\d.]+)", text)
     if reply:
         fields = {"target": reply[2], "passed": True, "rtt_ms": float(reply[3])}
@@ -142,15 +142,17 @@ def parse_traceroute(text: str) -> LogRecord | None:
     if match is None:
         return None
     hops = [(int(line[1]), line[2]) for line in _HOP.finditer(text)]
-    answered = [(number, hop) for number, hop in hops if re.search(r"\d ms", hop)]
-    number, last = answered[-1] if answered else (0, "nobody")
-    reached = match[2] in last
+    responding_hops = [(number, hop) for number, hop in hops if re.search(r"\d ms", hop)]
+    number, last_hop = responding_hops[-1] if responding_hops else (0, "nobody")
+    reached = match[2] in last_hop
     fields = {"target": match[2], "hops": number, "passed": reached}
     if not hops:
         return LogRecord(text, None, "info", "traceroute", match[2], "", fields, more=_ROUTE_CONTINUATION)
     summary = f"{match[2]} is reached over {number} hops"
     if not reached:
-        summary = f"{match[2]} is not reached: the last that answers is {last.split('  ')[0]}, hop {number}"
+        summary = (
+            f"{match[2]} is not reached: the last that answers is {last_hop.split('  ')[0]}, hop {number}"
+        )
     kind, level = ("healthy", "info") if reached else ("timeout", "warning")
     return LogRecord(summary, None, level, "traceroute", match[2], kind, fields, more=_ROUTE_CONTINUATION)
 
@@ -176,28 +178,28 @@ def parse_mtr_report(text: str) -> LogRecord | None:
         return None
     hops = _MTR_HOP.findall(text)
     start = match["start"] or ""
-    stamp = parse_iso_timestamp(start) or parse_ctime(start)
-    if stamp is None and not match["host"]:
+    timestamp = parse_iso_timestamp(start) or parse_ctime(start)
+    if timestamp is None and not match["host"]:
         return None
     if not hops:
-        return LogRecord(text, stamp, "info", "mtr", more=_MTR_CONTINUATION)
+        return LogRecord(text, timestamp, "info", "mtr", more=_MTR_CONTINUATION)
     number, target, loss_percent, sent, _, average, _, worst = hops[-1]
     record = _make_hop_record(
         target, int(number), float(loss_percent), int(sent), float(average), float(worst)
     )
-    return record._replace(stamp=stamp, more=_MTR_CONTINUATION)
+    return record._replace(stamp=timestamp, more=_MTR_CONTINUATION)
 
 
 def parse_mtr_hops(hops: Sequence[Any]) -> LogRecord | None:
     """Parse the last hop of an mtr JSON report."""
-    last = hops[-1] if hops else None
-    if not isinstance(last, dict):
+    last_hop = hops[-1] if hops else None
+    if not isinstance(last_hop, dict):
         return None
-    numbers = {name: value for name, value in last.items() if isinstance(value, (int, float))}
+    numbers = {name: value for name, value in last_hop.items() if isinstance(value, (int, float))}
     loss_percent, sent, average, worst = (
         float(numbers.get(name, 0)) for name in ("Loss%", "Snt", "Avg", "Wrst")
     )
-    return _make_hop_record(str(last.get("host", "")), len(hops), loss_percent, int(sent), average, worst)
+    return _make_hop_record(str(last_hop.get("host", "")), len(hops), loss_percent, int(sent), average, worst)
 
 
 def _make_hop_record(

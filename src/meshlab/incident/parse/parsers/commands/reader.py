@@ -49,10 +49,12 @@ class CommandOutputParser(LogParser):
     name = "commands"
 
     def line(self, text: str) -> LogRecord | None:
-        first = text[:1]
+        first_character = text[:1]
         if record := _parse_line(text):
             return record
-        match = (_STARTS_WITH_NUMBER if first.isdigit() or first == "[" else _STARTS_WITH_NAME).match(text)
+        match = (
+            _STARTS_WITH_NUMBER if first_character.isdigit() or first_character == "[" else _STARTS_WITH_NAME
+        ).match(text)
         return _PARSERS_BY_GROUP[match.lastgroup](text) if match and match.lastgroup else None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:

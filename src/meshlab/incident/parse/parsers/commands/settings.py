@@ -1,7 +1,7 @@
 """Parse the output of ``sysctl`` and ``ulimit -a``.
 
 Formats follow procps 3 and 4, BusyBox, bash and dash. Names are those of the kernel's admin-guide/sysctl. Only
-limits that can stop a database or chain node get an event kind.
+limits that can stop a database or blockchain node get an event kind.
 """
 
 from __future__ import annotations

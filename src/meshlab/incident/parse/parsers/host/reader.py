@@ -126,15 +126,17 @@ def _parse_short_format(text: str) -> LogRecord | None:
     if match is None:
         return None
     fraction = match["fraction"]
-    clock = parse_time_of_day(match["hour"], match["minute"], match["second"], fraction)
-    stamp = make_yearless_timestamp(match["month"], match["day"].replace(" ", "0"), clock, fraction)
-    if stamp is None:
+    time_of_day_s = parse_time_of_day(match["hour"], match["minute"], match["second"], fraction)
+    timestamp = make_yearless_timestamp(
+        match["month"], match["day"].replace(" ", "0"), time_of_day_s, fraction
+    )
+    if timestamp is None:
         return None
     pid: Mapping[str, Any] = {"pid": int(match["pid"])} if match["pid"] else NO_FIELDS
     return make_host_record(
         match["program"] or "syslog",
         match["text"],
-        stamp,
+        timestamp,
         _parse_priority(match["priority"]),
         match["host"] or match["only"] or "",
         pid,
@@ -150,11 +152,11 @@ def _parse_zoned_format(text: str) -> LogRecord | None:
     match = _ZONED.match(text)
     if match is None or (match["pid"] is None and match["program"] not in _WITHOUT_PID):
         return None
-    stamp = _parse_journal_timestamp(match["stamp"])
-    if stamp is None:
+    timestamp = _parse_journal_timestamp(match["stamp"])
+    if timestamp is None:
         return None
     pid: Mapping[str, Any] = {"pid": int(match["pid"][1:-1])} if match["pid"] else NO_FIELDS
-    return make_host_record(match["program"], match["text"], stamp, "", match["host"], pid)
+    return make_host_record(match["program"], match["text"], timestamp, "", match["host"], pid)
 
 
 def _parse_journal_timestamp(text: str) -> ParsedTimestamp | None:
@@ -193,10 +195,10 @@ def _parse_dmesg_dated(text: str) -> LogRecord | None:
         return None
     if match["iso"]:
         return _make_kernel_record(match["iso_text"], parse_iso_timestamp(match["iso"]), "", "", NO_FIELDS)
-    clock = parse_time_of_day(match["hour"], match["minute"], match["second"])
-    day = make_yearless_timestamp(match["month"], match["day"].replace(" ", "0"), clock)
-    stamp = day and ParsedTimestamp(move_to_year(day.seconds, int(match["year"])), 1.0, "zone")
-    return _make_kernel_record(match["text"], stamp, "", "", NO_FIELDS) if stamp else None
+    time_of_day_s = parse_time_of_day(match["hour"], match["minute"], match["second"])
+    day = make_yearless_timestamp(match["month"], match["day"].replace(" ", "0"), time_of_day_s)
+    timestamp = day and ParsedTimestamp(move_to_year(day.seconds, int(match["year"])), 1.0, "zone")
+    return _make_kernel_record(match["text"], timestamp, "", "", NO_FIELDS) if timestamp else None
 
 
 def _parse_bare_kernel_message(text: str) -> LogRecord | None:
@@ -209,8 +211,12 @@ def _parse_journal_marker(text: str) -> LogRecord | None:
     if match is None:
         return None
     if match["begin"]:
-        stamps = {name: parse_iso_timestamp(match[name][4:]) for name in ("begin", "end")}
-        bounds = {name: stamp.seconds for name, stamp in stamps.items() if stamp and not stamp.lacks}
+        timestamps = {name: parse_iso_timestamp(match[name][4:]) for name in ("begin", "end")}
+        bounds = {
+            name: timestamp.seconds
+            for name, timestamp in timestamps.items()
+            if timestamp and not timestamp.lacks
+        }
         return LogRecord(
             text.strip("- "),
             None,
@@ -229,24 +235,26 @@ def _parse_unit_status(text: str) -> LogRecord | None:
     match = _UNIT.match(text)
     if match is None:
         return None
-    active = _ACTIVE.search(text)
-    state, since = (active["state"], active["since"]) if active else ("", None)
+    active_match = _ACTIVE.search(text)
+    state, since = (active_match["state"], active_match["since"]) if active_match else ("", None)
     level = "error" if state.startswith("failed") else "info"
     fields = {"unit": match["unit"], "state": state}
-    stamp = parse_iso_timestamp(since[4:]) if since else None
-    return LogRecord(f"{match['unit']}: {state}".rstrip(": "), stamp, level, "systemd", "", "state", fields)
+    timestamp = parse_iso_timestamp(since[4:]) if since else None
+    return LogRecord(
+        f"{match['unit']}: {state}".rstrip(": "), timestamp, level, "systemd", "", "state", fields
+    )
 
 
 def _parse_verbose_format(text: str) -> LogRecord | None:
     match = _VERBOSE.match(text)
     if match is None:
         return None
-    stamp = parse_iso_timestamp(match["stamp"][4:])
+    timestamp = parse_iso_timestamp(match["stamp"][4:])
     item = dict(_FIELD.findall(match["fields"]))
     return (
-        _parse_journal_entry(item)._replace(stamp=stamp)
+        _parse_journal_entry(item)._replace(stamp=timestamp)
         if "MESSAGE" in item
-        else LogRecord("an entry of the journal", stamp, program="journald")
+        else LogRecord("an entry of the journal", timestamp, program="journald")
     )
 
 
@@ -254,8 +262,10 @@ def _parse_journal_entry(item: Item) -> LogRecord:
     """Parse the fields of a journal entry in JSON, export or verbose format."""
     message = item.get("MESSAGE")
     if isinstance(message, list):  # non-UTF-8 bytes, or multiple values
-        parts = [byte for byte in message if isinstance(byte, int) and 0 <= byte < 256]
-        message = bytes(parts).decode("utf-8", "replace") if parts else "\n".join(map(str, message))
+        byte_values = [byte for byte in message if isinstance(byte, int) and 0 <= byte < 256]
+        message = (
+            bytes(byte_values).decode("utf-8", "replace") if byte_values else "\n".join(map(str, message))
+        )
     text = "" if message is None else str(message)
     program = str(item.get("SYSLOG_IDENTIFIER") or item.get("_COMM") or "journald")
     level = _parse_priority(str(item.get("PRIORITY", "")))
@@ -273,8 +283,8 @@ def _parse_journal_entry(item: Item) -> LogRecord:
         if item.get(key):
             fields[name] = str(item[key])
     seconds = _parse_scaled_number(item.get("__REALTIME_TIMESTAMP"), 1e6)
-    stamp = None if seconds is None else ParsedTimestamp(seconds, 1e-6)
-    record = make_host_record(program, text, stamp, level, str(item.get("_HOSTNAME", "")), fields)
+    timestamp = None if seconds is None else ParsedTimestamp(seconds, 1e-6)
+    record = make_host_record(program, text, timestamp, level, str(item.get("_HOSTNAME", "")), fields)
     is_partial = item.get("CONTAINER_PARTIAL_MESSAGE") == "true" or item.get("_LINE_BREAK") == "line-max"
     return record._replace(cut=True) if is_partial and record.inner else record
 
@@ -328,8 +338,8 @@ def _classify(record: LogRecord) -> LogRecord:
         elif name in ("step", "offset"):
             fields[name] = float(value)
         elif name == "to":
-            stamp = parse_iso_timestamp(str(value)[4:])
-            fields[name] = stamp.seconds if stamp else value
+            timestamp = parse_iso_timestamp(str(value)[4:])
+            fields[name] = timestamp.seconds if timestamp else value
         else:
             fields[name] = value
     duration = fields.pop("took", 0)

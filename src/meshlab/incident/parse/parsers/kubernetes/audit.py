@@ -59,17 +59,19 @@ def parse_audit_entry(item: Item) -> LogRecord:
     subresource = str(target.get("subresource") or "")
     actor = str(user.get("username") or item.get("username") or "somebody")
     code = parse_integer(response.get("code") or item.get("code")) or 0
-    received = parse_kubernetes_time(item.get("requestReceivedTimestamp"))
+    received_at = parse_kubernetes_time(item.get("requestReceivedTimestamp"))
     completed = parse_kubernetes_time(item.get("stageTimestamp"))
-    duration_s = completed.seconds - received.seconds if received and completed and verb != "watch" else 0.0
+    duration_s = (
+        completed.seconds - received_at.seconds if received_at and completed and verb != "watch" else 0.0
+    )
 
     kind = ""
     level = "info"
-    refused = code >= 400
+    is_error = code >= 400
     reason = str(response.get("message") or response.get("reason") or "")
     if stage == "RequestReceived":
         level = "debug"
-    elif refused:
+    elif is_error:
         level = "warning" if code != 404 else "info"
         failure = FAILURES.classify(reason)
         if code == 429:
@@ -97,10 +99,10 @@ def parse_audit_entry(item: Item) -> LogRecord:
 
     singular = resource.removesuffix("s")
     description = f"{singular} {name}" if name else resource or str(item.get("requestURI", ""))
-    text = f"{actor} {'asked to ' + verb if refused or not completed else _PAST_TENSE.get(verb, verb)} {description}"
+    text = f"{actor} {'asked to ' + verb if is_error or not completed else _PAST_TENSE.get(verb, verb)} {description}"
     text += f"/{subresource}" if subresource else ""
     text += f" in {target['namespace']}" if target.get("namespace") and target["namespace"] != name else ""
-    if refused:
+    if is_error:
         text += f": refused with {code} {reason}".rstrip()
     source_ips = item.get("sourceIPs")
     candidates = {
@@ -117,7 +119,7 @@ def parse_audit_entry(item: Item) -> LogRecord:
     fields = {key: value for key, value in candidates.items() if value}
     return LogRecord(
         text,
-        completed or received,
+        completed or received_at,
         level,
         "kube-apiserver",
         format_subject(singular, name),

@@ -144,10 +144,10 @@ def parse_event_object(item: Item) -> Iterator[LogRecord]:
     meta = get_mapping(item, "metadata")
     source = get_mapping(item, "source") or get_mapping(item, "deprecatedSource")
     count = parse_integer(item.get("count") or item.get("deprecatedCount") or series.get("count"))
-    first = parse_kubernetes_time(
+    first_seen = parse_kubernetes_time(
         item.get("firstTimestamp") or item.get("deprecatedFirstTimestamp") or item.get("eventTime")
     )
-    last = parse_kubernetes_time(
+    last_seen = parse_kubernetes_time(
         series.get("lastObservedTime")
         or item.get("lastTimestamp")
         or item.get("deprecatedLastTimestamp")
@@ -181,9 +181,9 @@ def parse_event_object(item: Item) -> Iterator[LogRecord]:
             fields={**fields, "count": count} if count else fields,
         )
 
-    if count and count > 1 and first and last and first.seconds < last.seconds:
-        yield make_occurrence(first, None)
-    yield make_occurrence(last, count)
+    if count and count > 1 and first_seen and last_seen and first_seen.seconds < last_seen.seconds:
+        yield make_occurrence(first_seen, None)
+    yield make_occurrence(last_seen, count)
 
 
 def parse_logged_event(text: str) -> LogRecord | None:
@@ -218,12 +218,12 @@ def parse_event_row(cells: Mapping[str, str]) -> LogRecord | None:
     kind = {"pod": "Pod", "node": "Node"}.get(kind, kind) or cells.get("of") or cells.get("kind", "")
     name = name or cells.get("name", "").rsplit(".", 1)[0]
     fields: dict[str, Any] = {}
-    seen = _LAST_SEEN.match(cells.get("last seen") or cells.get("age", ""))
-    count = cells.get("count") or (seen and seen["count"])
-    first = cells.get("first seen") or (seen and seen["over"])
+    age_match = _LAST_SEEN.match(cells.get("last seen") or cells.get("age", ""))
+    count = cells.get("count") or (age_match and age_match["count"])
+    first_seen = cells.get("first seen") or (age_match and age_match["over"])
     for key, value in (
-        ("age", seen and parse_log_duration(seen["age"])),
-        ("first_age", first and parse_log_duration(first)),
+        ("age", age_match and parse_log_duration(age_match["age"])),
+        ("first_age", first_seen and parse_log_duration(first_seen)),
         ("count", parse_integer(count)),
     ):
         if value is not None and value != "":

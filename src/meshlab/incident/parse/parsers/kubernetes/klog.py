@@ -86,8 +86,8 @@ _LOGGER_KEYS = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
 def parse_text_line(text: str) -> LogRecord | None:
     """Parse a klog line: ``Lmmdd hh:mm:ss.ffffff thread file:line] message``."""
     match = _KLOG.match(text)
-    stamp = _parse_timestamp(text) if match else None
-    match = match if stamp else _KLOG_WITHOUT_TIME.match(text)
+    timestamp = _parse_timestamp(text) if match else None
+    match = match if timestamp else _KLOG_WITHOUT_TIME.match(text)
     if match is None:
         return None
     level = match[1]
@@ -97,11 +97,13 @@ def parse_text_line(text: str) -> LogRecord | None:
     if "\n" in message:
         message, panic = _STACK.split(message, 1)[0], _PANIC.search(message)
         if panic:  # a panic was joined to the last log line as a continuation
-            return _make_record(f"panic: {panic[1]}", NO_FIELDS, stamp, "critical", PROGRAMS.get(file, ""))
-    if message[:1] == '"' and (quoted := _QUOTED.match(message)):
-        fields = parse_pairs(message, quoted.end())
-        message = _unquote(quoted[0])
-    return _make_record(message, fields, stamp, normalize_level(level), PROGRAMS.get(file, ""))
+            return _make_record(
+                f"panic: {panic[1]}", NO_FIELDS, timestamp, "critical", PROGRAMS.get(file, "")
+            )
+    if message[:1] == '"' and (quoted_match := _QUOTED.match(message)):
+        fields = parse_pairs(message, quoted_match.end())
+        message = _unquote(quoted_match[0])
+    return _make_record(message, fields, timestamp, normalize_level(level), PROGRAMS.get(file, ""))
 
 
 def detect_shape(text: str, reader: str) -> LineShape | None:
@@ -109,7 +111,7 @@ def detect_shape(text: str, reader: str) -> LineShape | None:
     match = _KLOG.match(text)
     if match is None or "\\u" in text or _EVENT_OR_DURATION.search(text):
         return None
-    if (quoted := _QUOTED.match(match[3])) and not _PLAIN_PAIRS.fullmatch(match[3], quoted.end()):
+    if (quoted_match := _QUOTED.match(match[3])) and not _PLAIN_PAIRS.fullmatch(match[3], quoted_match.end()):
         return None
     record = parse_text_line(text)
     if not (record and record.text and IDENTITY_FIELDS.isdisjoint(record.fields)):
@@ -136,7 +138,9 @@ def parse_console_line(text: str) -> LogRecord | None:
     if match is None:
         return None
     timestamp = match["stamp"]
-    stamp = parse_iso_timestamp(timestamp) if "T" in timestamp else ParsedTimestamp(float(timestamp), 1e-3)
+    parsed_time = (
+        parse_iso_timestamp(timestamp) if "T" in timestamp else ParsedTimestamp(float(timestamp), 1e-3)
+    )
     columns = re.split(r"\t| {4}", match["rest"].split("\n", 1)[0])
     fields: Mapping[str, Any] = {}
     if (values := parse_json_object(columns[-1])) is not None:
@@ -148,7 +152,7 @@ def parse_console_line(text: str) -> LogRecord | None:
     if isinstance(fields.get("id"), int) and "member" in fields and _MEMBER_REMOVAL.match(message):
         fields = {**fields, "name": fields["member"], "member": f"{fields['id']:x}", "change": "removed"}
     level = normalize_level(match["level"], "critical")
-    return _make_record(message, fields, stamp, level, "controller-runtime")
+    return _make_record(message, fields, parsed_time, level, "controller-runtime")
 
 
 def parse_coredns_line(text: str) -> LogRecord | None:
@@ -156,19 +160,25 @@ def parse_coredns_line(text: str) -> LogRecord | None:
     match = _DNS.match(text)
     if match is None:
         return LogRecord(text, None, "info", "coredns") if _DNS_BANNER.match(text) else None
-    stamp, level, message = match.groups()
+    raw_time, level, message = match.groups()
     level = normalize_level(level)
     if level == "info" and "/reflector.go:" in message and ": failed to " in message:
         level = "warning"  # CoreDNS logs client-go warnings as INFO (plugin/kubernetes/logger.go)
     if "plugin/loop: " in message and level == "critical":
-        meaning = MessageClassification("dns", "critical", {"loop": True})
+        classification = MessageClassification("dns", "critical", {"loop": True})
     elif " SERVFAIL " in message:
-        meaning = MessageClassification("dns", "error")
+        classification = MessageClassification("dns", "error")
     else:
-        meaning = FAILURES.classify(message) if level != "info" else UNCLASSIFIED
-    timestamp = parse_slashed_timestamp(stamp) if stamp else None
+        classification = FAILURES.classify(message) if level != "info" else UNCLASSIFIED
+    timestamp = parse_slashed_timestamp(raw_time) if raw_time else None
     return LogRecord(
-        message, timestamp, meaning.severity or level, "coredns", "", meaning.kind, meaning.fields
+        message,
+        timestamp,
+        classification.severity or level,
+        "coredns",
+        "",
+        classification.kind,
+        classification.fields,
     )
 
 
@@ -178,27 +188,27 @@ def parse_go_line(text: str) -> LogRecord | None:
     if match:
         return LogRecord(match["text"], parse_iso_timestamp(match["stamp"]), inner=match["text"])
     match = _GO_LOG.match(text)
-    stamp = match and parse_slashed_timestamp(match["stamp"])
-    if match is None or stamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
+    timestamp = match and parse_slashed_timestamp(match["stamp"])
+    if match is None or timestamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
         return None
     level = match["level"] or ""
     text = match["text"]
     if level_match := _GO_LEVEL.match(text):
         level = level_match[1]
         text = text[level_match.end() :]
-    return parse_drain(text, stamp) or _make_record(text, {}, stamp, normalize_level(level), "")
+    return parse_drain(text, timestamp) or _make_record(text, {}, timestamp, normalize_level(level), "")
 
 
 def parse_json_line(item: Item) -> LogRecord:
     """Parse klog's JSON format. Times are in milliseconds, and errors are the entries without ``v``."""
     timestamp = item["ts"]
-    stamp = parse_iso_timestamp(str(timestamp))
+    parsed_time = parse_iso_timestamp(str(timestamp))
     if isinstance(timestamp, (int, float)) and 0 < timestamp < 1e15:
-        stamp = ParsedTimestamp(timestamp / 1000 if timestamp > 1e11 else float(timestamp), 1e-6)
+        parsed_time = ParsedTimestamp(timestamp / 1000 if timestamp > 1e11 else float(timestamp), 1e-6)
     fields = {key: value for key, value in item.items() if key not in _LOGGER_KEYS}
     file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
     level = "info" if "v" in item else "error"
-    return _make_record(str(item["msg"]), fields, stamp, level, PROGRAMS.get(file, ""))
+    return _make_record(str(item["msg"]), fields, parsed_time, level, PROGRAMS.get(file, ""))
 
 
 def parse_controller_item(item: Item) -> LogRecord:
@@ -224,44 +234,48 @@ def _make_record(
     for key in _DETAIL_KEYS:
         if fields.get(key):
             full_text += f": {fields[key]}"
-    meaning = _classify(full_text, fields, level)
+    classification = _classify(full_text, fields, level)
     for key, value in fields.items():
         if key not in _DETAIL_KEYS and value not in ("", None):
             full_text += f", {key} {value}"
-    if not meaning.kind:
+    if not classification.kind:
         return LogRecord(full_text, stamp, level, program, _get_subject(fields), "", fields)
-    values = {**fields, **meaning.fields}
+    values = {**fields, **classification.fields}
     duration_s = parse_log_duration(str(values.pop("took", ""))) or 0.0
     return LogRecord(
         full_text,
         stamp,
-        meaning.severity or level,
+        classification.severity or level,
         program,
         _get_subject(values),
-        meaning.kind,
+        classification.kind,
         values,
         duration_s,
     )
 
 
 def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageClassification:
-    meaning = MESSAGES.classify(full_text)
-    event = fields.get("event") or meaning.fields.get("event")
+    classification = MESSAGES.classify(full_text)
+    event = fields.get("event") or classification.fields.get("event")
     reason = str(event.get("Type") if isinstance(event, Mapping) else event or "")
     # A node condition or container state changed.
     if reason in events.REASONS or reason.startswith("Node"):
-        return MessageClassification(*events.REASONS.get(reason, ("", "")), meaning.fields)
-    if not meaning.kind and level not in ("info", "debug"):
-        meaning = FAILURES.classify(full_text)
-    elif meaning.kind == "lease" and (failure := FAILURES.classify(full_text)).kind:
+        return MessageClassification(*events.REASONS.get(reason, ("", "")), classification.fields)
+    if not classification.kind and level not in ("info", "debug"):
+        classification = FAILURES.classify(full_text)
+    elif classification.kind == "lease" and (failure := FAILURES.classify(full_text)).kind:
         failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
-        meaning = MessageClassification(
-            meaning.kind, meaning.severity, {**meaning.fields, "failure": failure.kind, **failure_fields}
+        classification = MessageClassification(
+            classification.kind,
+            classification.severity,
+            {**classification.fields, "failure": failure.kind, **failure_fields},
         )
     # The process exits after a fatal line.
-    if level == "critical" and meaning.kind != "lease":
-        return MessageClassification("crash", "critical", {**meaning.fields, "cause": meaning.kind})
-    return meaning
+    if level == "critical" and classification.kind != "lease":
+        return MessageClassification(
+            "crash", "critical", {**classification.fields, "cause": classification.kind}
+        )
+    return classification
 
 
 def _convert_event_fields(
@@ -306,28 +320,28 @@ def parse_pairs(text: str, position: int) -> dict[str, Any]:
         if match is None:
             break
         position = match.end()
-        first = text[position : position + 1]
-        if first == '"' and (quoted := _QUOTED.match(text, position)):
-            values[match[1]], position = _unquote(quoted[0]), quoted.end()
+        first_character = text[position : position + 1]
+        if first_character == '"' and (quoted_match := _QUOTED.match(text, position)):
+            values[match[1]], position = _unquote(quoted_match[0]), quoted_match.end()
             continue
         if text.startswith("<\n", position) and (end := text.find("\n >", position)) > 0:
             values[match[1]] = text[position + 2 : end].replace("\n\t", "\n").strip()
             position = end + 3
             continue
-        if first in ("{", "["):
+        if first_character in ("{", "["):
             try:
                 values[match[1]], position = _DECODER.raw_decode(text, position)
                 continue
             except (ValueError, RecursionError):
                 pass
-        after = _NEXT_KEY.search(text, position)
-        end = after.start() if after else len(text)
+        next_key = _NEXT_KEY.search(text, position)
+        end = next_key.start() if next_key else len(text)
         values[match[1]] = text[position:end]
         position = end
     if remainder := text[position:].rstrip():  # after an unescaped quote, or free text
-        last = next(reversed(values), "")
-        if isinstance(values.get(last), str) and not remainder[0].isspace():
-            values[last] += '"' + remainder.removesuffix('"')
+        last_key = next(reversed(values), "")
+        if isinstance(values.get(last_key), str) and not remainder[0].isspace():
+            values[last_key] += '"' + remainder.removesuffix('"')
         else:
             values["detail"] = remainder.lstrip()
     return values

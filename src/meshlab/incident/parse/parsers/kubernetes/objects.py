@@ -151,11 +151,11 @@ def _convert_pod(pod: Record) -> Iterator[LogRecord]:
                 get_mapping(get_mapping(container, state), "terminated"),
                 fields,
             )
-        running = get_mapping(get_mapping(container, "state"), "running")
-        if running.get("startedAt"):
+        running_state = get_mapping(get_mapping(container, "state"), "running")
+        if running_state.get("startedAt"):
             yield LogRecord(
                 f"pod {name}: container {container.get('name', '')} started",
-                parse_kubernetes_time(running["startedAt"]),
+                parse_kubernetes_time(running_state["startedAt"]),
                 "info",
                 "kubelet",
                 subject,
@@ -167,10 +167,10 @@ def _convert_pod(pod: Record) -> Iterator[LogRecord]:
     if deadline := parse_kubernetes_time(
         meta.get("deletionTimestamp")
     ):  # this is the end of the grace period
-        stamp = ParsedTimestamp(deadline.seconds - grace_s, deadline.resolution)
+        timestamp = ParsedTimestamp(deadline.seconds - grace_s, deadline.resolution)
         yield LogRecord(
             f"pod {name} was to be deleted within {grace_s} s",
-            stamp,
+            timestamp,
             "notice",
             "kube-apiserver",
             subject,
@@ -195,12 +195,12 @@ def _convert_termination(
         kind = "killed"
     text = f"pod {pod}: container {container} terminated: {reason or 'no reason'}, exit code {code}"
     text += f", {terminated['message']}" if terminated.get("message") else ""
-    started = parse_kubernetes_time(terminated.get("startedAt"))
-    finished = parse_kubernetes_time(terminated.get("finishedAt"))
-    runtime = {"ran": finished.seconds - started.seconds} if started and finished else {}
+    started_at = parse_kubernetes_time(terminated.get("startedAt"))
+    finished_at = parse_kubernetes_time(terminated.get("finishedAt"))
+    runtime = {"ran": finished_at.seconds - started_at.seconds} if started_at and finished_at else {}
     yield LogRecord(
         text,
-        finished,
+        finished_at,
         level,
         "kubelet",
         subject,
@@ -245,9 +245,9 @@ def _convert_node(node: Record) -> Iterator[LogRecord]:
     )
     level = "info" if node.health.state == "up" else "error"
     yield LogRecord(text, None, level, "kubectl", name, "state", fields | inventory)
-    if created := parse_kubernetes_time(meta.get("creationTimestamp")):
+    if created_at := parse_kubernetes_time(meta.get("creationTimestamp")):
         yield LogRecord(
-            f"node {name} was registered", created, "notice", "kube-apiserver", name, "change", fields
+            f"node {name} was registered", created_at, "notice", "kube-apiserver", name, "change", fields
         )
     yield from _convert_conditions("Node", name, status)
 
@@ -262,14 +262,14 @@ def _convert_lease(meta: Item, spec: Item) -> Iterator[LogRecord]:
         transitions=parse_integer(spec.get("leaseTransitions")),
         seconds=spec.get("leaseDurationSeconds"),
     )
-    renewed = parse_kubernetes_time(spec.get("renewTime"))
-    acquired = parse_kubernetes_time(spec.get("acquireTime"))
+    renewed_at = parse_kubernetes_time(spec.get("renewTime"))
+    acquired_at = parse_kubernetes_time(spec.get("acquireTime"))
     yield LogRecord(
-        f"lease {name} was last renewed, by {holder}", renewed, "info", "kubectl", subject, "state", fields
+        f"lease {name} was last renewed, by {holder}", renewed_at, "info", "kubectl", subject, "state", fields
     )
-    if acquired:
+    if acquired_at:
         yield LogRecord(
-            f"lease {name} was taken by {holder}", acquired, "notice", "kubectl", subject, "lease", fields
+            f"lease {name} was taken by {holder}", acquired_at, "notice", "kubectl", subject, "lease", fields
         )
 
 
@@ -299,10 +299,10 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
     for entry in get_objects(status, "conditions"):
         condition_type = str(entry.get("type"))
         state = str(entry.get("status"))
-        stamp = parse_kubernetes_time(entry.get("lastTransitionTime"))
+        timestamp = parse_kubernetes_time(entry.get("lastTransitionTime"))
         is_normal = (condition_type in _POSITIVE_CONDITIONS) == (state == "True") and state != "Unknown"
         if (
-            stamp is None
+            timestamp is None
             or condition_type in _IGNORED_POD_CONDITIONS
             or (is_normal and condition_type != "Ready")
         ):
@@ -310,15 +310,16 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
         reason = str(entry.get("reason") or "")
         message = str(entry.get("message") or "")
         healthy = condition_type in _POSITIVE_CONDITIONS and state == "True"
-        record = events.make_event_record(reason, message or reason, kind, name, stamp, warning=not healthy)
+        record = events.make_event_record(
+            reason, message or reason, kind, name, timestamp, warning=not healthy
+        )
         classification = (
             MESSAGES.classify(message) if condition_type == "Ready" and not healthy else UNCLASSIFIED
         )
-        event_kind = (
-            "healthy"
-            if healthy
-            else classification.kind or ("overload" if "Pressure" in condition_type else "unhealthy")
-        )
+        if healthy:
+            event_kind = "healthy"
+        else:
+            event_kind = classification.kind or ("overload" if "Pressure" in condition_type else "unhealthy")
         fields = {**record.fields, **classification.fields, "condition": condition_type, "state": state}
         subject = f"{kind.lower()} {name}".strip()
         text = f"{subject}: {condition_type} became {state}: {message or reason}".rstrip(": ")

@@ -18,26 +18,26 @@ class KubernetesParser(LogParser):
     name = "kubernetes"
 
     def line(self, text: str) -> LogRecord | None:
-        first = text[:1]
-        if first in "IWEF" and (record := klog.parse_text_line(text)):
+        first_character = text[:1]
+        if first_character in "IWEF" and (record := klog.parse_text_line(text)):
             return record
-        if first.isdigit() and " [" in text[19:31] and (record := klog.parse_coredns_line(text)):
+        if first_character.isdigit() and " [" in text[19:31] and (record := klog.parse_coredns_line(text)):
             return record
-        if first.isdigit():
+        if first_character.isdigit():
             if text[4:5] in ("-", "/"):
                 return klog.parse_go_line(text) if text[10:11] == " " else klog.parse_console_line(text)
             return events.parse_event_line(text) or klog.parse_console_line(text)
-        if first.isspace():
+        if first_character.isspace():
             return (
                 events.parse_event_line(text)
                 or objects.parse_condition_line(text)
                 or klog.parse_coredns_line(text.lstrip())
             )
-        if first in "IWEF" and (record := klog.parse_go_line(text)):
+        if first_character in "IWEF" and (record := klog.parse_go_line(text)):
             return record
-        if first == "[" or text[:8] in ("CoreDNS-", "linux/am", "linux/ar"):
+        if first_character == "[" or text[:8] in ("CoreDNS-", "linux/am", "linux/ar"):
             return klog.parse_coredns_line(text) or tables.parse_health_check(text)
-        if first == "E" and (record := events.parse_logged_event(text)):
+        if first_character == "E" and (record := events.parse_logged_event(text)):
             return record
         return tables.parse_kubectl_message(text)
 
@@ -52,11 +52,11 @@ class KubernetesParser(LogParser):
             return (klog.parse_json_line(item),)
         if "logger" in item and "message" in item and "level" in item and "time" in item:
             return (klog.parse_controller_item(item),)
-        if item.get("type") in _WATCH_EVENT_TYPES and (watched := get_mapping(item, "object")):
+        if item.get("type") in _WATCH_EVENT_TYPES and (watched_object := get_mapping(item, "object")):
             return (
-                objects.parse_watch_event(str(item["type"]), watched)
-                if "involvedObject" not in watched
-                else self.item(watched)
+                objects.parse_watch_event(str(item["type"]), watched_object)
+                if "involvedObject" not in watched_object
+                else self.item(watched_object)
             )
         return objects.parse_object(item)
 

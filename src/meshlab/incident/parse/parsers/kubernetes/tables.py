@@ -136,7 +136,7 @@ def parse_health_check(text: str) -> LogRecord | None:
 
 def parse_kubectl_message(text: str) -> LogRecord | None:
     """Parse a kubectl confirmation, warning or error."""
-    first = text[:1]
+    first_character = text[:1]
     if text[-1:] in (":", ">") and _HEADING.match(text):
         return LogRecord(text, None, "info", "kubectl")
     if text.endswith((" check passed", " check failed")) and text[:6] in ("health", "readyz", "livez "):
@@ -149,14 +149,19 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
             "",
             "healthy" if healthy else "unhealthy",
         )
-    if first in "ETUNeWF" and (match := _ERROR_OR_WARNING.match(text)):
-        meaning = FAILURES.classify(text)
-        fields = {**meaning.fields, **{key: value for key, value in match.groupdict().items() if value}}
+    if first_character in "ETUNeWF" and (match := _ERROR_OR_WARNING.match(text)):
+        classification = FAILURES.classify(text)
+        fields = {
+            **classification.fields,
+            **{key: value for key, value in match.groupdict().items() if value},
+        }
         kind, subject = (
-            ("pending", format_subject("Pod", match["pod"])) if match["pod"] else (meaning.kind, "")
+            ("pending", format_subject("Pod", match["pod"])) if match["pod"] else (classification.kind, "")
         )
-        return LogRecord(text, None, "info" if first in "NWF" else "error", "kubectl", subject, kind, fields)
-    if not first.islower() or (match := _CONFIRMATION.match(text)) is None:
+        return LogRecord(
+            text, None, "info" if first_character in "NWF" else "error", "kubectl", subject, kind, fields
+        )
+    if not first_character.islower() or (match := _CONFIRMATION.match(text)) is None:
         return None
     if match["evicted"]:
         return LogRecord(

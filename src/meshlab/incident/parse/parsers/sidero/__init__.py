@@ -1,4 +1,5 @@
-"""Code shared by the Talos and Omni parsers.
+"""Code shared by the parsers for Talos and Omni, both products of Sidero Labs.
 
-`machine` classifies services and events, `resources` parses COSI resources, and `talosctl` parses tables.
+`machine` classifies services and events, `resources` parses the output of their ``get`` commands, and
+`talosctl` parses other tables.
 """

@@ -71,12 +71,12 @@ def make_machine_event(
     name = kind.rsplit(".", 1)[-1].removesuffix("Event")
     classification = _classify_event(name, data)
     second = decode_xid_time(event_id)
-    stamp = ParsedTimestamp(float(second), 1.0) if second is not None else None
+    timestamp = ParsedTimestamp(float(second), 1.0) if second is not None else None
     fields = {"event": name, "event_id": event_id, "actor": actor, **classification.fields}
     actor_suffix = f", asked for by {actor}" if actor else ""
     return LogRecord(
         _describe_event(name, data, fields) + actor_suffix,
-        stamp,
+        timestamp,
         classification.severity,
         "talos",
         machine,

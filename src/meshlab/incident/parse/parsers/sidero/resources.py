@@ -113,18 +113,18 @@ def parse_resource(item: Item, domain: str) -> LogRecord | None:
     name = singularize(kind.split(".")[0])
     resource_id = str(metadata.get("id", ""))
     node = str(item.get("node") or labels.get(_HOSTNAME) or "")
-    changed = parse_go_timestamp(str(metadata.get("updated") or "")) or parse_go_timestamp(
+    changed_at = parse_go_timestamp(str(metadata.get("updated") or "")) or parse_go_timestamp(
         str(metadata.get("created") or "")
     )
     extra_fields: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
-    if created := parse_go_timestamp(str(metadata.get("created") or "")):
-        extra_fields["created"] = created.seconds
+    if created_at := parse_go_timestamp(str(metadata.get("created") or "")):
+        extra_fields["created"] = created_at.seconds
     if item.get("event"):
         extra_fields["event"] = str(item["event"])
     program = "omni" if "omni" in kind or domain == "sidero.dev" else "talos"
     if program == "omni" and name in ("MachineStatus", "ClusterMachineIdentity") and not node:
         node = str(spec.get("nodename") or spec.get("hostname") or "")
-    return _make_resource_log_record(program, name, resource_id, node, spec, changed, extra_fields)
+    return _make_resource_log_record(program, name, resource_id, node, spec, changed_at, extra_fields)
 
 
 def parse_resource_row(cells: Mapping[str, str], program: str) -> LogRecord:
@@ -164,28 +164,28 @@ def _make_resource_log_record(
         )
     if name == "AdjtimeStatus":
         return _make_adjtime_record(node, spec, changed, fields)
-    shown = {
+    reported_values = {
         key: _simplify_value(name, key, spec[key])
         for key in _REPORTED_FIELDS.get(name, ())
         if spec.get(key) not in (None, "")
     }
-    unhealthy = any(shown.get(key) in (False, "False") for key in _HEALTH_FIELDS) or any(
-        shown.get(key) for key in _ERROR_FIELDS
+    unhealthy = any(reported_values.get(key) in (False, "False") for key in _HEALTH_FIELDS) or any(
+        reported_values.get(key) for key in _ERROR_FIELDS
     )
-    if name == "Service" and shown.get("unknown") is True:  # it has no health check
+    if name == "Service" and reported_values.get("unknown") is True:  # it has no health check
         unhealthy = False
     kind = _KINDS.get(name, "state")
-    if name == "Service" and shown.get("unknown") is not True and "healthy" in shown:
-        kind = "healthy" if shown["healthy"] else "unhealthy"
+    if name == "Service" and reported_values.get("unknown") is not True and "healthy" in reported_values:
+        kind = "healthy" if reported_values["healthy"] else "unhealthy"
     if name == "EtcdMember":
-        shown["member"] = normalize_member_id(str(shown.pop("memberid", "")))
+        reported_values["member"] = normalize_member_id(str(reported_values.pop("memberid", "")))
     if name == "EtcdAuditResult":
-        removed = shown.pop("etcdmemberids", None)
-        shown["removed"] = (
+        removed = reported_values.pop("etcdmemberids", None)
+        reported_values["removed"] = (
             [f"{entry:x}" for entry in removed if type(entry) is int] if isinstance(removed, list) else []
         )
     details = format_plain(
-        {key: value for key, value in shown.items() if value is not False or key in _HEALTH_FIELDS}
+        {key: value for key, value in reported_values.items() if value is not False or key in _HEALTH_FIELDS}
     )
     text = (
         f"{name} {resource_id}"
@@ -193,7 +193,9 @@ def _make_resource_log_record(
         + (f": {details}" if details else "")
     )
     severe = unhealthy or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
-    message = LogRecord(text, changed, "warning" if severe else "info", program, node, kind, fields | shown)
+    message = LogRecord(
+        text, changed, "warning" if severe else "info", program, node, kind, fields | reported_values
+    )
     # A watch reports changes, not the final state. The EtcdMember resource has only an id.
     return message if "event" in extra_fields or name == "EtcdMember" else with_state(message, record)
 

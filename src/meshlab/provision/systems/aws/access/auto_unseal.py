@@ -68,9 +68,9 @@ def add_unseal_access_steps(draft: PlanBuilder, *needs: str) -> list[str]:
 
 def add_unseal_access_removal(draft: PlanBuilder, *needs: str) -> str:
     """Add the steps that undo `add_unseal_access_steps`, in reverse order. Return the last step's id."""
-    creation = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
-    add_unseal_access_steps(creation)
-    for step in reversed(creation.steps):
+    creation_builder = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    add_unseal_access_steps(creation_builder)
+    for step in reversed(creation_builder.steps):
         title, caution = _REMOVAL_TEXTS[step.operation]
         removal = replace(
             step,
@@ -200,14 +200,16 @@ class SealAccess(AwsOperation):
     def find_all(self, context: OperationContext) -> list[Any]:
         from meshlab.live.aws import keys
 
-        running = [instance for instance in super().find_all(context) if instance.state != "shutting-down"]
+        live_instances = [
+            instance for instance in super().find_all(context) if instance.state != "shutting-down"
+        ]
         instances = [
             SimpleNamespace(
                 id=instance.id,
                 tags=instance.tags,
                 access=keys.get_role_access(context.connections.aws, instance.id),
             )
-            for instance in running
+            for instance in live_instances
         ]
         profile_name = self.settings["name"]
         return [

@@ -37,7 +37,7 @@ def check_permissions(
     from meshlab.live.aws.objects import build_tag_specifications
 
     actions = {action for statement in needed for action in statement.actions}
-    decided = {
+    allowed_by_action = {
         action: aws.allowed(
             "ec2",
             call,
@@ -48,22 +48,26 @@ def check_permissions(
         if action in actions
     }
     if launch and _LAUNCH_ACTION in actions and (allowed := _may_launch(aws, cluster, launch)) is not None:
-        decided[_LAUNCH_ACTION] = allowed
+        allowed_by_action[_LAUNCH_ACTION] = allowed
     simulated = _simulate(aws, identity, needed)
-    decided |= {action: allowed for action, allowed in (simulated or {}).items() if action not in decided}
+    allowed_by_action |= {
+        action: allowed for action, allowed in (simulated or {}).items() if action not in allowed_by_action
+    }
     if denied := [
-        action for action, allowed in decided.items() if not allowed and action != LINKED_ROLE_ACTION
+        action
+        for action, allowed in allowed_by_action.items()
+        if not allowed and action != LINKED_ROLE_ACTION
     ]:
         detail = f"missing IAM permissions: {', '.join(denied)}"
         fix = f"{ATTACH_POLICY}; if your policy does allow them, apply with `--skip-check aws.rights`"
         return CheckResult("aws.rights", "fail", detail, fix)
-    if decided.get(LINKED_ROLE_ACTION) is False:
+    if allowed_by_action.get(LINKED_ROLE_ACTION) is False:
         detail = f"{LINKED_ROLE_ACTION} is denied, which only the account's first Auto Scaling group needs"
         return CheckResult(
             "aws.rights", "unknown", detail, "check that the role AWSServiceRoleForAutoScaling exists"
         )
-    if undecided := sorted(actions - set(decided)):
-        named = ", ".join(undecided[:_MAX_LISTED_ACTIONS]) + (
+    if undecided := sorted(actions - set(allowed_by_action)):
+        examples = ", ".join(undecided[:_MAX_LISTED_ACTIONS]) + (
             ", ..." if len(undecided) > _MAX_LISTED_ACTIONS else ""
         )
         fix = (
@@ -71,7 +75,7 @@ def check_permissions(
             if simulated is None
             else "compare your policy conditions and service control policies with `meshlab plan --policy`"
         )
-        detail = f"{len(undecided)} of {len(actions)} IAM permissions could not be checked ({named})"
+        detail = f"{len(undecided)} of {len(actions)} IAM permissions could not be checked ({examples})"
         return CheckResult("aws.rights", "unknown", detail, fix)
     return CheckResult(
         "aws.rights", "pass", f"dry runs and the IAM simulator allow all {len(actions)} actions"
@@ -101,7 +105,7 @@ def _simulate(
     from meshlab.live.aws import policy_simulator
     from meshlab.live.aws.errors import AwsError
 
-    answers: dict[str, list[bool | None]] = {}
+    decisions_by_action: dict[str, list[bool | None]] = {}
     try:
         if not (principal := policy_simulator.resolve_principal(aws, identity)):
             return None
@@ -114,13 +118,13 @@ def _simulate(
                 aws, principal, statement.actions, resources, keys, list_condition_keys()
             )
             for action, allowed in simulated.items():
-                answers.setdefault(action, []).append(allowed)
+                decisions_by_action.setdefault(action, []).append(allowed)
     except AwsError as error:
         if policy_simulator.is_simulation_unavailable(error):
             return None
         raise
     return {
         action: all(decisions)
-        for action, decisions in answers.items()
+        for action, decisions in decisions_by_action.items()
         if False in decisions or all(decisions)
     }

@@ -103,13 +103,13 @@ def build_policy_document(statements: Iterable[IamStatement]) -> dict[str, Any]:
 
 def split_policy(policy: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Split a policy, in statement order, into documents that each fit a managed policy."""
-    parts: list[list[Any]] = []
+    batches: list[list[Any]] = []
     for statement in policy["Statement"]:
-        longer = {**policy, "Statement": [*(parts[-1] if parts else ()), statement]}
-        if not parts or len(json.dumps(longer, separators=(",", ":"))) > MANAGED_POLICY_LIMIT:
-            parts.append([])
-        parts[-1].append(statement)
-    return [{**policy, "Statement": part} for part in parts]
+        extended_policy = {**policy, "Statement": [*(batches[-1] if batches else ()), statement]}
+        if not batches or len(json.dumps(extended_policy, separators=(",", ":"))) > MANAGED_POLICY_LIMIT:
+            batches.append([])
+        batches[-1].append(statement)
+    return [{**policy, "Statement": batch} for batch in batches]
 
 
 def get_lease_parameter_name(cluster: str) -> str:
@@ -185,12 +185,12 @@ def _build_ec2_statements(actions: Collection[str], cluster: str, region: str) -
         arns(*_EC2_RESOURCE_TYPES),
         {"ec2:CreateAction": create_calls},
     )
-    rest = tuple(
+    other_actions = tuple(
         action
         for action in _filter_actions(actions, "ec2:*")
         if action not in (*listings, *_ACTIONS_WITHOUT_PARENT)
     )
-    yield IamStatement("WorkOnWhatHasOurTag", rest, arns(*_EC2_RESOURCE_TYPES), resource_tagged)
+    yield IamStatement("WorkOnWhatHasOurTag", other_actions, arns(*_EC2_RESOURCE_TYPES), resource_tagged)
     images = tuple(f"arn:aws:ec2:{region}::{kind}/*" for kind in ("image", "snapshot"))
     yield IamStatement("BootFromAnImage", _filter_actions(actions, "ec2:RunInstances"), images)
 

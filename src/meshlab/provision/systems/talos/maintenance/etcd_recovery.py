@@ -151,12 +151,12 @@ def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]
 
     chunks = client.etcd_snapshot()
     try:
-        first = next(chunks)
+        first_chunk = next(chunks)
     except TalosError:
         context.stop.wait(FLUSH_WAIT_S)
         yield client.read(DATABASE_PATH, timeout_s=600.0)
         return
-    yield first
+    yield first_chunk
     yield from chunks
 
 

@@ -1,8 +1,7 @@
 """Operations that defragment an etcd member and clear the NOSPACE alarm.
 
 Sources: etcd 3.6, "Maintenance" (space quota, defragmentation) and server/etcdserver/apply; siderolabs/talos
-v1.13.9,
-EtcdDefragment and EtcdAlarmDisarm of machined, which Omni lets an operator call too (omni v1.10.4,
+v1.13.9, EtcdDefragment and EtcdAlarmDisarm of machined, which Omni lets an operator call too (omni v1.10.4,
 talos_backend.go).
 """
 
@@ -50,8 +49,8 @@ def read_etcd_usage(context: OperationContext, address: str) -> EtcdDatabaseUsag
     ):
         status = client.etcd_status()
         alarms = client.etcd_alarms()
-    full = any(int(alarm.alarm) == NOSPACE for alarm in alarms)
-    return EtcdDatabaseUsage(int(status.db_size), int(status.db_size_in_use), full)
+    has_nospace_alarm = any(int(alarm.alarm) == NOSPACE for alarm in alarms)
+    return EtcdDatabaseUsage(int(status.db_size), int(status.db_size_in_use), has_nospace_alarm)
 
 
 class DefragmentEtcd(Operation):
@@ -66,13 +65,13 @@ class DefragmentEtcd(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
-        before = read_etcd_usage(context, address)
+        old_usage = read_etcd_usage(context, address)
         with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
             client.etcd_defragment(timeout_s=DEFRAGMENT_TIMEOUT_S)
-        after = read_etcd_usage(context, address)
+        new_usage = read_etcd_usage(context, address)
         return {
-            "bytes": after.file_bytes,
-            "said": f"database size: {humanize_bytes(before.file_bytes)} to {humanize_bytes(after.file_bytes)}",
+            "bytes": new_usage.file_bytes,
+            "said": f"database size: {humanize_bytes(old_usage.file_bytes)} to {humanize_bytes(new_usage.file_bytes)}",
         }
 
 
@@ -83,8 +82,8 @@ class DisarmEtcdAlarm(Operation):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
-        full = read_etcd_usage(context, str(self.settings["address"])).nospace_alarm
-        return Absent("etcd rejects writes (NOSPACE alarm)") if full else Found()
+        has_nospace_alarm = read_etcd_usage(context, str(self.settings["address"])).nospace_alarm
+        return Absent("etcd rejects writes (NOSPACE alarm)") if has_nospace_alarm else Found()
 
     def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
