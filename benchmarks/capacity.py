@@ -45,13 +45,14 @@ def forecast_one_sample(
     def record(name: str, used: float, daily: float, limit: float) -> None:
         days[name] = max(0.0, limit - used) / daily if daily > 0 else float("inf")
 
-    def sum_draws(kind: RowSelector, quantity: str) -> float:
-        return sum(draws[key] for key, _ in kind.select_rows(table, quantity))
+    def sum_draws(row_selector: RowSelector, quantity: str) -> float:
+        return sum(draws[key] for key, _ in row_selector.select_rows(table, quantity))
 
-    def compute_current_size(kind: RowSelector) -> float:
-        daily = {key.workload: draws[key] for key, _ in kind.select_rows(table, "growth")}
+    def compute_current_size(row_selector: RowSelector) -> float:
+        daily = {key.workload: draws[key] for key, _ in row_selector.select_rows(table, "growth")}
         ages = {
-            key: (today() - row.day).days if row.day else 0 for key, row in kind.select_rows(table, "size")
+            key: (today() - row.day).days if row.day else 0
+            for key, row in row_selector.select_rows(table, "size")
         }
         return sum(draws[key] + age_days * daily.get(key.workload, 0.0) for key, age_days in ages.items())
 

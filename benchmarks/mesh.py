@@ -40,12 +40,12 @@ def generate_mesh(machines: int, sites: int) -> tuple[np.ndarray, np.ndarray, np
     )
 
 
-def build_graph(direct: np.ndarray, site: np.ndarray, access: np.ndarray) -> nx.DiGraph:
+def build_graph(site_delays: np.ndarray, machine_sites: np.ndarray, access_delays: np.ndarray) -> nx.DiGraph:
     network: nx.DiGraph = nx.DiGraph()
-    for a, b in zip(*np.nonzero(np.isfinite(direct)), strict=True):
+    for a, b in zip(*np.nonzero(np.isfinite(site_delays)), strict=True):
         if a != b:
-            network.add_edge(("site", a), ("site", b), weight=direct[a, b])
-    for machine, (machine_site, delay_s) in enumerate(zip(site, access, strict=True)):
+            network.add_edge(("site", a), ("site", b), weight=site_delays[a, b])
+    for machine, (machine_site, delay_s) in enumerate(zip(machine_sites, access_delays, strict=True)):
         network.add_edge(machine, ("site", machine_site), weight=delay_s)
         network.add_edge(("site", machine_site), machine, weight=delay_s)
     return network

@@ -42,7 +42,7 @@ def time_heartbeats(members: int, horizon: float) -> tuple[float, int]:
     group = GroupSettings(members, delay=Distribution.lognormal(0.0005, 0.4))
     bound, arrays = failovers._build_delay_tables(group)
     settings = failovers._build_kernel_settings(
-        group, bound, horizon=horizon, mark=1e18, early=False
+        group, bound, horizon=horizon, measure_from=1e18, stop_early=False
     )._replace(skip=False)
     keys = failovers._generate_keys(1, 0, 1)
     times = np.zeros((1, 2))

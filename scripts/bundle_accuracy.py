@@ -57,19 +57,19 @@ DECISIVE = {
 
 These are model-labelled, for the cases without a `key_line`. Cases 16 and 31 have no single such line.
 """
-_CLOCK = r"\d\d:\d\d:\d\d"
-_FORMATS = {
-    rf"20\d\d-\d\d-\d\dT{_CLOCK}": "%Y-%m-%dT%H:%M:%S",
-    rf"20\d\d-\d\d-\d\d {_CLOCK}": "%Y-%m-%d %H:%M:%S",
-    rf"20\d\d/\d\d/\d\d {_CLOCK}": "%Y/%m/%d %H:%M:%S",
-    rf"(?<=[IWEF])\d{{4}} {_CLOCK}": "%m%d %H:%M:%S",
-    rf"\b[JFMASOND][a-z]{{2}} [ \d]\d {_CLOCK}": "%b %d %H:%M:%S",
-    rf"\d\d-\d\d\|{_CLOCK}": "%m-%d|%H:%M:%S",
+_TIME_OF_DAY_PATTERN = r"\d\d:\d\d:\d\d"
+_TIME_FORMAT_BY_PATTERN = {
+    rf"20\d\d-\d\d-\d\dT{_TIME_OF_DAY_PATTERN}": "%Y-%m-%dT%H:%M:%S",
+    rf"20\d\d-\d\d-\d\d {_TIME_OF_DAY_PATTERN}": "%Y-%m-%d %H:%M:%S",
+    rf"20\d\d/\d\d/\d\d {_TIME_OF_DAY_PATTERN}": "%Y/%m/%d %H:%M:%S",
+    rf"(?<=[IWEF])\d{{4}} {_TIME_OF_DAY_PATTERN}": "%m%d %H:%M:%S",
+    rf"\b[JFMASOND][a-z]{{2}} [ \d]\d {_TIME_OF_DAY_PATTERN}": "%b %d %H:%M:%S",
+    rf"\d\d-\d\d\|{_TIME_OF_DAY_PATTERN}": "%m-%d|%H:%M:%S",
     r"^\d?\d:\d\d:\d\d(?=\.\d{3} )": "%H:%M:%S",
     r"(?<![\w.])1[5-8]\d{8}(?=(?:\d{3}){0,3}\b)": "",
 }
-_TIMESTAMP = re.compile("|".join(f"({pattern})" for pattern in _FORMATS), re.MULTILINE)
-_NODE_LOG = re.compile(r"(.+)-((?:master|worker)-\d)\.log")
+_TIMESTAMP_PATTERN = re.compile("|".join(f"({pattern})" for pattern in _TIME_FORMAT_BY_PATTERN), re.MULTILINE)
+_NODE_LOG_PATTERN = re.compile(r"(.+)-((?:master|worker)-\d)\.log")
 
 
 @dataclass(frozen=True)
@@ -87,9 +87,9 @@ def _read(path: Path) -> str:
     return path.read_bytes().decode("latin-1")
 
 
-def _parse(match: re.Match[str], near: float) -> tuple[datetime, str]:
+def _parse_timestamp(match: re.Match[str], reference_time: float) -> tuple[datetime, str]:
     """Return a timestamp and its format. A missing year or date is taken from `reference_time`."""
-    layout = list(_FORMATS.values())[(match.lastindex or 1) - 1]
+    layout = list(_TIME_FORMAT_BY_PATTERN.values())[(match.lastindex or 1) - 1]
     if not layout:
         return datetime.fromtimestamp(int(match[0]), UTC), layout
     if "%Y" in layout:
@@ -98,19 +98,19 @@ def _parse(match: re.Match[str], near: float) -> tuple[datetime, str]:
         missing_layout = "%Y "
     else:
         missing_layout = "%Y-%m-%d "
-    text = datetime.fromtimestamp(near, UTC).strftime(missing_layout) + match[0]
+    text = datetime.fromtimestamp(reference_time, UTC).strftime(missing_layout) + match[0]
     return datetime.strptime(text, missing_layout + layout).replace(tzinfo=UTC), layout
 
 
-def shift_timestamps(text: str, near: float, seconds: int) -> str:
+def shift_timestamps(text: str, reference_time: float, seconds: int) -> str:
     """Return text with every timestamp moved by `seconds`."""
 
     def move(match: re.Match[str]) -> str:
-        time, layout = _parse(match, near)
+        time, layout = _parse_timestamp(match, reference_time)
         time += timedelta(seconds=seconds)
         return time.strftime(layout) if layout else str(int(time.timestamp()))
 
-    shifted_text = _TIMESTAMP.sub(move, text)
+    shifted_text = _TIMESTAMP_PATTERN.sub(move, text)
     return re.sub(
         r"(?m)^(\d\d)(:\S+) AM",
         lambda m: f"{int(m[1]) % 12 or 12}{m[2]} {'AP'[int(m[1]) > 11]}M",
@@ -118,12 +118,12 @@ def shift_timestamps(text: str, near: float, seconds: int) -> str:
     )
 
 
-def iter_timed_lines(text: str, near: float) -> Iterator[tuple[float, str]]:
+def iter_timed_lines(text: str, reference_time: float) -> Iterator[tuple[float, str]]:
     """Yield each line with its first timestamp, or that of the line before."""
     time = -math.inf
     for line in text.removesuffix("\n").split("\n"):
-        if match := _TIMESTAMP.search(line):
-            time = _parse(match, near)[0].timestamp()
+        if match := _TIMESTAMP_PATTERN.search(line):
+            time = _parse_timestamp(match, reference_time)[0].timestamp()
         yield time, line
 
 
@@ -149,21 +149,21 @@ def load_cases(folders: list[Path]) -> Iterator[Case]:
             yield Case(name, files, time, tuple(expect["kinds"]), re.escape(expect["key_line"]))
 
 
-def place(case: Case, bundle: Path, at: float) -> None:
+def place(case: Case, bundle: Path, onset: float) -> None:
     """Write a case into a copy of a bundle so that it begins at the Unix time `onset`."""
-    logs = {name: match for name in case.files if (match := _NODE_LOG.fullmatch(name))}
+    logs = {name: match for name in case.files if (match := _NODE_LOG_PATTERN.fullmatch(name))}
     one_node = len(logs) == len(case.files) and len({match[2] for match in logs.values()}) == 1
     for name, original in case.files.items():
         text = (
-            shift_timestamps(original, case.time, round(at - case.time))
+            shift_timestamps(original, case.time, round(onset - case.time))
             if math.isfinite(case.time)
             else original
         )
         target = min(bundle.rglob(f"{logs[name][1]}.log"), default=None) if one_node else None
         if target:
             lines = []
-            case_lines = list(iter_timed_lines(text, at))
-            for time, line in iter_timed_lines(_read(target), at):
+            case_lines = list(iter_timed_lines(text, onset))
+            for time, line in iter_timed_lines(_read(target), onset):
                 while case_lines and case_lines[0][0] < time:
                     lines.append(case_lines.pop(0)[1])
                 lines.append(line)
@@ -176,7 +176,7 @@ def _find_error_lines(text: str, day: float) -> list[tuple[float, str]]:
     return list(iter_timed_lines("\n".join(filter(GREP.search, text.split("\n"))), day))
 
 
-def grep(bundle: Path, case: Case, at: float) -> str:
+def grep(bundle: Path, case: Case, onset: float) -> str:
     """Return the first error lines from five minutes before `onset`. Untimed lines of the case come first."""
     errors = []
     for path in sorted(
@@ -185,8 +185,8 @@ def grep(bundle: Path, case: Case, at: float) -> str:
         keep_untimed = path.name in case.files
         errors += [
             error
-            for error in _find_error_lines(_read(path), at - at % 86400)
-            if error[0] >= at - 300 or (keep_untimed and math.isinf(error[0]))
+            for error in _find_error_lines(_read(path), onset - onset % 86400)
+            if error[0] >= onset - 300 or (keep_untimed and math.isinf(error[0]))
         ]
     return "\n".join(line for _, line in sorted(errors)[:SCREEN_LINES])
 

@@ -53,14 +53,14 @@ def _build_rows(incident: PublishedIncident, ranges: Ranges) -> Iterator[tuple[s
 
 
 def _format_reported_duration(effect: ReportedEffect) -> str:
-    if effect.least is None and effect.most is None:
+    if effect.min_duration_s is None and effect.max_duration_s is None:
         return "not reported"
-    if effect.least == inf:
+    if effect.min_duration_s == inf:
         return "unresolved"
-    if effect.least is None or effect.most is None:
-        bound_s = effect.least if effect.most is None else effect.most
-        return f"{'at least' if effect.most is None else 'at most'} {humanize_duration(bound_s or 0.0)}"
-    return _format_range(effect.least, effect.most)
+    if effect.min_duration_s is None or effect.max_duration_s is None:
+        bound_s = effect.min_duration_s if effect.max_duration_s is None else effect.max_duration_s
+        return f"{'at least' if effect.max_duration_s is None else 'at most'} {humanize_duration(bound_s or 0.0)}"
+    return _format_range(effect.min_duration_s, effect.max_duration_s)
 
 
 def _format_range(low: float, high: float) -> str:
@@ -70,12 +70,16 @@ def _format_range(low: float, high: float) -> str:
 
 def _render_incident(incident: PublishedIncident) -> Iterator[str]:
     yield f"## {incident.name}\n"
-    yield f"{incident.reporter}, {incident.date}. {incident.happened} [Source]({incident.source}).\n"
+    yield f"{incident.reporter}, {incident.date}. {incident.summary} [Source]({incident.source}).\n"
     notes = [
-        f"- *{effect.description}*: reported {effect.known}." for effect in incident.effects if effect.known
+        f"- *{effect.description}*: reported {effect.precision_note}."
+        for effect in incident.effects
+        if effect.precision_note
     ]
     notes += [
-        f"- The model differs because {effect.because}." for effect in incident.effects if effect.because
+        f"- The model differs because {effect.mismatch_reason}."
+        for effect in incident.effects
+        if effect.mismatch_reason
     ]
     yield from [*notes, ""] if notes else []
 

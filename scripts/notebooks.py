@@ -158,11 +158,11 @@ def diff_notebooks(stored: Notebook, current: Notebook) -> list[str]:
     return problems
 
 
-def _diff_outputs(old: list[Any], new: list[Any]) -> Iterator[str]:
-    if [o.output_type for o in old] != [o.output_type for o in new]:
-        yield f"outputs {[o.output_type for o in old]} became {[o.output_type for o in new]}"
+def _diff_outputs(old_outputs: list[Any], new_outputs: list[Any]) -> Iterator[str]:
+    if [o.output_type for o in old_outputs] != [o.output_type for o in new_outputs]:
+        yield f"outputs {[o.output_type for o in old_outputs]} became {[o.output_type for o in new_outputs]}"
         return
-    for old_output, new_output in zip(old, new, strict=True):
+    for old_output, new_output in zip(old_outputs, new_outputs, strict=True):
         if old_output.get("text", "") != new_output.get("text", ""):
             yield f"printed {new_output.get('text', '')!r}, stored {old_output.get('text', '')!r}"
         old_data = old_output.get("data", {})

@@ -36,7 +36,7 @@ def compare_wan_elections(count: int) -> Iterator[str]:
 
     for failed, mean, bound_s in ((1, 475, 1.5), (2, 650, 3.0)):
         study = ElectionStudy((0.3, 0.6), (0.03, 0.04), failed=failed - 1)
-        durations = np.array([election.after for election in simulate_elections(study, count)])
+        durations = np.array([election.duration_s for election in simulate_elections(study, count)])
         margin = 1.96 * durations.std() / count**0.5
         yield (
             f"| election over a WAN, {failed} of 5 failed | mean about {mean} ms, 99.9 % within {bound_s:g} s "
@@ -63,7 +63,9 @@ def compare_lan_elections(count: int) -> Iterator[str]:
         for write_s in (0.0, 0.015):
             study = ElectionStudy((low / 1000, high / 1000), (1e-4, 2e-4), (0.0, write_s))
             rng = random.Random(1)
-            durations = 1000 * np.array([election.after for election in simulate_elections(study, count)])
+            durations = 1000 * np.array(
+                [election.duration_s for election in simulate_elections(study, count)]
+            )
             durations -= [rng.uniform(0, low / 2) for _ in durations]
             summaries.append(
                 f"median {np.median(durations):.0f}, mean {durations.mean():.0f}, longest {durations.max():.0f} ms"

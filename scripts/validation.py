@@ -69,15 +69,15 @@ def _group_sections(results: dict[str, Document]) -> Iterable[tuple[str, list[Do
     yield "WireGuard peers (KubeSpan)", select(lambda setting: setting["system"] == "mesh")
 
 
-def _render_table(selected: list[Document]) -> list[str]:
-    if not selected:
+def _render_table(documents: list[Document]) -> list[str]:
+    if not documents:
         return ["Not measured yet."]
     lines = [
         "| configuration | quantity | real n | real p50 / p90 / p99, ms | simulated p50 / p90 / p99, ms "
         "| errors, % | KS | p | load |",
         "|---|---|---|---|---|---|---|---|---|",
     ]
-    for document in sorted(selected, key=_build_sort_key):
+    for document in sorted(documents, key=_build_sort_key):
         for key, title in TITLES.items():
             pair = document["comparison"].get(key)
             if pair is not None:
@@ -110,20 +110,26 @@ def _build_sort_key(document: Document) -> tuple[Any, ...]:
     )
 
 
-def _render_quantile_row(cell: str, title: str, comparison: Document, load: list[float]) -> str:
+def _render_quantile_row(configuration: str, title: str, comparison: Document, load: list[float]) -> str:
     real = " / ".join(f"{q['value']:.4g} [{q['low']:.4g}, {q['high']:.4g}]" for q in comparison["real"])
     simulated = " / ".join(f"{q['value']:.4g}" for q in comparison["simulated"])
     errors = " / ".join(f"{v:+.1f}" for v in comparison["error_percent"].values())
     load_range = f"{min(load):.0f}-{max(load):.0f}"
     test = f"{comparison['ks']:.3f} | {comparison['p_value']:.2g}"
-    return f"| {cell} | {title} | {comparison['real_n']} | {real} | {simulated} | {errors} | {test} | {load_range} |"
+    return (
+        f"| {configuration} | {title} | {comparison['real_n']} |"
+        f" {real} | {simulated} | {errors} | {test} | {load_range} |"
+    )
 
 
-def _render_proportion_row(cell: str, title: str, comparison: Document) -> str:
+def _render_proportion_row(configuration: str, title: str, comparison: Document) -> str:
     real = comparison["real"]
     verdict = "inside" if real["low"] <= comparison["simulated"] <= real["high"] else "outside"
     shares = f"{real['count']} of {real['of']} [{real['low']:.3f}, {real['high']:.3f}]"
-    return f"| {cell} | share: {title} | {real['of']} | {shares} | {comparison['simulated']:.4f} | {verdict} | | | |"
+    return (
+        f"| {configuration} | share: {title} | {real['of']} | {shares}"
+        f" | {comparison['simulated']:.4f} | {verdict} | | | |"
+    )
 
 
 def _render_targets(results: dict[str, Document]) -> list[str]:

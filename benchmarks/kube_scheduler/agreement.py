@@ -19,7 +19,7 @@ from meshlab.model.scheduling import Placement, place
 from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
 
-_NUMBERS = count()
+_NAME_COUNTER = count()
 
 
 @dataclass
@@ -97,17 +97,17 @@ class _Trial:
         self.record("n+1-verdict", bool(expected) == bool(actual), f"ours {expected}, theirs {actual}")
         self.record("n+1-pending-pods", expected == actual, f"ours {expected}, theirs {actual}")
 
-    def predict(self, lost: int) -> Placement:
+    def predict(self, lost_node: int) -> Placement:
         topology = self.topology
         for workload, nodes in zip(self.workloads, self.state.where, strict=True):
             machines = tuple(self.machines[n].name for n in nodes if n != UNBOUND)
             topology = topology.with_component(replace(workload, machines=machines, replicas=len(machines)))
-        return place(topology).after_loss([self.machines[lost].name])
+        return place(topology).after_loss([self.machines[lost_node].name])
 
-    def record(self, measure: str, same: bool, detail: str) -> None:
+    def record(self, measure: str, agrees: bool, detail: str) -> None:
         self.result.compared[measure] += 1
-        self.result.agreed[measure] += same
-        if not same:
+        self.result.agreed[measure] += agrees
+        if not agrees:
             self.result.differences.append((measure, self.seed, detail))
 
     def submit(self, pod: Pod, measure: str) -> list[Pod]:
@@ -154,7 +154,7 @@ class _Trial:
         return victims
 
     def create(self, namespace: str, labels: Object, spec: Object) -> str:
-        name = f"pod-{next(_NUMBERS)}"
+        name = f"pod-{next(_NAME_COUNTER)}"
         path = f"namespaces/{namespace}/pods"
         self.call(
             "POST",
@@ -181,7 +181,7 @@ class _Trial:
 
     def create_volume(self, namespace: str, labels: Object) -> Object:
         """Create a bound claim whose volume needs these node labels, and return the part of a pod spec that uses it."""
-        name = f"volume-{next(_NUMBERS)}"
+        name = f"volume-{next(_NAME_COUNTER)}"
         size = {"storage": "1Gi"}
         modes = {"accessModes": ["ReadWriteOnce"]}
         spec: Object = {"capacity": size, "csi": {"driver": "example.com", "volumeHandle": name}, **modes}
@@ -199,7 +199,7 @@ class _Trial:
 
     def synchronise(self) -> None:
         """Wait until the scheduler's caches are current, by scheduling a pod that needs a new node and a new volume."""
-        name = f"barrier-{next(_NUMBERS)}"
+        name = f"barrier-{next(_NAME_COUNTER)}"
         taint = {"key": "barrier", "effect": "NoExecute"}
         labels = {"barrier": name}
         self.call(

@@ -10,7 +10,7 @@ Object = dict[str, Any]
 PASSWORD = "planted-password"
 """A fake secret placed in every container's environment and arguments."""
 _TIME = "2026-01-05T10:00:00Z"
-_HASH = "7d9f8c6b5d"
+_POD_TEMPLATE_HASH = "7d9f8c6b5d"
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 
 
@@ -48,7 +48,7 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
         "readinessProbe": {"httpGet": {"path": "/ready", "port": 8080}},
         "resources": {"requests": {"cpu": "500m", "memory": "2Gi"}},
     }
-    labels = {"app": name, "pod-template-hash": _HASH}
+    labels = {"app": name, "pod-template-hash": _POD_TEMPLATE_HASH}
 
     def make_object(
         kind: str, object_name: str, owner: Object | None, spec: Object, status: Object
@@ -63,7 +63,7 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     spec = {"replicas": len(hosts), "selector": {"matchLabels": {"app": name}}, "template": template}
     counts = {"replicas": len(hosts), "readyReplicas": len(hosts)}
     parent = make_object("Deployment", name, None, spec, counts)
-    replica_set = make_object("ReplicaSet", f"{name}-{_HASH}", parent, spec, counts)
+    replica_set = make_object("ReplicaSet", f"{name}-{_POD_TEMPLATE_HASH}", parent, spec, counts)
     yield from (parent, replica_set)
     container_status = {
         "name": "main",
@@ -77,7 +77,7 @@ def deployment(namespace: str, name: str, hosts: Sequence[str]) -> Iterator[Obje
     }
     for number, host in enumerate(hosts):
         pod_spec = {"nodeName": host, "containers": [container]}
-        yield make_object("Pod", f"{name}-{_HASH}-{number:05}", replica_set, pod_spec, status)
+        yield make_object("Pod", f"{name}-{_POD_TEMPLATE_HASH}-{number:05}", replica_set, pod_spec, status)
 
 
 def _make_conditions(status: str, *types: str) -> list[Object]:

@@ -45,7 +45,7 @@ class ElectionStudy:
 class ElectionTrial:
     """The time and number of terms from the last heartbeat to a new leader."""
 
-    after: float
+    duration_s: float
     terms: int
 
 
@@ -56,15 +56,15 @@ class _LeaderElected(Exception):
 class _StudyGroup(TimedGroup):
     """A group that uses the study's timeout range and stops at the first new leader."""
 
-    def __init__(self, study: ElectionStudy, world: RaftEnvironment, rng: np.random.Generator) -> None:
+    def __init__(self, study: ElectionStudy, environment: RaftEnvironment, rng: np.random.Generator) -> None:
         low, high = study.timeouts
-        self._width = max(1, round((high - low) / TICK_S))
+        self._timeout_range_ticks = max(1, round((high - low) / TICK_S))
         super().__init__(
-            world, RaftSettings(election=round(low / TICK_S)), TICK_S, rng, leader=INITIAL_LEADER
+            environment, RaftSettings(election=round(low / TICK_S)), TICK_S, rng, leader=INITIAL_LEADER
         )
 
     def _draw_timeout(self) -> int:
-        return self.settings.election + int(self.rng.integers(self._width))
+        return self.settings.election + int(self.rng.integers(self._timeout_range_ticks))
 
     def on_leader_found(self, host: RaftHost) -> None:
         if host.is_leader and host.term > 1:

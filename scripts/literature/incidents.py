@@ -40,28 +40,30 @@ class ReportedEffect:
     """
 
     description: str
-    part: str
-    counts: DowntimeMetric
-    least: float | None
-    most: float | None
-    known: str = ""
-    because: str = ""
+    component: str
+    metric: DowntimeMetric
+    min_duration_s: float | None
+    max_duration_s: float | None
+    precision_note: str = ""
+    mismatch_reason: str = ""
 
     def measure_duration_s(self, timeline: Timeline) -> float:
         """Return the effect's duration in a simulated timeline."""
-        if self.counts == "away":
-            return timeline.downtime(self.part)
+        if self.metric == "away":
+            return timeline.downtime(self.component)
         return sum(
             interval.length
-            for interval in timeline.get_intervals(self.part)
+            for interval in timeline.get_intervals(self.component)
             if interval.state is not State.UP
         )
 
     def agrees(self, low: float, high: float) -> bool | None:
         """Return whether a predicted range overlaps the reported range, or None if none was reported."""
-        if self.least is None and self.most is None:
+        if self.min_duration_s is None and self.max_duration_s is None:
             return None
-        return high >= (self.least or 0.0) and low <= (inf if self.most is None else self.most)
+        return high >= (self.min_duration_s or 0.0) and low <= (
+            inf if self.max_duration_s is None else self.max_duration_s
+        )
 
 
 @dataclass(frozen=True)
@@ -71,7 +73,7 @@ class PublishedIncident:
     name: str
     reporter: str
     date: str
-    happened: str
+    summary: str
     source: str
     effects: tuple[ReportedEffect, ...]
 

@@ -46,7 +46,7 @@ class _PhaseTimer:
 
     def __init__(self, log: LogCallback) -> None:
         self.log = log
-        self.seconds: dict[str, float] = {}
+        self.durations_s: dict[str, float] = {}
         self._start = time.monotonic()
 
     @contextmanager
@@ -54,7 +54,7 @@ class _PhaseTimer:
         start = time.monotonic()
         self.log(f"[{start - self._start:5.1f} s] {text}")
         yield
-        self.seconds[name] = round(time.monotonic() - start, 1)
+        self.durations_s[name] = round(time.monotonic() - start, 1)
 
     @property
     def total_s(self) -> float:
@@ -92,7 +92,7 @@ def run(output: Path, log: LogCallback, status: LogCallback | None = None) -> De
         with timer.time_phase("bring-up", "Bringing up the cluster"):
             plan = plan_bringup(topology, target)
             run_handle = run_interactively(
-                plan, topology, target, lambda phrase: phrase, log_detail, status=status
+                plan, topology, target, lambda phrase: phrase, log_detail, draw_status=status
             )
             verification = run_handle.results().get(verify.VERIFY_STEP_ID, {})
         with timer.time_phase(
@@ -175,9 +175,9 @@ def _predict(topology: Topology, incident: Incident, killed_at: float) -> Replay
 def _write_results(
     output: Path,
     timer: _PhaseTimer,
-    findings: dict[str, int],
+    finding_counts: dict[str, int],
     verification: Mapping[str, Any],
-    predicted: Replay,
+    prediction: Replay,
     result: PostMortem,
 ) -> DemoResult:
     from meshlab.incident.report.formatting import answer_line
@@ -205,9 +205,9 @@ def _write_results(
         "not_run": skipped_checks,
         "killed": FAILED_MACHINE,
         "most_likely_cause": top_cause.to_dict(),
-        "findings": findings,
-        "services": {outage.service: outage.to_dict() for outage in predicted.outages},
-        "seconds": {**timer.seconds, "total": timer.total_s},
+        "findings": finding_counts,
+        "services": {outage.service: outage.to_dict() for outage in prediction.outages},
+        "seconds": {**timer.durations_s, "total": timer.total_s},
         "files": [str(path) for path in files],
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
@@ -217,18 +217,18 @@ def _write_results(
         f" {timer.total_s:.0f} s in total",
         answer_line(result.explanation),
         "",
-        _format_outages(predicted),
+        _format_outages(prediction),
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         f"wrote {', '.join(map(str, files))}",
     ]
     return DemoResult(verified and cause_identified, "\n".join(lines), summary)
 
 
-def _format_outages(predicted: Replay) -> str:
+def _format_outages(prediction: Replay) -> str:
     from meshlab.views.text_table import text_table as table
 
     rows = []
-    for outage in predicted.outages:
+    for outage in prediction.outages:
         observed = "not seen"
         if outage.measured_range:
             shortest, longest = outage.measured_range

@@ -22,7 +22,7 @@ from fakes import awslab, user_clients
 from fakes.user_clients import make_api_client, make_aws_session, make_node, make_vault_pod
 from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
-from meshlab.api.live.discovery import bind_running, discover
+from meshlab.api.live.discovery import bind_running_cluster, discover
 from meshlab.api.live.initial_state import observe
 from meshlab.api.live.status import build_status
 from meshlab.api.scaffold import init_from_cluster
@@ -440,7 +440,7 @@ def test_current_use_reaches_a_connected_cluster_and_a_new_project(
     sample = {"metadata": {"name": name}, "usage": {"cpu": "1500000000n", "memory": "3145728Ki"}}
     server.replies["/apis/metrics.k8s.io/v1beta1/nodes"] = {"items": [sample]}
     client = server.clients["kubernetes"]
-    init_from_cluster(tmp_path, lambda: discover(*bind_running(client, None), None, WAIT_TIMEOUT_S))
+    init_from_cluster(tmp_path, lambda: discover(*bind_running_cluster(client, None), None, WAIT_TIMEOUT_S))
     from_files = meshlab.load(tmp_path / "cluster.yaml").with_inputs(usage=tmp_path / "usage.json")
     from_snapshot = meshlab.load_snapshot(tmp_path / "snapshot.zip").cluster()
 

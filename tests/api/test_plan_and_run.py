@@ -324,7 +324,7 @@ def test_the_command_line_pauses_and_status_shows_the_next_step(
     command: str, plan_factory: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan_factory("a", "b", "c").plan)
-    monkeypatch.setattr(status, "_read_chain_lag", lambda *_: {})
+    monkeypatch.setattr(status, "_read_blockchain_lag", lambda *_: {})
     for module in (commands, status):
         monkeypatch.setattr(module, "resolve_target", lambda *_: target)
 

@@ -168,7 +168,7 @@ def test_bounds_hold_at_any_size_limit(circuit: Circuit, values: list[float], si
         _ModuleBounder(to_column(circuit, down)[:, 0], SolverLimits(), size).bound_module,
     )
     inner_approximated = any(
-        a.diagram is not b.diagram for a, b in zip(lower.parts[:-1], upper.parts[:-1], strict=True)
+        a.diagram is not b.diagram for a, b in zip(lower.modules[:-1], upper.modules[:-1], strict=True)
     )
     if inner_approximated and not lower.coherent:
         return

@@ -116,7 +116,7 @@ def test_importance_weights_match_reference(monkeypatch: pytest.MonkeyPatch) -> 
     actual = task.run_chunk(2)
     bounds = [24, *np.linspace(48, 64, len(task.tilts)).round().astype(int)]
     weights = list(iter_weights(circuit, task, 2, 1, bounds))
-    assert actual.failed == len(weights) > 1000
+    assert actual.failure_count == len(weights) > 1000
     assert actual.total == pytest.approx(sum(weights), rel=1e-12)
-    assert actual.squares == pytest.approx(sum(w * w for w in weights), rel=1e-12)
-    assert actual.largest == pytest.approx(max(weights), rel=1e-12)
+    assert actual.sum_of_squares == pytest.approx(sum(w * w for w in weights), rel=1e-12)
+    assert actual.max_weight == pytest.approx(max(weights), rel=1e-12)

@@ -18,7 +18,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.attach import ProgressEvent
-from meshlab.provision.run.progress import SLOW_S, PhaseReporter
+from meshlab.provision.run.progress import SLOW_THRESHOLD_RANGE_S, PhaseReporter
 from meshlab.provision.state.records import RecordKind
 
 
@@ -103,7 +103,7 @@ def test_a_slow_step_reports_its_latest_reason_once() -> None:
     reporter, lines, _ = make_phase_reporter()
     for reason in ("first", "latest"):
         reporter.handle_event(ProgressEvent(1, 0.0, "a", RecordKind.PROGRESS, reason))
-    for now in [time.monotonic() + SLOW_S[1]] * 2:
+    for now in [time.monotonic() + SLOW_THRESHOLD_RANGE_S[1]] * 2:
         reporter.refresh(now)
     assert len(lines) == 1 and lines[0].endswith("Step a: latest")
 

@@ -126,7 +126,7 @@ def test_build_uses_pinned_module_and_is_cached(fake_bin_root: Path, monkeypatch
     built = etcd_build.build()
     assert built == etcd_build.get_binary_path() and binaries.select_etcd().path == built
     cwd, flags, workspace, arguments = (go.parent / "asked").read_text().strip().split("|")
-    assert Path(cwd) == etcd_build.MODULE and (flags, workspace) == ("", "off")
+    assert Path(cwd) == etcd_build.GO_MODULE_DIR and (flags, workspace) == ("", "off")
     assert "-mod=readonly" in arguments and arguments.endswith(etcd_build.PACKAGE)
     (go.parent / "asked").unlink()
     assert etcd_build.build() == built and not (go.parent / "asked").exists()  # Not rebuilt.
@@ -144,9 +144,9 @@ def test_failed_build_reports_output_and_cleans_up(
 
 def test_every_etcd_dependency_has_a_checksum() -> None:
     """go.sum records the values from Go's checksum database when the version was pinned."""
-    required = re.findall(r"^\s*(\S+) (v\S+)", (etcd_build.MODULE / "go.mod").read_text(), re.M)
+    required = re.findall(r"^\s*(\S+) (v\S+)", (etcd_build.GO_MODULE_DIR / "go.mod").read_text(), re.M)
     checksummed = {
-        tuple(line.split()[:2]) for line in (etcd_build.MODULE / "go.sum").read_text().splitlines()
+        tuple(line.split()[:2]) for line in (etcd_build.GO_MODULE_DIR / "go.sum").read_text().splitlines()
     }
     assert len(required) > 50
     assert {(module, f"{version}/go.mod") for module, version in required} <= checksummed

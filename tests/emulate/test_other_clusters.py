@@ -12,7 +12,7 @@ from meshlab.api import embedded
 from meshlab.emulate import host_loopback, requirements, reservations
 from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.pods.vault import localise
+from meshlab.emulate.pods.vault import rewrite_to_loopback
 from meshlab.emulate.running import EmulatorConflict
 from meshlab.emulate.talos.etcd import to_cluster_url
 from meshlab.live.target import NoTarget, Target
@@ -52,7 +52,10 @@ def test_private_addresses_map_to_loopback_and_back(address: str, tmp_path: Path
     host = emulated.target().dial(address)
     assert host == loopback(address) and host.startswith("127.")
     assert to_cluster_url(f"https://{host}:2380", emulated.site.addresses) == f"https://{address}:2380"
-    assert localise(f"{address} 0.0.0.0", pod_name="v-0", namespace="v", address_of=str) == f"{host} 0.0.0.0"
+    assert (
+        rewrite_to_loopback(f"{address} 0.0.0.0", pod_name="v-0", namespace="v", address_of=str)
+        == f"{host} 0.0.0.0"
+    )
     with pytest.raises(NoTarget):
         emulated.target().dial("203.0.113.1")
 

@@ -120,7 +120,7 @@ def test_listener_resets_other_users() -> None:
         response = await reader.read()
         writer.close()
         await writer.wait_closed()
-        await listener.end()
+        await listener.shut_down()
         return refused, response, served
 
     assert asyncio.run(main()) == ("ConnectionResetError", b"hello", 1)

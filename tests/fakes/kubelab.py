@@ -128,7 +128,7 @@ class FakeRuntime:
         self.stopped.append((pod_key, grace_s))
         self.states.pop(pod_key, None)
 
-    def renew(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
+    def update_config_files(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
         self.seen[pod_key] = (self.seen[pod_key][0], config)
 
     def run(self, pod_key: str, container: str, command: Sequence[str]) -> ExecResult:

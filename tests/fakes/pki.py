@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 
 
 @dataclass(frozen=True)
@@ -94,7 +94,7 @@ class InMemoryCA:
     ) -> ssl.SSLContext:
         pair = self.issue(user, groups)
         context = ssl.create_default_context(cadata=self.certificate.decode())
-        load_pair(context, pair.certificate, pair.key)
+        load_key_pair(context, pair.certificate, pair.key)
         return context
 
 

@@ -35,9 +35,9 @@ def sample_probe(
 
 def merge_samples(*runs: list[ProbeSample], end: float, interval: float = 0.5) -> WatchSamples:
     """Merge samples by response time and assign their line numbers."""
-    ordered = sorted((s for run in runs for s in run), key=lambda s: (s.got, s.probe, s.component))
+    ordered = sorted((s for run in runs for s in run), key=lambda s: (s.received_at, s.probe, s.component))
     numbered = tuple(
-        ProbeSample(s.probe, s.component, s.sent, s.got, s.outcome, s.answer, s.error, line)
+        ProbeSample(s.probe, s.component, s.sent_at, s.received_at, s.outcome, s.answer, s.error, line)
         for line, s in enumerate(ordered, 2)
     )
     return WatchSamples(1_790_000_000.0, interval, numbered, ended=end)

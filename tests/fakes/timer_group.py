@@ -88,15 +88,15 @@ class TimerGroup(TimedGroup):
         """Do nothing, because this model has no ticks."""
 
     def _scale_timeout(self, host: RaftHost, timeout: float) -> float:
-        return timeout * (self.startup if host.fresh else 1.0)
+        return timeout * (self.startup if host.in_startup else 1.0)
 
     def _restart(self, host: RaftHost, now: float) -> None:
-        host.fresh, host.contact = True, -math.inf
-        host.seeking.clear()
+        host.in_startup, host.last_contact = True, -math.inf
+        host.reconnecting_followers.clear()
         super()._restart(host, now)
 
     def on_leader_found(self, host: RaftHost) -> None:
-        host.fresh = False
+        host.in_startup = False
 
     def arm(self, host: RaftHost, now: float) -> None:
         """Start the follower or candidate timer, unless it is already running."""
@@ -117,12 +117,12 @@ class TimerGroup(TimedGroup):
         self._set_timer(host, due, self._check_contact)
 
     def _set_timer(self, host: RaftHost, due: float, action: Callable[[RaftHost, float], None]) -> None:
-        host.alarm += 1
+        host.alarm_generation += 1
         host.due_tick = 0
-        serial = host.alarm
+        serial = host.alarm_generation
 
         def fire(now: float) -> None:
-            if host.alarm == serial:
+            if host.alarm_generation == serial:
                 host.due_tick = -1
                 if host.is_active:
                     action(host, now)
@@ -142,7 +142,7 @@ class TimerGroup(TimedGroup):
             self.arm(host, now)
             return
         gap = float(self.commit_interval.sample(self.rng)) if self.commit_interval else 0.0
-        host.contact = now - float(self.rng.random()) * gap
+        host.last_contact = now - float(self.rng.random()) * gap
         due = host.timer_end
         if due <= now:  # residual life of a stationary U(T, 2T) renewal process
             period = self._scale_timeout(host, self.heartbeat) * math.sqrt(1 + 3 * float(self.rng.random()))
@@ -151,7 +151,7 @@ class TimerGroup(TimedGroup):
 
     def _check_contact(self, host: RaftHost, now: float) -> None:
         """On timer expiry, campaign if the last leader contact is older than the heartbeat timeout."""
-        if now - host.contact < self._scale_timeout(host, self.heartbeat):
+        if now - host.last_contact < self._scale_timeout(host, self.heartbeat):
             self.arm(host, now)
             return
         if host.member.promotable:
@@ -168,7 +168,7 @@ class TimerGroup(TimedGroup):
         if not self.is_worth_campaigning(host):
             member.become_pre_candidate()
             host.node.sync_state()
-            host.asleep = self.dirty = True
+            host.campaign_suspended = self.dirty = True
             return
         before = self.recorder.capture(host)
         if before[0] is RaftRole.CANDIDATE:
@@ -181,8 +181,8 @@ class TimerGroup(TimedGroup):
     def may_grant(self, host: RaftHost) -> bool:
         return host.member.lead == NOBODY
 
-    def _wake(self, host: RaftHost, now: float) -> None:
-        host.asleep = False
+    def _resume_campaigning(self, host: RaftHost, now: float) -> None:
+        host.campaign_suspended = False
         wait = self._scale_timeout(host, self.election) * float(self.rng.random())
         self._set_timer(host, now + wait, self._start_round)
 
@@ -195,7 +195,11 @@ class TimerGroup(TimedGroup):
         if leader.lacks_quorum and not lacked_quorum:
             self._start_lease_countdown(leader, now)
         for host in self.hosts.values():
-            if host is leader or host.member_id in leader.seeking or quiescence.is_in_sync(leader, host):
+            if (
+                host is leader
+                or host.member_id in leader.reconnecting_followers
+                or quiescence.is_in_sync(leader, host)
+            ):
                 continue
             if (
                 leader.is_active
@@ -203,7 +207,7 @@ class TimerGroup(TimedGroup):
                 and self.reaches(leader, host)
                 and self.reaches(host, leader)
             ):
-                leader.seeking.add(host.member_id)
+                leader.reconnecting_followers.add(host.member_id)
                 wait = float(self.reconnect.sample(self.rng)) if self.reconnect else self.heartbeat / 10
                 self.queue.add(now + wait, self._make_reconnect_action(leader, host))
 
@@ -213,20 +217,24 @@ class TimerGroup(TimedGroup):
         def attempt(now: float) -> None:
             if leader.incarnation != incarnation:
                 return
-            leader.seeking.discard(host.member_id)
+            leader.reconnecting_followers.discard(host.member_id)
             if leader.is_leader and leader.is_active and not quiescence.is_in_sync(leader, host):
                 self.send(leader, quiescence.build_heartbeat(leader, host), now)
 
         return attempt
 
     def _start_lease_countdown(self, leader: RaftHost, now: float) -> None:
-        leader.lease += 1
-        lease_id = leader.lease
+        leader.lease_generation += 1
+        lease_id = leader.lease_generation
         incarnation = leader.incarnation
         term = leader.term
 
         def on_expiry(time: float) -> None:
-            valid = leader.incarnation == incarnation and leader.lease == lease_id and leader.lacks_quorum
+            valid = (
+                leader.incarnation == incarnation
+                and leader.lease_generation == lease_id
+                and leader.lacks_quorum
+            )
             if not valid or not leader.is_leader or leader.term != term:
                 return
             if leader.frozen:

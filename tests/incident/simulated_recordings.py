@@ -11,7 +11,7 @@ from functools import partial
 from random import Random
 
 from fakes.probe_samples import REFUSED, TIMED_OUT, ProbeResponse, merge_samples, sample_probe
-from meshlab.incident.collect.observe.live_probes import BLOCK_S
+from meshlab.incident.collect.observe.live_probes import BLOCK_INTERVALS_S
 from meshlab.incident.collect.observe.timeline_builder import samples_to_timeline
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.hypotheses import Part, scenario_of
@@ -257,5 +257,5 @@ class _SimulatedResponder:
             "syncing": state is State.SYNCING,
             "height": self._progress_counters[chain.name],
         }
-        response |= {"waited_s": latency_s, "block_s": BLOCK_S[chain.role]}
+        response |= {"waited_s": latency_s, "block_s": BLOCK_INTERVALS_S[chain.role]}
         return self._get_pod_failure(machine, state, time) or ("answered", response, latency_s)

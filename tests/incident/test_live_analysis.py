@@ -33,8 +33,12 @@ def add_blackout(samples: WatchSamples, start: float, end: float) -> WatchSample
     """Make every probe between `start` and `end` time out, as if the observer had lost its connection."""
 
     def drop_response(sample: ProbeSample) -> ProbeSample:
-        in_blackout = start <= sample.sent < end
-        return replace(sample, outcome="silent", answer={}, got=sample.sent + 2.0) if in_blackout else sample
+        in_blackout = start <= sample.sent_at < end
+        return (
+            replace(sample, outcome="silent", answer={}, received_at=sample.sent_at + 2.0)
+            if in_blackout
+            else sample
+        )
 
     return replace(samples, items=tuple(map(drop_response, samples.items)))
 

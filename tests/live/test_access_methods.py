@@ -16,7 +16,7 @@ from typing import Any
 import psutil
 import pytest
 
-from meshlab.live.access.jump import PORTS, RETRY_DELAY_S, JumpHostAccess
+from meshlab.live.access.jump import FORWARDED_PORTS, RETRY_DELAY_S, JumpHostAccess
 from meshlab.live.access.public import CACHE_TTL_S, NEGATIVE_CACHE_TTL_S, PublicAccess
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.errors import NoRouteError
@@ -173,7 +173,7 @@ def serve_port_numbers(address: str) -> Iterator[None]:
             with caller:
                 caller.sendall(str(listener.getsockname()[1]).encode())
 
-    listeners = [socket.create_server((address, port)) for port in PORTS]
+    listeners = [socket.create_server((address, port)) for port in FORWARDED_PORTS]
     threads = [threading.Thread(target=answer, args=(listener,), daemon=True) for listener in listeners]
     for thread in threads:
         thread.start()
@@ -194,10 +194,10 @@ def test_jump_host_forwards_all_ports(bastion: str, tmp_path: Path) -> None:
     with serve_port_numbers(remote_address), closing(access):
         local_address = access.address(machine)
         assert local_address != remote_address and access.address(machine) == local_address
-        for port in PORTS:
+        for port in FORWARDED_PORTS:
             with socket.create_connection((local_address, port), WAIT_TIMEOUT_S) as caller:
                 assert caller.makefile().read() == str(port)
-    assert not is_listening(local_address, PORTS[0])
+    assert not is_listening(local_address, FORWARDED_PORTS[0])
 
 
 def test_killed_runner_leaves_no_ssh_process(bastion: str, tmp_path: Path) -> None:
@@ -213,9 +213,9 @@ input()
     with spawn_python(code) as runner:
         assert runner.stdout
         local_address = runner.stdout.readline().strip()
-        assert is_listening(local_address, PORTS[0])
+        assert is_listening(local_address, FORWARDED_PORTS[0])
         runner.kill()
-        until(lambda: not is_listening(local_address, PORTS[0]), "the tunnel to close")
+        until(lambda: not is_listening(local_address, FORWARDED_PORTS[0]), "the tunnel to close")
 
 
 def test_ssh_login_error_is_reported(bastion: str, tmp_path: Path) -> None:

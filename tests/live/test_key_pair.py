@@ -10,14 +10,14 @@ from contextlib import suppress
 import pytest
 
 from fakes import pki
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos.pki import create_ca, issue
 
 
 def test_pair_larger_than_pipe_buffer_loads() -> None:
     pair = pki.get_shared_ca().issue("admin", ())
     padding = b"a line between the certificates\n" * 10_000
-    load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), pair.certificate + padding, padding + pair.key)
+    load_key_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), pair.certificate + padding, padding + pair.key)
 
 
 def test_mismatched_key_fails_without_blocking() -> None:
@@ -25,7 +25,9 @@ def test_mismatched_key_fails_without_blocking() -> None:
     first = authority.issue("one", ())
     other = authority.issue("other", ())
     with pytest.raises(ValueError, match="does not match"):
-        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), first.certificate, other.key + b"\n" * 1_000_000)
+        load_key_pair(
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), first.certificate, other.key + b"\n" * 1_000_000
+        )
 
 
 @pytest.mark.parametrize("free", [0, 4], ids=["no pipe is to be had", "no pipe can be opened by its name"])
@@ -39,7 +41,7 @@ def test_descriptor_exhaustion_raises_oserror(free: int) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (next_fd + free, hard))
     try:
         with pytest.raises(OSError, match="Too many open files"):
-            load_pair(context, pair.certificate + longer_than_a_pipe, longer_than_a_pipe + pair.key)
+            load_key_pair(context, pair.certificate + longer_than_a_pipe, longer_than_a_pipe + pair.key)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
@@ -49,7 +51,7 @@ def test_certificates_pass_strict_verification(name):
     authority = create_ca("ecdsa", common_name="ca")
     pair = issue(authority, usage="server", common_name=name, names=("localhost",))
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    load_pair(serving, pair.certificate.encode(), pair.key.reveal_bytes())
+    load_key_pair(serving, pair.certificate.encode(), pair.key.reveal_bytes())
     strict = ssl.create_default_context(cadata=authority.certificate)
     strict.verify_flags |= ssl.VERIFY_X509_STRICT
     up = ssl.MemoryBIO()

@@ -146,7 +146,7 @@ def test_watch_fails_over_without_missing_events(servers: ApiServerGroup) -> Non
         assert names == ["w0", "w1", "w2"]
 
 
-@pytest.mark.parametrize("trouble", [ApiFault.CUT, ApiFault.FORGOTTEN, None])
+@pytest.mark.parametrize("trouble", [ApiFault.STREAM_CLOSED, ApiFault.WATCH_EXPIRED, None])
 def test_interrupted_watch_converges(servers: ApiServerGroup, trouble: ApiFault | None) -> None:
     """Deletions must be reported even if they were missed because of a 410."""
     present: set[str] = set()
@@ -297,7 +297,8 @@ def test_pod_proxy_forwards_request(api: KubernetesApi, pod: EchoPod) -> None:
 
 
 @pytest.mark.parametrize(
-    ("trouble", "code"), [(ApiFault.DONE_AND_FAILED, 500), (ApiFault.UNANSWERED, 0), (ApiFault.FAILED, 500)]
+    ("trouble", "code"),
+    [(ApiFault.ERROR_AFTER_COMMIT, 500), (ApiFault.LOST_REPLY, 0), (ApiFault.ERROR_BEFORE_COMMIT, 500)],
 )
 def test_injected_faults_affect_pod_proxy(
     servers: ApiServerGroup, api: KubernetesApi, pod: EchoPod, trouble: ApiFault, code: int
@@ -307,7 +308,7 @@ def test_injected_faults_affect_pod_proxy(
     with pytest.raises(KubernetesError) as caught:
         api.request("GET", path + "struck")
     assert caught.value.code == code
-    assert pod.requested_paths == ([] if trouble is ApiFault.FAILED else ["/struck"])
+    assert pod.requested_paths == ([] if trouble is ApiFault.ERROR_BEFORE_COMMIT else ["/struck"])
     assert api.request("GET", path + "fair")["path"] == "/fair"
 
 

@@ -18,7 +18,7 @@ from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.explore import DIMENSIONS, Exploration, Limits, explore, parse_limits
-from meshlab.planning.explore.data_centre import erlang_loss, with_chain_replicas, with_spare_workers
+from meshlab.planning.explore.data_centre import erlang_loss, with_blockchain_replicas, with_spare_workers
 from meshlab.planning.explore.designs import generate_designs
 from meshlab.planning.explore.dimensions import select_dimensions
 from meshlab.planning.explore.measures import DesignMeasurer
@@ -147,7 +147,7 @@ def test_second_replica_never_lowers_availability(machine: float, site: float, t
             cluster = cluster.with_component(
                 replace(component, reliability=Reliability(rate, Distribution.constant(7_200)))
             )
-    once, twice = (DIMENSIONS["tor"].change(with_chain_replicas(cluster, n), tor) for n in "12")
+    once, twice = (DIMENSIONS["tor"].change(with_blockchain_replicas(cluster, n), tor) for n in "12")
     for chain in ("solana", "ethereum", "tron"):
         assert compute_unavailability(twice, chain) <= compute_unavailability(once, chain)
 

@@ -120,7 +120,9 @@ def test_no_uniform_count_and_size_is_cheaper(seed):
 
     prices = []
     for size in ("1x", "m6i.2xlarge"):
-        designs = (workers.with_count(workers.with_size(cluster, size), str(n)) for n in range(3, 20))
+        designs = (
+            workers.with_worker_count(workers.with_worker_size(cluster, size), str(n)) for n in range(3, 20)
+        )
         prices.append(
             price(next(candidate for candidate in designs if survives(candidate, capacity_only=True)))
         )

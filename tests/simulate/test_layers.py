@@ -108,7 +108,7 @@ def test_nat_node_tries_private_endpoint_first() -> None:
     later = []
     for seed in range(60):
         overlay = build_mesh(Fault.restart("worker-1", at=100), seed=seed)
-        ready = overlay.joined["worker-1"].next_at(101.0, True)
+        ready = overlay.peers_discovered["worker-1"].next_at(101.0, True)
         later.append(list_outages(overlay.get_flow("worker-1", "master-1"))[0][1] - ready)
         assert list_outages(overlay.get_flow("worker-1", "worker-2"))[0][1] - ready <= 5.334
     assert min(later) >= 15 and max(later) <= 45
@@ -420,7 +420,7 @@ def test_new_peer_is_unknown_then_down_after_15_s() -> None:
     states = []
     for seed in range(30):
         overlay = build_mesh(Fault.restart("worker-1", at=100), seed=seed)
-        ready = overlay.joined["worker-1"].next_at(101.0, True)
+        ready = overlay.peers_discovered["worker-1"].next_at(101.0, True)
         track = build_peer_state_track(overlay, "worker-1", "master-1")  # tries the private endpoint first
         assert track.at(ready + 1.0) == "unknown"
         assert track.at(ready + 15.1) in ("down", "up") and track.values[-1] == "up"

@@ -38,7 +38,9 @@ def make_events(*extra: PairEvent) -> list[PairEvent]:
 
 
 def test_trial_times_are_relative_to_cut_and_heal() -> None:
-    trial = summarize_trial(make_events(), make_experiment("partition-one-way"), phase=10.0, tick=30.0)
+    trial = summarize_trial(
+        make_events(), make_experiment("partition-one-way"), first_check_time=10.0, check_interval_s=30.0
+    )
     assert (trial.key_age, trial.renewals) == (125.0, [120.0])
     assert trial.back_after == pytest.approx(2.2) and trial.black_hole == pytest.approx(202.2)
     assert trial.carried_on == pytest.approx(55.0)  # 180 s after the handshake at 125 s

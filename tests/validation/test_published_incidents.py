@@ -40,13 +40,13 @@ def test_every_scenario_has_history_and_source() -> None:
 def test_model_agrees_or_difference_is_explained(incident: PublishedIncident) -> None:
     for observation, (low, high) in zip(incident.effects, predict_cached(incident), strict=True):
         agrees = observation.agrees(low, high)
-        assert agrees is not False or observation.because, (
+        assert agrees is not False or observation.mismatch_reason, (
             f"{observation.description}: {low:.0f} to {high:.0f} s"
         )
-        assert agrees is not True or not observation.because, (
+        assert agrees is not True or not observation.mismatch_reason, (
             f"{observation.description}: the model does not say otherwise any more"
         )
-        assert agrees is None or observation.known or observation.because, (
+        assert agrees is None or observation.precision_note or observation.mismatch_reason, (
             f"{observation.description}: how well is that known?"
         )
 

@@ -32,8 +32,8 @@ def cluster() -> Topology:
 def page(cluster: Topology) -> str:
     small_axes = {"growth": (1, 2), "months": (24,), "load": (0,), "distance": (1,), "workers": (0, 1)}
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(points, "AXES", small_axes)
-        patch.setattr("meshlab.views.design_page.page.AXES", small_axes)
+        patch.setattr(points, "SLIDER_VALUES", small_axes)
+        patch.setattr("meshlab.views.design_page.page.SLIDER_VALUES", small_axes)
         return site_page(cluster, "a <design>.yaml", samples=SAMPLES)
 
 

@@ -70,7 +70,7 @@ def test_already_frozen_heap_stays_frozen() -> None:
 
 def test_panel_updates_freeze_heap(monkeypatch: pytest.MonkeyPatch) -> None:
     counts: dict[str, int] = {}
-    render_answer = whatif_panel.render_answer
+    render_answer = whatif_panel.render_result
     evaluate = failure_panel.compute_state_with_stopped
 
     def slider(*args: object, **kwargs: object) -> str:
@@ -84,7 +84,7 @@ def test_panel_updates_freeze_heap(monkeypatch: pytest.MonkeyPatch) -> None:
     panel = WhatIfPanel(reference())
     failures = FailurePanel(reference())
     panel.widget()
-    monkeypatch.setattr(whatif_panel, "render_answer", slider)
+    monkeypatch.setattr(whatif_panel, "render_result", slider)
     monkeypatch.setattr(failure_panel, "compute_state_with_stopped", toggle)
     total = count_tracked_objects()
     panel._sliders[2].value = 100.0

@@ -94,7 +94,10 @@ def get_enabled_buttons(panel: BringUpPanel) -> set[str]:
 
 def wait_for_pause(panel: BringUpPanel, before: str) -> list[str]:
     """Wait until the panel shows a pause before a step, and return the steps that have started."""
-    until(lambda: "Paused" in panel._status.value and panel._stopped_at == before, f"a pause before {before}")
+    until(
+        lambda: "Paused" in panel._status.value and panel._stopped_step_id == before,
+        f"a pause before {before}",
+    )
     return [name for name, state in panel.steps.items() if state != "waiting"]
 
 
@@ -148,7 +151,7 @@ def test_approval_shows_target_account_and_mode(
     plan = make_plan(
         make_step(world.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE}
     )
-    monkeypatch.setattr(BringUpPanel, "_draw", lambda *_: "")
+    monkeypatch.setattr(BringUpPanel, "_render_diagram", lambda *_: "")
 
     def get_destination_html(where: Target) -> str:
         panel = make_panel(plan, cluster, where)
@@ -523,7 +526,7 @@ def test_diagram_is_marked_stale_until_redrawn(cluster: Topology, monkeypatch: p
     started = threading.Event()
     gate = threading.Event()
     drawn = []
-    draw = panel._draw
+    draw = panel._render_diagram
 
     def slow(time: float) -> str:
         drawn.append(time)

@@ -25,7 +25,7 @@ from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.whatif import WhatIfPanel
 from meshlab.views.plots.plan_figures import HOP_STYLES, render_plan_figures
 from meshlab.views.plots.plan_files import write_plan
-from meshlab.views.whatif_tables import get_status_symbol, render_answer, summarize_answer
+from meshlab.views.whatif_tables import get_status_symbol, render_result, summarize_result
 from support.clock import WAIT_TIMEOUT_S
 
 
@@ -76,11 +76,11 @@ def test_status_symbol_matches_first_statement(cluster: Topology) -> None:
     ):
         panel.reset()
         panel.turn(**settings)
-        assert (get_status_symbol(panel.answer), summarize_answer(panel.answer)[: len(first)]) == (
+        assert (get_status_symbol(panel.answer), summarize_result(panel.answer)[: len(first)]) == (
             symbol,
             first,
         )
-        assert f"{symbol} {summarize_answer(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
+        assert f"{symbol} {summarize_result(panel.answer)[:12]}" in panel.html().replace("&#x27;", "'")
 
 
 def test_baseline_latency_matches_capacity_plan(cluster: Topology) -> None:
@@ -96,7 +96,7 @@ def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
     assert panel.change.growth == 8.0
     panel.reset()
     assert [slider.value for slider in panel._sliders] == [1.0, 24, 0.0, pytest.approx(4.0), 0]
-    assert panel._results.value == render_answer(panel.base, panel.base) and panel.answer == panel.base
+    assert panel._results.value == render_result(panel.base, panel.base) and panel.answer == panel.base
 
 
 def test_toggle_does_not_block_on_diagram(cluster: Topology) -> None:
@@ -111,7 +111,7 @@ def test_toggle_does_not_block_on_diagram(cluster: Topology) -> None:
         gate.wait(WAIT_TIMEOUT_S)
         return f"picture of {request[1]}"  # type: ignore[index]
 
-    panel._diagram_worker = LatestRequestWorker(blocking_draw, panel._show)
+    panel._diagram_worker = LatestRequestWorker(blocking_draw, panel._show_diagram)
     panel._boxes["master-1"].value = True
     assert "loses quorum" in panel._verdicts.value
     assert drawing.wait(WAIT_TIMEOUT_S)

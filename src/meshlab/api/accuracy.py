@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from meshlab.views.panels.validation import ValidationPanel
 
-_LEADER_KILL = "etcd-3-kill-leadership-100-1000-delay0"
+_LEADER_KILL_EXPERIMENT = "etcd-3-kill-leadership-100-1000-delay0"
 
 
 def accuracy() -> Accuracy:
@@ -51,7 +51,7 @@ class Accuracy(Table):
             build_frame(rows, {"target": str, "experiments": int, "met": int, "worst": str}),
         )
 
-    def widget(self, experiment: str = _LEADER_KILL) -> ValidationPanel:
+    def widget(self, experiment: str = _LEADER_KILL_EXPERIMENT) -> ValidationPanel:
         """Return a panel that shows measured against simulated times for any of the `experiments`."""
         from meshlab.views.panels.validation import ValidationPanel
 
@@ -61,7 +61,7 @@ class Accuracy(Table):
         return ValidationPanel(timed_experiments, experiment)
 
     def plot(
-        self, ax: Axes | None = None, *, experiment: str = _LEADER_KILL, quantity: str = ""
+        self, ax: Axes | None = None, *, experiment: str = _LEADER_KILL_EXPERIMENT, quantity: str = ""
     ) -> Figure | Axes:
         """Draw the measured and simulated distributions of one experiment, on `ax` or on a new figure."""
         panel = self.widget(experiment)

@@ -419,9 +419,9 @@ class Analyses(Design):
         design = with_inputs(self._validated_topology, prices=prices)
         aws = None
         if live_prices and (binding := getattr(self, "binding", None)):
-            from meshlab.live.aws.prices import pricing_session
+            from meshlab.live.aws.prices import create_pricing_session
 
-            aws = pricing_session(binding.target)
+            aws = create_pricing_session(binding.target)
         return Cost(design, aws=aws, required=False, samples=samples, seed=seed)
 
     def size_workers(self, horizon: Duration = "24mo", *, on: date | str | None = None) -> WorkerSizing:

@@ -36,9 +36,9 @@ _REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
-_USER_KEYS = ("labels", "node-selector", "selector", "extended-resources")
+_FREE_FORM_MAPPINGS = ("labels", "node-selector", "selector", "extended-resources")
 """Mappings whose keys are the user's text, in which an underscore is not a dash."""
-_AWS_RESERVED = 4
+_RESERVED_ADDRESS_COUNT = 4
 """AWS reserves the first four addresses of a subnet; elsewhere gateways usually have them."""
 
 
@@ -101,7 +101,7 @@ def to_yaml_value(value: Any) -> Any:
         keys = {key: str(key).replace("_", "-") for key in value}
         return {
             keys[key]: dict(item)
-            if keys[key] in _USER_KEYS and isinstance(item, Mapping)
+            if keys[key] in _FREE_FORM_MAPPINGS and isinstance(item, Mapping)
             else to_yaml_value(item)
             for key, item in value.items()
         }
@@ -114,10 +114,10 @@ def to_yaml_value(value: Any) -> Any:
     return value
 
 
-def add(topology: Topology, section: str, fields: Entry, like: str | None, context: str) -> Topology:
+def add(topology: Topology, section: str, fields: Entry, template_name: str | None, context: str) -> Topology:
     """Add a site, link, workload or application, optionally starting from a copy of another."""
     spec = to_spec(topology)
-    entry = copy.deepcopy(_find_entry(spec, like)) if like else {}
+    entry = copy.deepcopy(_find_entry(spec, template_name)) if template_name else {}
     set_fields(entry, to_yaml_value(fields))
     spec.setdefault(section, []).append(entry)
     if entry.get("role") == "vault" and "group" not in entry:
@@ -185,7 +185,7 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         spec["groups"] = [group for group in spec.get("groups", ()) if group.get("machines")]
         _join_peers(topology, spec, entry | {"name": name}, None)
     if changes.get("name"):
-        _rename(spec, name, changes["name"])
+        _rename_references(spec, name, changes["name"])
     return validate_spec(spec, context, topology.origin)
 
 
@@ -300,12 +300,12 @@ def _find_member_lists(spec: Entry, *sections: str) -> list[list[str]]:
     ]
 
 
-def _join_peers(topology: Topology, spec: Entry, entry: Entry, like: Machine | None) -> None:
+def _join_peers(topology: Topology, spec: Entry, entry: Entry, template: Machine | None) -> None:
     """Add a machine to each member list that contains `template`, or all machines of its role."""
     place = str(entry.get("zone") or entry.get("site"))
     site = getattr(topology[place], "site", place) if place in topology else ""
     peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
-    templates = [like] if like and like in peers else peers
+    templates = [template] if template and template in peers else peers
     for sections, required_members in (
         (("raft-groups", "services"), peers if entry.get("role") == "control-plane" else []),
         (("load-balancers",), templates),
@@ -320,7 +320,7 @@ def _join_peers(topology: Topology, spec: Entry, entry: Entry, like: Machine | N
                 members.append(entry["name"])
 
 
-def _rename(spec: Entry, old: str, new: str) -> None:
+def _rename_references(spec: Entry, old: str, new: str) -> None:
     edges = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
     entries_and_rules = (
         item
@@ -353,9 +353,9 @@ def _assign_address(topology: Topology, entry: Entry, context: str) -> None:
     offsets = (
         int(address) - int(subnet.network_address) + 1 for address in local_addresses if address in subnet
     )
-    start = max(offsets, default=_AWS_RESERVED)
+    start = max(offsets, default=_RESERVED_ADDRESS_COUNT)
     end = subnet.num_addresses - 1
-    for offset in chain(range(start, end), range(_AWS_RESERVED, min(start, end))):
+    for offset in chain(range(start, end), range(_RESERVED_ADDRESS_COUNT, min(start, end))):
         if str(subnet[offset]) not in taken_addresses:
             entry["address"] = str(subnet[offset])
             if getattr(topology[getattr(topology[place], "site", place)], "place", "") != "aws-region":

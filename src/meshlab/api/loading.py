@@ -106,9 +106,9 @@ def connect(
     >>> meshlab.connect("~/.kube/config", context="prod").capacity()  # doctest: +SKIP
     """
     with arguments.explain_missing_extras(), NotebookProgressBar("Reading the cluster") as bar:
-        from meshlab.api.live.discovery import bind_running, discover
+        from meshlab.api.live.discovery import bind_running_cluster, discover
 
-        empty_topology, binding = bind_running(
+        empty_topology, binding = bind_running_cluster(
             kubeconfig, context, talos=talos, omni=omni, aws=aws, vault=vault
         )
         if context is None and isinstance(kubeconfig, str | Path | None):

@@ -351,14 +351,14 @@ def simulate(
     print_result(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
 
 
-def _format_downtime_cells(outlook: ServiceOutlook) -> list[str]:
+def _format_downtime_cells(forecast: ServiceOutlook) -> list[str]:
     """Format one service's downtime. Values are marked as lower bounds if the simulation ended before recovery."""
-    bound_prefix = "≥" if outlook.truncated else ""
+    bound_prefix = "≥" if forecast.truncated else ""
     return [
         *(
             f"{bound_prefix}{seconds:.1f}"
-            for seconds in (outlook.mean, outlook.p05, outlook.p50, outlook.p95)
+            for seconds in (forecast.mean, forecast.p05, forecast.p50, forecast.p95)
         ),
-        f"{outlook.availability:.6f}",
-        f"{'≥' if outlook.still_degraded else ''}{outlook.degraded_p50:.1f}",
+        f"{forecast.availability:.6f}",
+        f"{'≥' if forecast.still_degraded else ''}{forecast.degraded_p50:.1f}",
     ]

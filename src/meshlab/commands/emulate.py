@@ -37,7 +37,7 @@ _selected_emulator: ContextVar[str | None] = ContextVar("selected", default=None
 
 
 @app.callback()
-def _select(
+def _select_emulator(
     name: Annotated[str | None, typer.Option("--name", metavar="NAME", help=_EMULATOR_HELP)] = None,
 ) -> None:
     _selected_emulator.set(name)
@@ -271,18 +271,18 @@ def fill_disk(machine: ControlPlaneNode, as_json: Json = False) -> None:
 class EtcdMemberFault(StrEnum):
     """The faults that `emulate member` can inject. The values are command-line arguments; `member` explains each."""
 
-    REMOVE = "remove"
+    REMOVE_MEMBER = "remove"
     LEARNER = "learner"
-    SPOIL = "spoil"
-    FORGET = "forget"
-    EXPIRE = "expire"
-    EARLY = "early"
-    MISNAME = "misname"
-    DISOWN = "disown"
-    MISJOIN = "misjoin"
+    CORRUPT_WAL = "spoil"
+    LOSE_WRITES = "forget"
+    EXPIRED_CERTIFICATE = "expire"
+    NOT_YET_VALID_CERTIFICATE = "early"
+    WRONG_ADDRESS_CERTIFICATE = "misname"
+    UNTRUSTED_CERTIFICATE = "disown"
+    WRONG_MEMBER_LIST = "misjoin"
     BOOTSTRAP = "bootstrap"
     WIPE = "wipe"
-    GHOST = "ghost"
+    UNSTARTED_VOTER = "ghost"
 
 
 @app.command()

@@ -65,7 +65,7 @@ def snapshot(
         return _print_role(as_json)
     if output is None:
         raise InputError.single("snapshot", "no output file", "pass `-o prod.zip`, or `--print-role`")
-    from meshlab.api.live.discovery import snapshot_running
+    from meshlab.api.live.discovery import snapshot_running_cluster
     from meshlab.api.snapshots import Snapshot
     from meshlab.model.snapshot.storage import check_destination
 
@@ -75,7 +75,7 @@ def snapshot(
     empty_topology, binding = bind_context(kubeconfig, context, talos=talosconfig)
     with progress_bar("reading the cluster") as progress:
         cluster_snapshot = Snapshot._from_state(
-            snapshot_running(empty_topology, binding, timeout_s, progress)
+            snapshot_running_cluster(empty_topology, binding, timeout_s, progress)
         )
     cluster_snapshot.save(output)
     lines = [cluster_snapshot.title, *describe_failed_reads(cluster_snapshot, binding)]
@@ -90,9 +90,9 @@ def snapshot(
 
 def bind_context(kubeconfig: Path | None, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
     """Bind a kubeconfig context, and print its name on stderr."""
-    from meshlab.api.live.discovery import bind_running
+    from meshlab.api.live.discovery import bind_running_cluster
 
-    empty_topology, binding = bind_running(kubeconfig, context or None, **clients)
+    empty_topology, binding = bind_running_cluster(kubeconfig, context or None, **clients)
     print_notice(f"Using {binding.description}")
     return empty_topology, binding
 

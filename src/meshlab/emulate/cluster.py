@@ -24,7 +24,7 @@ from meshlab.emulate.aws.instances import EmulatedInstance, PowerHooks
 from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.kubernetes.system_manifests import build_cni_placeholder
 from meshlab.emulate.kubespan.discovery import DiscoveryService
-from meshlab.emulate.network.addresses import RANGES, find_private_range, loopback
+from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
 from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.network.sources import can_identify_users
@@ -195,12 +195,12 @@ class EmulatedCluster:
                 if source.name != target.name:
                     self.fabric.set_link(source.name, target.name, self.base_policy(source.name, target.name))
 
-    def base_policy(self, a: str, b: str) -> LinkPolicy:
+    def base_policy(self, source: str, target: str) -> LinkPolicy:
         """Return a link's fault-free policy: the spec's median latency, jitter and loss.
 
         Bandwidth is unlimited, because loopback throughput is not representative.
         """
-        link = self.topology.link_between(a, b)
+        link = self.topology.link_between(source, target)
         if link is None:
             return LinkPolicy()
         median = link.latency.quantile(0.5)
@@ -315,10 +315,10 @@ class EmulatedCluster:
         """Return the target that live clients use to connect to this cluster."""
         cloud_networks = {site.network for site in self.topology.sites if site.place == "aws-region"}
         used_ranges = {
-            RANGES[0],
+            PRIVATE_RANGES[0],
             *(find_private_range(machine.address) for machine in self.topology.machines),
         }
-        rules = [DialRule(cidr, loopback(cidr)) for cidr in RANGES if cidr in used_ranges]
+        rules = [DialRule(cidr, loopback(cidr)) for cidr in PRIVATE_RANGES if cidr in used_ranges]
         return Target(
             name="embedded",
             directory=self.state,

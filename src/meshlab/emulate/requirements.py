@@ -13,13 +13,13 @@ from meshlab.emulate.image_catalog import (
     is_discontinued,
     list_releases,
 )
-from meshlab.emulate.network.addresses import RANGES, find_private_range, loopback
+from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
 from meshlab.live.talos.config_schema.minors import MINORS
 from meshlab.model import LiveError, Topology
 from meshlab.model.suggestions import suggest_names
 from meshlab.review.compatibility import parse_version
 
-_PRIVATE_RANGES_TEXT = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
+_PRIVATE_RANGES_TEXT = f"{', '.join(PRIVATE_RANGES[:-1])} or {PRIVATE_RANGES[-1]}"
 _DNS_LABEL_PATTERN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 
 

@@ -43,9 +43,9 @@ def reserve_addresses(topology: Topology) -> Iterator[list[int]]:
         yield descriptors
 
 
-def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> None:
+def _bind(sock: socket.socket, host: str, port: int, topology: Topology) -> None:
     try:
-        unbound.bind((host, port))
+        sock.bind((host, port))
     except OSError as error:
         machine = next((m for m in topology.machines if loopback(m.address) == host), None)
         needed_by = f"{machine.name} ({machine.address})" if machine else "one of its pods"

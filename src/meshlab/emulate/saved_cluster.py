@@ -32,7 +32,7 @@ from meshlab.emulate.kubernetes.storage.events import to_events_v1
 from meshlab.emulate.saved_logs import SavedLogOptions, parse_count, parse_flag, read_log_rows
 from meshlab.emulate.saved_objects import build_objects, map_pods_to_log_sources
 from meshlab.incident.record import Incident
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos.pki import create_ca, issue
 from meshlab.model import MeshlabError
 
@@ -85,7 +85,7 @@ class SavedCluster:
         """Create the server's TLS context. kubectl sends bearer tokens only over TLS."""
         key_pair = issue(self._ca, usage="server", common_name="incident", addresses=[HOST])
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_pair(context, key_pair.certificate.encode(), key_pair.key.reveal().encode())
+        load_key_pair(context, key_pair.certificate.encode(), key_pair.key.reveal().encode())
         return context
 
     def kubeconfig(self, address: str) -> Object:

@@ -43,12 +43,12 @@ class Supervisor:
         *,
         private: bool = True,
         omni: bool = False,
-        weather: int | None = None,
+        fault_seed: int | None = None,
         install_cni: bool = False,
     ) -> None:
         self.state = state
         self.cluster = EmulatedCluster(
-            load(spec), state, private=private, api_faults=weather, omni=omni, install_cni=install_cni
+            load(spec), state, private=private, api_faults=fault_seed, omni=omni, install_cni=install_cni
         )
         self.faults = ClusterFaultInjector(self.cluster)
         self._stop_requested = asyncio.Event()
@@ -182,7 +182,7 @@ def main() -> None:
         private = reach == "private"
         omni = mode == "omni"
         await Supervisor(
-            state, spec, private=private, omni=omni, weather=fault_seed, install_cni=install_cni
+            state, spec, private=private, omni=omni, fault_seed=fault_seed, install_cni=install_cni
         ).run()
 
     try:

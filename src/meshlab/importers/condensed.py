@@ -15,7 +15,7 @@ from meshlab.model.spec import dump, reference
 from meshlab.model.topology import Topology
 
 _ASSUMED = "[E] assumed"
-_NOT_STATED = re.compile(
+_UNSPECIFIED_GAP_PATTERN = re.compile(
     r"([a-z-]+): (?:not specified|the design (?:gives no|names no|does not say|does not name|says nothing))"
 )
 """Also matches the wording of earlier releases, which saved specs still contain."""
@@ -42,10 +42,10 @@ def dump_condensed_spec(topology: Topology, origin: str) -> str:
     Only annotations are shortened. A gap that just reports a missing value becomes the name of its field, and
     citations copied from the reference cluster become ``[E] assumed``. Other gaps, such as conflicts, keep their text.
     """
-    reference_citations = set(_sources(reference().components)) - {""}
+    reference_citations = set(_iter_citations(reference().components)) - {""}
     components = tuple(
         replace(
-            _mark_assumed(component, reference_citations), gaps=tuple(dict.fromkeys(_short_gaps(component)))
+            _mark_assumed(component, reference_citations), gaps=tuple(dict.fromkeys(_shorten_gaps(component)))
         )
         for component in topology
     )
@@ -55,13 +55,15 @@ def dump_condensed_spec(topology: Topology, origin: str) -> str:
 
 def assumed_fields(topology: Topology) -> tuple[str, ...]:
     """Return the fields that are assumed for at least one component, sorted."""
-    return tuple(sorted({gap.partition(":")[0] for component in topology for gap in _short_gaps(component)}))
+    return tuple(
+        sorted({gap.partition(":")[0] for component in topology for gap in _shorten_gaps(component)})
+    )
 
 
-def _short_gaps(component: Component) -> Iterator[str]:
+def _shorten_gaps(component: Component) -> Iterator[str]:
     field_names = {field.name.replace("_", "-") for field in fields(component)}
     for gap in component.gaps:
-        match = _NOT_STATED.match(gap)
+        match = _UNSPECIFIED_GAP_PATTERN.match(gap)
         if match is None or match[1] not in field_names | _OTHER_KEYS:
             yield gap
             continue
@@ -71,21 +73,23 @@ def _short_gaps(component: Component) -> Iterator[str]:
             yield from (word for word in re.findall(r"[a-z-]+", field_list[1].lower()) if word in field_names)
 
 
-def _sources(value: Any) -> Iterator[str]:
+def _iter_citations(value: Any) -> Iterator[str]:
     if isinstance(value, tuple):
         for item in value:
-            yield from _sources(item)
+            yield from _iter_citations(item)
     elif is_dataclass(value):
         yield getattr(value, "source", "")
-        yield from _sources(tuple(getattr(value, field.name) for field in fields(value)))
+        yield from _iter_citations(tuple(getattr(value, field.name) for field in fields(value)))
 
 
-def _mark_assumed(value: Any, copied: set[str]) -> Any:
+def _mark_assumed(value: Any, reference_citations: set[str]) -> Any:
     if isinstance(value, tuple):
-        return tuple(_mark_assumed(item, copied) for item in value)
+        return tuple(_mark_assumed(item, reference_citations) for item in value)
     if not is_dataclass(value) or isinstance(value, type):
         return value
-    field_values = {field.name: _mark_assumed(getattr(value, field.name), copied) for field in fields(value)}
-    if field_values.get("source") in copied:
+    field_values = {
+        field.name: _mark_assumed(getattr(value, field.name), reference_citations) for field in fields(value)
+    }
+    if field_values.get("source") in reference_citations:
         field_values["source"] = _ASSUMED
     return replace(value, **field_values)

@@ -10,9 +10,9 @@ from dataclasses import replace
 from itertools import chain, count
 from typing import Any
 
-from meshlab.importers.defaults.machines import explicit_labels
-from meshlab.importers.defaults.services import on_known_machines
-from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, node_metadata
+from meshlab.importers.defaults.machines import drop_implied_labels
+from meshlab.importers.defaults.services import map_nodes_to_machines
+from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_machines, merge_node_metadata
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
 from meshlab.model.observed import HARDWARE, without_observed_values
@@ -28,7 +28,7 @@ _NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "
 _HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
 
 
-def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
+def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
     """Return `base` with the stated workloads; an application of the same name and namespace is replaced.
 
     Machines gain their labels, taints and allocatable amounts, and sizes that were unknown. Nothing is removed, and
@@ -50,7 +50,7 @@ def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
         )
         for machine in base.machines
     )
-    pairs = match_machines(base_machines, stated.find_all(Machine))
+    pairs = match_machines(base_machines, partial_spec.find_all(Machine))
     names = {machine.name: machine.name for machine in base.machines} | {
         node.name: partial_component.name for partial_component, node in pairs
     }
@@ -59,12 +59,12 @@ def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
         components[partial_component.name] = _update_machine(base.machine(partial_component.name), node)
     notes = [
         f"{node.where}: {node.name} is not a machine of the spec"
-        for node in stated.find_all(Machine)
+        for node in partial_spec.find_all(Machine)
         if node.name not in names
     ]
     updated_names: set[str] = set()
-    for partial_component in (*stated.find_all(Workload), *stated.find_all(Application)):
-        partial_component = on_known_machines(partial_component, names)
+    for partial_component in (*partial_spec.find_all(Workload), *partial_spec.find_all(Application)):
+        partial_component = map_nodes_to_machines(partial_component, names)
         if existing_workload := next(_find_existing_workloads(base, partial_component), None):
             notes.append(
                 f"{partial_component.where}: already in the spec as {existing_workload.name}, which was kept"
@@ -73,28 +73,31 @@ def extend_topology(base: Topology, stated: PartialSpec) -> Topology:
         application = _build_application(partial_component, components, updated_names)
         components[application.name] = application
         updated_names.add(application.name)
-    left_out = tuple(dict.fromkeys((*base.left_out, *stated.left_out, *notes)))
+    left_out = tuple(dict.fromkeys((*base.left_out, *partial_spec.left_out, *notes)))
     topology = replace(base, components=tuple(components.values()), left_out=left_out)
     if errors := find_spec_violations(topology):
         message = f"the imported workloads are inconsistent with the spec: {errors[0].message}"
         raise InputError.single(base.origin or base.name, message, "correct the source file")
-    if stated.running:
+    if partial_spec.running:
         # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
-        has_unread_nodes = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in stated.doubts)
-        all_matched = not has_unread_nodes and len(pairs) == len(stated.find_all(Machine))
+        has_unread_nodes = any(
+            gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in partial_spec.doubts
+        )
+        all_matched = not has_unread_nodes and len(pairs) == len(partial_spec.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
     return with_workload_gaps(
-        topology, _coverage_gaps(base, stated, {partial_component.name for partial_component, _ in pairs})
+        topology,
+        _coverage_gaps(base, partial_spec, {partial_component.name for partial_component, _ in pairs}),
     )
 
 
-def _coverage_gaps(base: Topology, stated: PartialSpec, matched: set[str]) -> Iterator[str]:
+def _coverage_gaps(base: Topology, partial_spec: PartialSpec, matched: set[str]) -> Iterator[str]:
     """The spec lists the machines, so only the state of an unread node is missing."""
-    for gap in stated.doubts:
+    for gap in partial_spec.doubts:
         key, _, reason = gap.partition(":")
         yield f"{NODE_STATES}:{reason}" if key == NODES else gap
     extra_names = [machine.name for machine in base.machines if machine.name not in matched]
-    if stated.running and stated.find_all(Machine) and extra_names:
+    if partial_spec.running and partial_spec.find_all(Machine) and extra_names:
         yield f"{ASSUMED}: the spec adds machines that are not nodes of the cluster ({join_truncated(extra_names, 3)})"
 
 
@@ -116,26 +119,34 @@ def without_gaps(topology: Topology, keys: Collection[str]) -> Topology:
     return topology
 
 
-def _find_existing_workloads(base: Topology, part: PartialComponent) -> Iterator[Workload]:
+def _find_existing_workloads(base: Topology, partial_component: PartialComponent) -> Iterator[Workload]:
     for workload in base.workloads:
-        if workload.role == part.ids.get("profile") and (
+        if workload.role == partial_component.ids.get("profile") and (
             workload.role == "vault"
-            or workload.name == part.name
-            or set(workload.machines) & set(part.get("machines", ()))
+            or workload.name == partial_component.name
+            or set(workload.machines) & set(partial_component.get("machines", ()))
         ):
             yield workload
 
 
 def _build_application(
-    part: PartialComponent, components: dict[str, Component], updated: set[str]
+    partial_component: PartialComponent, components: dict[str, Component], updated: set[str]
 ) -> Workload:
-    fields = {key: value for key, value in part.said.items() if key not in _PROFILE_FIELDS}
-    gaps = ("role: imported as an application, so that plans do not deploy it",) if part.get("role") else ()
-    if part.get("role") == "vault":
+    fields = {key: value for key, value in partial_component.said.items() if key not in _PROFILE_FIELDS}
+    gaps = (
+        ("role: imported as an application, so that plans do not deploy it",)
+        if partial_component.get("role")
+        else ()
+    )
+    if partial_component.get("role") == "vault":
         fields["min_ready"] = fields.get("replicas", 1) // 2 + 1
-    namespace = part.get("namespace", "default")
-    short_name = part.ids.get("controller", part.name)
-    names = (part.name, f"{namespace}-{short_name}"[:63], f"{part.name[:51]}-application")
+    namespace = partial_component.get("namespace", "default")
+    short_name = partial_component.ids.get("controller", partial_component.name)
+    names = (
+        partial_component.name,
+        f"{namespace}-{short_name}"[:63],
+        f"{partial_component.name[:51]}-application",
+    )
     for name in (*names, short_name):
         existing = components.get(name)
         # A workload written by hand has neither a namespace nor labels.
@@ -146,13 +157,15 @@ def _build_application(
             and (existing.namespace == namespace or (existing.namespace == "default" and not existing.labels))
         ):
             user_fields = {key: getattr(existing, key) for key in _USER_FIELDS}
-            return type(existing)(name=name, gaps=(*part.doubts, *gaps), **(user_fields | fields))
+            return type(existing)(
+                name=name, gaps=(*partial_component.doubts, *gaps), **(user_fields | fields)
+            )
     name = next(
         candidate
-        for candidate in chain(names, (f"{part.name[:56]}-{n}" for n in count(2)))
+        for candidate in chain(names, (f"{partial_component.name[:56]}-{n}" for n in count(2)))
         if candidate not in components
     )
-    return Application(name=name, gaps=(*part.doubts, *gaps), **fields)
+    return Application(name=name, gaps=(*partial_component.doubts, *gaps), **fields)
 
 
 def _update_machine(machine: Machine, node: PartialComponent) -> Machine:
@@ -191,10 +204,10 @@ def _may_override(machine: Machine, key: str, from_node: bool) -> bool:
 def _merge_metadata(machine: Machine, node: PartialComponent) -> dict[str, Any]:
     """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
     imported: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
-    imported_machine = explicit_labels(replace(machine, **imported))
+    imported_machine = drop_implied_labels(replace(machine, **imported))
     if "observed" in node.said:
         precedence = without_observed_values(machine), imported_machine
     else:
         precedence = imported_machine, replace(machine, taints=()) if imported_machine.taints else machine
     primary, secondary = (PartialComponent(Machine, source.name, vars(source)) for source in precedence)
-    return node_metadata(primary, secondary)
+    return merge_node_metadata(primary, secondary)

@@ -39,23 +39,23 @@ _UNSUPPORTED_FORMATS: tuple[tuple[str, str, str], ...] = (
     ),
     (r"\A\s*[{\[]", "JSON in an unknown format", ""),
 )
-_DRAWING = re.compile(
+_DIAGRAM_START_PATTERN = re.compile(
     r"^[ \t>]*(?:```+|~~~+)|^\s*(?:flowchart|graph|\w+Diagram|architecture-beta|C4\w+)\b(?!\s*\w*\s*\{)"
     r"|^\s*@startuml\b",
     re.MULTILINE,
 )
-_FENCE = re.compile(r"^[ \t>]*(?:```+|~~~+).*mermaid", re.MULTILINE)
-_KEYS = re.compile(r"\A(?:\s*(?:#.*|---.*|%YAML.*)?\n)*[\w.\"'-]+:(?:\s|$)")
+_MERMAID_FENCE_PATTERN = re.compile(r"^[ \t>]*(?:```+|~~~+).*mermaid", re.MULTILINE)
+_YAML_MAPPING_START_PATTERN = re.compile(r"\A(?:\s*(?:#.*|---.*|%YAML.*)?\n)*[\w.\"'-]+:(?:\s|$)")
 
 
 def guess_format(text: str) -> tuple[str, str]:
     """Return a description of the format and a hint. Both are empty for a diagram or prose."""
-    if _DRAWING.search(text):
+    if _DIAGRAM_START_PATTERN.search(text):
         return "", ""
     for pattern, description, hint in _UNSUPPORTED_FORMATS:
         if re.search(pattern, text, re.MULTILINE):
             return description, hint
-    return ("YAML in an unknown format", "") if _KEYS.match(text) else ("", "")
+    return ("YAML in an unknown format", "") if _YAML_MAPPING_START_PATTERN.match(text) else ("", "")
 
 
 def is_helm_values(file: str, text: str) -> bool:
@@ -66,7 +66,7 @@ def is_helm_values(file: str, text: str) -> bool:
 
 def is_documentation(file: str, text: str) -> bool:
     """Return whether a file is Markdown or Mermaid, even if it quotes a configuration."""
-    return file.lower().endswith((".md", ".markdown", ".mmd")) or bool(_FENCE.search(text))
+    return file.lower().endswith((".md", ".markdown", ".mmd")) or bool(_MERMAID_FENCE_PATTERN.search(text))
 
 
 def is_spec(text: str) -> bool:
@@ -76,4 +76,4 @@ def is_spec(text: str) -> bool:
 
 def is_drawing(text: str) -> bool:
     """Return whether the text is or contains a diagram."""
-    return bool(_DRAWING.search(text))
+    return bool(_DIAGRAM_START_PATTERN.search(text))

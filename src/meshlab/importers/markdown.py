@@ -10,7 +10,7 @@ from meshlab.importers import plantuml
 from meshlab.importers.mermaid.source import MermaidSource
 
 _DIAGRAM_LANGUAGE = re.compile(r"\s*\{?\s*\.?(mermaid|plantuml|puml|uml)(?=[\s{},:]|$)", re.IGNORECASE)
-_SUFFIXES = {".mmd", ".mermaid"}
+_MERMAID_SUFFIXES = {".mmd", ".mermaid"}
 _UNFENCED_PLANTUML = re.compile(r"^[ \t]*@startuml\b(?>(?!^[ \t]*@enduml\b)[\s\S])*+", re.MULTILINE)
 _PLANTUML = re.compile(r"\A(?:\s*(?:'.*)?\n)*\s*@startuml")
 
@@ -53,7 +53,7 @@ def extract_diagrams(text: str, file: str = "") -> SplitDocument:
         return SplitDocument(
             tuple(unfenced_diagrams), _UNFENCED_PLANTUML.sub(lambda match: "\n" * match[0].count("\n"), text)
         )
-    if not fenced_diagrams and (Path(file).suffix.lower() in _SUFFIXES or _has_diagram_header(text)):
+    if not fenced_diagrams and (Path(file).suffix.lower() in _MERMAID_SUFFIXES or _has_diagram_header(text)):
         return SplitDocument((Diagram(text, 1, MermaidSource(text).kind),), "")
     return SplitDocument(tuple(fenced_diagrams), "\n".join(lines))
 

@@ -194,9 +194,9 @@ def _mark_inferred_sites(
         if not machine.get("address") or machine.get("address") != other.get("address")
     }
 
-    def add_gap(part: PartialComponent) -> PartialComponent:
-        gap = f"site: {part.where} lists unnamed machines in this site; assuming this is one of them"
-        return replace(part, doubts=(*part.doubts, gap))
+    def add_gap(component: PartialComponent) -> PartialComponent:
+        gap = f"site: {component.where} lists unnamed machines in this site; assuming this is one of them"
+        return replace(component, doubts=(*component.doubts, gap))
 
     parts = (add_gap(p) if p.kind is Machine and p.name in site_sources else p for p in document.parts)
     return replace(document, parts=tuple(parts)) if site_sources else document
@@ -218,16 +218,16 @@ def _choose_names(
 
 
 def match_machines(
-    known: tuple[PartialComponent, ...], new: tuple[PartialComponent, ...]
+    known_machines: tuple[PartialComponent, ...], new_machines: tuple[PartialComponent, ...]
 ) -> list[tuple[PartialComponent, PartialComponent]]:
     """Pair the machines of two documents by name, id or address, then pair unnamed ones by compatibility."""
     machine_by_key: dict[tuple[str, str], PartialComponent] = {}
-    for component in known:
+    for component in known_machines:
         for key in _identity_keys(component):
             machine_by_key.setdefault(key, component)
     pairs: list[tuple[PartialComponent, PartialComponent]] = []
     matched_names: set[str] = set()
-    unmatched = list(new)
+    unmatched = list(new_machines)
     for kinds in ({"hostname", "uuid", "instance"}, {"address"}):
         for component in tuple(unmatched):
             keys = (key for key in _identity_keys(component) if key[0] in kinds and key in machine_by_key)
@@ -237,7 +237,7 @@ def match_machines(
                 matched_names.add(match.name)
                 unmatched.remove(component)
                 pairs.append((match, component))
-    unpaired_machines = [component for component in known if component.name not in matched_names]
+    unpaired_machines = [component for component in known_machines if component.name not in matched_names]
     unnamed_machines = [component for component in unpaired_machines if not component.named]
     for component in unmatched:
         candidates = (
@@ -253,13 +253,15 @@ def match_machines(
     return pairs
 
 
-def _identity_keys(part: PartialComponent) -> Iterable[tuple[str, str]]:
+def _identity_keys(component: PartialComponent) -> Iterable[tuple[str, str]]:
     """Yield a machine's identifiers, most reliable first."""
-    if part.named:
-        yield "hostname", part.name.lower()
-    yield from ((kind, name.lower()) for kind, name in part.ids.items())
+    if component.named:
+        yield "hostname", component.name.lower()
+    yield from ((kind, name.lower()) for kind, name in component.ids.items())
     yield from (
-        ("address", address) for address in (part.get("address"), *part.get("other_addresses", ())) if address
+        ("address", address)
+        for address in (component.get("address"), *component.get("other_addresses", ()))
+        if address
     )
 
 
@@ -290,13 +292,13 @@ def _rename_machines(document: PartialSpec, names: Mapping[str, str]) -> Partial
     )
 
 
-def _apply_renames(part: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
+def _apply_renames(component: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
     values = {
         key: tuple(names.get(item, item) for item in value) if key in _LIST_FIELDS else value
-        for key, value in part.said.items()
+        for key, value in component.said.items()
     }
-    name = names.get(part.name, part.name) if part.kind is Machine else part.name
-    return replace(part, name=name, said=values)
+    name = names.get(component.name, component.name) if component.kind is Machine else component.name
+    return replace(component, name=name, said=values)
 
 
 def _merge_components(first: PartialComponent, second: PartialComponent) -> PartialComponent:
@@ -305,7 +307,7 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
     guessed_fields = _guessed_fields(first)
     certain_fields = second.said.keys() - _guessed_fields(second)
     disagreements = []
-    metadata = node_metadata(first, second) if "observed" in values else {}
+    metadata = merge_node_metadata(first, second) if "observed" in values else {}
     values |= metadata
     for key in sorted((first.said.keys() & second.said.keys()) - metadata.keys()):
         first_value = first.said[key]
@@ -355,7 +357,7 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
     )
 
 
-def node_metadata(first: PartialComponent, second: PartialComponent) -> dict[str, Any]:
+def merge_node_metadata(first: PartialComponent, second: PartialComponent) -> dict[str, Any]:
     """Merge the labels and taints of one machine. A configured value takes precedence over an observed one."""
     labels = dict((*second.get("labels", ()), *first.get("labels", ())))
     taints = tuple(dict.fromkeys((*first.get("taints", ()), *second.get("taints", ()))))
@@ -381,17 +383,17 @@ def _kernel_memory(first: PartialComponent, second: PartialComponent) -> float |
     return kernel_overhead if installed is first else 0.0
 
 
-def _guessed_fields(part: PartialComponent) -> set[str]:
-    return {gap.partition(":")[0].replace("-", "_") for gap in part.doubts}
+def _guessed_fields(component: PartialComponent) -> set[str]:
+    return {gap.partition(":")[0].replace("-", "_") for gap in component.doubts}
 
 
-def _unresolved_gaps(part: PartialComponent, settled: Iterable[str]) -> list[str]:
+def _unresolved_gaps(component: PartialComponent, settled: Iterable[str]) -> list[str]:
     """Return the component's gaps for fields that are not in `settled`."""
-    return [gap for gap in part.doubts if gap.partition(":")[0].replace("-", "_") not in set(settled)]
+    return [gap for gap in component.doubts if gap.partition(":")[0].replace("-", "_") not in set(settled)]
 
 
-def _has_secondary_address(part: PartialComponent, address: Any) -> bool:
-    return address in part.get("other_addresses", ())
+def _has_secondary_address(component: PartialComponent, address: Any) -> bool:
+    return address in component.get("other_addresses", ())
 
 
 def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str]:

@@ -13,21 +13,24 @@ from meshlab.model.errors import InputError, Problem
 
 KIND = "plantuml"
 
-_KEYWORD = (
+_ELEMENT_KEYWORD_REGEX = (
     r"(?:actor/?|agent|artifact|boundary|card|circle|cloud|collections|component|container|control|database|entity|file"
     r"|folder|frame|hexagon|interface|label|node|package|person|process|queue|rectangle|stack|storage|together|usecase/?)"
 )
-_NAME = r"(?:\"[^\"]{0,400}\"|\[[^\]]{1,400}\]|\(\)\s*\w+|\([^)]{1,200}\)|:[^:]{1,200}:|[\w@$]++(?>[-.][\w@$]++)*+)"
-_BOX = re.compile(
-    rf"(?:(?P<kind>{_KEYWORD})\b\s*)?(?P<name>{_NAME})?(?:\s+as\s+(?P<as>{_NAME}))?(?P<rest>(?:\s*<<.{{1,80}}?>>|\s*#\S+"
+_ELEMENT_NAME_REGEX = (
+    r"(?:\"[^\"]{0,400}\"|\[[^\]]{1,400}\]|\(\)\s*\w+"
+    r"|\([^)]{1,200}\)|:[^:]{1,200}:|[\w@$]++(?>[-.][\w@$]++)*+)"
+)
+_ELEMENT_PATTERN = re.compile(
+    rf"(?:(?P<kind>{_ELEMENT_KEYWORD_REGEX})\b\s*)?(?P<name>{_ELEMENT_NAME_REGEX})?(?:\s+as\s+(?P<as>{_ELEMENT_NAME_REGEX}))?(?P<rest>(?:\s*<<.{{1,80}}?>>|\s*#\S+"
     r"|\s*\$\w+|\s*\[\[.{1,300}?\]\])*)\s*(?P<open>[{\[])?"
 )
 _MACRO = re.compile(r"(?P<macro>[A-Za-z]\w*)\((?P<given>.{0,2000})\)\s*(?P<open>\{)?")
 _MACRO_ARGUMENT = re.compile(r"\s*(?:\$\w+\s*=\s*)?(?:\"([^\"]*)\"|([^,\"]*))\s*(?:,|$)")
 _ARROW = re.compile(
-    rf"(?P<a>{_NAME})\s*(?:\"(?P<one>[^\"]{{0,80}})\"\s*)?(?P<arrow>[<*o|^+#0]{{0,2}}[-.=~]++(?:\[[^\]]{{0,80}}\])?"
+    rf"(?P<a>{_ELEMENT_NAME_REGEX})\s*(?:\"(?P<one>[^\"]{{0,80}})\"\s*)?(?P<arrow>[<*o|^+#0]{{0,2}}[-.=~]++(?:\[[^\]]{{0,80}}\])?"
     rf"(?:(?:left|right|up|down|le?|ri?|up?|do?)(?=[-.=~]))?[-.=~]*[>*o|^+#0]{{0,2}})\s*"
-    rf"(?:\"(?P<other>[^\"]{{0,80}})\"\s*)?(?P<b>{_NAME})\s*(?:<<.{{1,80}}?>>|#\S+)?\s*(?::\s*(?P<label>.{{0,2000}}))?"
+    rf"(?:\"(?P<other>[^\"]{{0,80}})\"\s*)?(?P<b>{_ELEMENT_NAME_REGEX})\s*(?:<<.{{1,80}}?>>|#\S+)?\s*(?::\s*(?P<label>.{{0,2000}}))?"
 )
 _IGNORED_STATEMENT = re.compile(
     r"@|!|skinparam|scale|hide|show|title|caption|header|footer|sprite|allow_?mixing|(?:left to right|top to bottom) "
@@ -56,11 +59,11 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
     return _PlantUmlParser(file).read(_iter_statements(text, first_line))
 
 
-def _iter_statements(text: str, first: int) -> Iterator[tuple[int, str]]:
+def _iter_statements(text: str, first_line: int) -> Iterator[tuple[int, str]]:
     """Yield each statement with its line number, skipping comments, notes and styles."""
     text = _COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), text)
     in_skipped_block = False
-    for line_number, line in enumerate(text.split("\n"), first):
+    for line_number, line in enumerate(text.split("\n"), first_line):
         line = line.strip()
         if in_skipped_block:
             in_skipped_block = not _BLOCK_END.match(line)
@@ -94,7 +97,7 @@ class _PlantUmlParser:
                 continue
             elif macro := _MACRO.fullmatch(line):
                 self.add_macro(macro, number)
-            elif (box := _BOX.fullmatch(line)) and (box["kind"] or box["name"] or "").strip():
+            elif (box := _ELEMENT_PATTERN.fullmatch(line)) and (box["kind"] or box["name"] or "").strip():
                 label = "\n".join(self.read_multiline_label(lines)) if box["open"] == "[" else ""
                 self.add_box(box, label, number)
             else:

@@ -144,11 +144,11 @@ def import_design(
     return Imported.from_topology(topology, partial_spec.questions)
 
 
-def _require_single_cluster(read: Mapping[str, PartialSpec]) -> None:
+def _require_single_cluster(specs_by_file: Mapping[str, PartialSpec]) -> None:
     """Reject files that define control planes under different cluster names."""
     file_by_cluster = {
         partial.name: file
-        for file, partial in read.items()
+        for file, partial in specs_by_file.items()
         if partial.name
         and any(machine.get("role") == "control-plane" for machine in partial.find_all(Machine))
     }
@@ -158,7 +158,7 @@ def _require_single_cluster(read: Mapping[str, PartialSpec]) -> None:
             f"{name} ({os.path.relpath(file, root)})" for name, file in file_by_cluster.items()
         )
         raise InputError.single(
-            next(iter(read)),
+            next(iter(specs_by_file)),
             f"the files describe {len(file_by_cluster)} clusters: {clusters}",
             "import each separately",
         )
@@ -195,7 +195,7 @@ class _SourceReader:
     def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
         self.said_as = said_as
         self.base = base
-        self.stated: dict[str, PartialSpec] = {}
+        self.specs_by_file: dict[str, PartialSpec] = {}
         self.releases: list[Record] = []
         """The Helm releases and overlays that were not rendered."""
         self._exports: list[Export] = []
@@ -212,26 +212,26 @@ class _SourceReader:
         for file in map(str, files):
             if file in snapshot_paths:
                 if file == snapshot_paths[0]:
-                    name = self._read_captures(snapshot_paths)
+                    name = self._read_snapshots(snapshot_paths)
             elif folder := find_module_folder(file):
-                if str(folder) not in self.stated:
-                    self.stated[str(folder)] = terraform_source.read_folder(folder)
+                if str(folder) not in self.specs_by_file:
+                    self.specs_by_file[str(folder)] = terraform_source.read_folder(folder)
             elif os.path.isdir(file):  # noqa: PTH112 - never raises
                 self._read_folder(file)
             elif file.lower().endswith(SUFFIXES):
-                self.stated[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
+                self.specs_by_file[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
             elif file not in terraform_source.values:
-                self._read_file(file, _read_normalized_text(file), alone=len(files) == 1)
+                self._read_file(file, _read_normalized_text(file), is_only_input=len(files) == 1)
         if self._exports:
             self._read_kubernetes_objects(name)
         self._read_cluster_definitions()
-        return self.stated
+        return self.specs_by_file
 
     def _add(self, export: Export) -> None:
         self._exports.append(export)
-        self.stated[export.file] = PartialSpec()  # keeps the file's place in the order of precedence
+        self.specs_by_file[export.file] = PartialSpec()  # keeps the file's place in the order of precedence
 
-    def _read_captures(self, paths: list[str]) -> str:
+    def _read_snapshots(self, paths: list[str]) -> str:
         """Read snapshots, bundles and dumps together, and return the name of their cluster."""
         snapshot = read_snapshot(*paths)
         records = [*snapshot, *snapshot.superseded]
@@ -259,36 +259,36 @@ class _SourceReader:
             and not (partial_spec.find_all(Application) or partial_spec.find_all(Workload))
         ):
             raise unrendered_error(self.releases)
-        self.stated[self._exports[0].file] = partial_spec
+        self.specs_by_file[self._exports[0].file] = partial_spec
 
     def _read_cluster_definitions(self) -> None:
         """Read the cluster definitions that were found in folders, unless another input lists the machines."""
         needs_machines = self.base is None and not any(
-            partial.find_all(Machine) for partial in self.stated.values()
+            partial.find_all(Machine) for partial in self.specs_by_file.values()
         )
         for folder, texts in self._definitions.items():
             if needs_machines:
-                self.stated |= _read_single_cluster(folder, texts)
+                self.specs_by_file |= _read_single_cluster(folder, texts)
                 continue
             for file in texts:
                 path = os.path.relpath(file, folder)
                 note = f"{path}: another input lists the machines; name the file to import it"
-                self.stated.setdefault(file, PartialSpec(left_out=(note,)))
+                self.specs_by_file.setdefault(file, PartialSpec(left_out=(note,)))
 
-    def _read_file(self, file: str, text: str, *, alone: bool = False) -> None:
-        if is_spec(text) and not alone and self.base is None and not is_documentation(file, text):
+    def _read_file(self, file: str, text: str, *, is_only_input: bool = False) -> None:
+        if is_spec(text) and not is_only_input and self.base is None and not is_documentation(file, text):
             self.base = parse(text, file)
-        elif not alone and (not text.strip() or re.fullmatch(r"No resources found.*\s*", text)):
-            self.stated[file] = PartialSpec(left_out=(f"{Path(file).name}: the file is empty",))
+        elif not is_only_input and (not text.strip() or re.fullmatch(r"No resources found.*\s*", text)):
+            self.specs_by_file[file] = PartialSpec(left_out=(f"{Path(file).name}: the file is empty",))
         elif isinstance(_select_importer(file, text), Kubectl):
             self._add(parse_intact_export(text, file))
         else:
-            self.stated[file] = import_text(text, file, self.said_as)
+            self.specs_by_file[file] = import_text(text, file, self.said_as)
 
     def _read_folder(self, folder: str) -> None:
         skipped_by_reason: dict[str, list[str]] = {}
         unreadable = []
-        initial_count = len(self.stated)
+        initial_count = len(self.specs_by_file)
         for file in list(manifest_files(folder)):
             try:
                 reason = self._read_folder_file(file, folder)
@@ -301,11 +301,11 @@ class _SourceReader:
             f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {reason_text}"
             for reason_text, names in skipped_by_reason.items()
         )
-        if len(self.stated) == initial_count and folder not in self._definitions:
+        if len(self.specs_by_file) == initial_count and folder not in self._definitions:
             message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
             raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
         gap = f"{WORKLOADS}: files that may define pods could not be read ({join_truncated(unreadable, 3)})"
-        self.stated[folder] = PartialSpec(left_out=notes, doubts=(gap,) if unreadable else ())
+        self.specs_by_file[folder] = PartialSpec(left_out=notes, doubts=(gap,) if unreadable else ())
 
     def _read_folder_file(self, file: str, folder: str) -> str:
         """Read one file of a folder, and return the reason if it is skipped."""

@@ -17,12 +17,12 @@ from meshlab.model.topology import Topology
 _RAFT_SETTINGS = {"heartbeat", "election", "quota"}
 
 
-def build_valid_topology(stated: PartialSpec, name: str, origin: str) -> Topology:
+def build_valid_topology(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
     """Complete a partial spec. Invalid cluster-wide settings become gaps; other errors raise `InputError`."""
-    topology = complete(stated, name, origin)
+    topology = complete(partial_spec, name, origin)
     errors = find_spec_violations(topology)
-    cleaned_spec = _drop_invalid_settings(stated, errors)
-    if cleaned_spec != stated:
+    cleaned_spec = _drop_invalid_settings(partial_spec, errors)
+    if cleaned_spec != partial_spec:
         topology = complete(cleaned_spec, name, origin)
         errors = find_spec_violations(topology)
     if errors:
@@ -33,31 +33,38 @@ def build_valid_topology(stated: PartialSpec, name: str, origin: str) -> Topolog
     return topology
 
 
-def _drop_invalid_settings(stated: PartialSpec, errors: Iterable[SpecViolation]) -> PartialSpec:
+def _drop_invalid_settings(partial_spec: PartialSpec, errors: Iterable[SpecViolation]) -> PartialSpec:
     """Remove the rejected ranges and Raft settings, and record each reason as a gap."""
     for error in errors:
         key = (
             str(error.path[1]).replace("-", "_") if error.path[:1] == ("networks",) and error.path[1:] else ""
         )
-        if key in stated.networks:
-            remaining_values = {other: value for other, value in stated.networks.items() if other != key}
+        if key in partial_spec.networks:
+            remaining_values = {
+                other: value for other, value in partial_spec.networks.items() if other != key
+            }
             gap = _describe_invalid_value(
-                key, stated.places.get(key, "the design"), stated.networks[key], error
+                key, partial_spec.places.get(key, "the design"), partial_spec.networks[key], error
             )
-            stated = replace(stated, networks=remaining_values, doubts=(*stated.doubts, gap))
+            partial_spec = replace(
+                partial_spec, networks=remaining_values, doubts=(*partial_spec.doubts, gap)
+            )
         elif error.path[:1] == ("raft-groups",):
-            stated = replace(
-                stated, parts=tuple(_drop_raft_settings(component, error) for component in stated.parts)
+            partial_spec = replace(
+                partial_spec,
+                parts=tuple(_drop_raft_settings(component, error) for component in partial_spec.parts),
             )
-    return stated
+    return partial_spec
 
 
-def _drop_raft_settings(part: PartialComponent, error: SpecViolation) -> PartialComponent:
-    if part.kind is not RaftGroup or not _RAFT_SETTINGS & part.said.keys():
-        return part
-    remaining_values = {key: value for key, value in part.said.items() if key not in _RAFT_SETTINGS}
+def _drop_raft_settings(component: PartialComponent, error: SpecViolation) -> PartialComponent:
+    if component.kind is not RaftGroup or not _RAFT_SETTINGS & component.said.keys():
+        return component
+    remaining_values = {key: value for key, value in component.said.items() if key not in _RAFT_SETTINGS}
     return replace(
-        part, said=remaining_values, doubts=(*part.doubts, f"election: {part.where}: {error.message}")
+        component,
+        said=remaining_values,
+        doubts=(*component.doubts, f"election: {component.where}: {error.message}"),
     )
 
 

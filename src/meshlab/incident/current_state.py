@@ -116,7 +116,7 @@ def _find_removed_members(samples: WatchSamples, topology: Topology) -> list[str
     ]
     if not member_lists:
         return []
-    latest = max(member_lists, key=lambda sample: sample.got).answer
+    latest = max(member_lists, key=lambda sample: sample.received_at).answer
     members = {names.get(member_id) for member_id in (*latest["voters"], *latest.get("learners", ()))}
     voters = (voter for group in topology.raft_groups if group.engine == ETCD for voter in group.voters)
     return [] if None in members else [voter for voter in voters if voter not in members]

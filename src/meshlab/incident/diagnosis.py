@@ -96,7 +96,7 @@ def diagnose(
 
 
 def _is_ongoing(
-    all_episodes: Sequence[Episode], classified: Sequence[Signal], capture: Capture, until: float
+    all_episodes: Sequence[Episode], classified_signals: Sequence[Signal], capture: Capture, until: float
 ) -> bool | None:
     """Return whether the incident is ongoing, or None if the evidence does not show it."""
     states = {episode.status.resolved for episode in all_episodes}
@@ -104,7 +104,7 @@ def _is_ongoing(
         return True
     if None in states or capture.scope.gaps:
         return None
-    if not (capture.passing or (classified and until >= capture.at)):
+    if not (capture.passing or (classified_signals and until >= capture.at)):
         return None
     return False
 

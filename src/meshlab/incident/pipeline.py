@@ -298,7 +298,7 @@ def _correct_epoch(samples: WatchSamples, stored_rows: Sequence[EvidenceRow]) ->
 
 def _analyse(
     ingested: IngestResult,
-    draft: Incident,
+    base_incident: Incident,
     catalogue: Catalogue,
     *,
     has_spec: bool = True,
@@ -307,8 +307,8 @@ def _analyse(
 ) -> PipelineResult:
     """Run the stages that follow the store, and save the result. `base_incident` supplies the name and options."""
     folder = ingested.folder
-    cluster = draft.topology
-    within = get_requested_period(draft)
+    cluster = base_incident.topology
+    within = get_requested_period(base_incident)
     samples, recording_notes = (samples, []) if samples else _select_recording(ingested, cluster, has_spec)
 
     stored_rows, metrics_notes = exclude_mixed_clusters(
@@ -337,7 +337,9 @@ def _analyse(
         all_findings, all_evidence, capture, baseline, partial(read_original_lines, folder), within
     )
 
-    summary = select({**_build_summary(ingested, draft, evidence, all_findings, samples), **diagnosis}, at=at)
+    summary = select(
+        {**_build_summary(ingested, base_incident, evidence, all_findings, samples), **diagnosis}, at=at
+    )
     summary["silent"] = find_machines_without_logs(
         summary, [machine.name for machine in cluster.machines] if has_spec else ()
     )
@@ -348,13 +350,13 @@ def _analyse(
         else {"gathered": True, "leaders": list_leader_history(all_evidence)}
     )
     incident = replace(
-        draft,
+        base_incident,
         topology=cluster if has_spec else derive_topology(ingested, snapshot, summary["members"], cluster),
         timeline=build_observed_timeline(named_rows, log_findings, recording),
         rows=named_rows,
         findings=all_findings,
-        not_collected=(*draft.not_collected, *recording_notes, *metrics_notes),
-        about={**draft.about, **metadata},
+        not_collected=(*base_incident.not_collected, *recording_notes, *metrics_notes),
+        about={**base_incident.about, **metadata},
     ).save(folder)
     (folder / SUMMARY_FILE).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
     return PipelineResult(incident, ingested, all_findings, summary, snapshot)
@@ -369,7 +371,7 @@ def _limit_to_period(evidence: Evidence, capture: Capture, within: tuple[float, 
     def is_selected(row: EvidenceRow) -> bool:
         return row.t_lo <= within[1] and (row.t_hi + row.took >= within[0] or row.evidence in failing)
 
-    matches = tuple(match for match in evidence.matched if is_selected(match.row))
+    matches = tuple(match for match in evidence.signature_matches if is_selected(match.row))
     return replace(evidence, rows=tuple(filter(is_selected, evidence.rows)), matches=matches)
 
 
@@ -393,7 +395,7 @@ def _build_recording_metadata(ingested: IngestResult, samples: WatchSamples) -> 
 
 def _build_summary(
     ingested: IngestResult,
-    draft: Incident,
+    base_incident: Incident,
     evidence: Evidence,
     all_findings: Sequence[IncidentFinding],
     samples: WatchSamples | None,
@@ -401,8 +403,8 @@ def _build_summary(
     """Return the JSON summary of the input files and findings."""
     return {
         "format": FORMAT,
-        "name": draft.name,
-        **summarize_ingest(ingested, get_requested_period(draft)),
+        "name": base_incident.name,
+        **summarize_ingest(ingested, get_requested_period(base_incident)),
         **({"watched": samples.source} if samples else {}),
         "not_understood": {
             path: [line for line, _ in tally.listed[:MAX_LISTED_LINES]]

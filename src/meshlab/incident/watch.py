@@ -186,9 +186,9 @@ def _build_sources(
     return LiveSources(
         connections.topology,
         since,
-        quiet=unreachable,
+        unresponsive_machines=unreachable,
         talos=connections.talos,
-        door=None if api_client is None else lambda: api_client,
+        api_client=None if api_client is None else lambda: api_client,
     )
 
 

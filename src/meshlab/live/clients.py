@@ -17,7 +17,7 @@ SYSTEMS = {"aws": "AWS", "talos": "Talos", "kubernetes": "Kubernetes", "vault": 
 BOUND_VAULT_TOKEN: Secret[str] = Secret("", name="token of the bound Vault client")
 """Passed in place of a token to select the user's Vault client, whose own token is never copied."""
 
-_USERINFO = re.compile(r"(?<=://)[^/\s]*@")
+_USERINFO_PATTERN = re.compile(r"(?<=://)[^/\s]*@")
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -75,4 +75,4 @@ def without_userinfo(text: str) -> str:
     >>> without_userinfo("https://me:password@vault.example:8200")
     'https://vault.example:8200'
     """
-    return _USERINFO.sub("", text)
+    return _USERINFO_PATTERN.sub("", text)

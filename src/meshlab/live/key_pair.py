@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 
-def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
+def load_key_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
     """Load a PEM certificate and key into a TLS context.
 
     The ssl module accepts only file names, so the data is passed through pipes, which Linux and macOS expose in

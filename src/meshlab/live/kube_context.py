@@ -19,13 +19,15 @@ import urllib3
 
 from meshlab.live.clients import without_userinfo
 from meshlab.live.credential_plugin import CredentialPlugin
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.kubernetes_transport import POOL_SIZE, KubernetesError
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import parse_yaml, read_bytes, read_text
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
 
-_HINT = "pass the file that kubectl uses; `talosctl kubeconfig` or `omnictl kubeconfig` creates one"
+_KUBECONFIG_HINT = (
+    "pass the file that kubectl uses; `talosctl kubeconfig` or `omnictl kubeconfig` creates one"
+)
 
 
 class _KubeconfigEntry(NamedTuple):
@@ -37,27 +39,27 @@ class _KubeconfigEntry(NamedTuple):
     def __repr__(self) -> str:
         return f"<entry of {self.file}>"
 
-    def text(self, key: str) -> str:
+    def get_string(self, key: str) -> str:
         return as_string(self.values.get(key))
 
-    def error(self, key: str, message: str, hint: str = _HINT) -> InputError:
+    def make_error(self, key: str, message: str, hint: str = _KUBECONFIG_HINT) -> InputError:
         line, _ = getattr(self.values, "places", {}).get(key, (0, 0))
         return InputError.single(self.file, message, hint, line)
 
     def read_pem(self, key: str) -> bytes:
         """Return the value of ``KEY-data``, or else the content of the file that ``KEY`` names."""
-        if encoded := self.text(f"{key}-data"):
+        if encoded := self.get_string(f"{key}-data"):
             try:
                 return base64.b64decode("".join(encoded.split()), validate=True)
             except ValueError:
                 hint = "export the kubeconfig with `kubectl config view --raw`"
-                raise self.error(f"{key}-data", f"{key}-data is not base64", hint) from None
-        if not self.text(key):
+                raise self.make_error(f"{key}-data", f"{key}-data is not base64", hint) from None
+        if not self.get_string(key):
             return b""
         try:
-            return read_bytes(self.file.parent / self.text(key))
+            return read_bytes(self.file.parent / self.get_string(key))
         except InputError:  # the value may be a key that was pasted into the wrong field
-            raise self.error(key, f"the file named by {key} cannot be read", "check the path") from None
+            raise self.make_error(key, f"the file named by {key} cannot be read", "check the path") from None
 
 
 class KubeContext:
@@ -68,12 +70,14 @@ class KubeContext:
     ) -> None:
         self.name = name
         self.cluster_name = cluster_name
-        self.server = without_userinfo(cluster.text("server")).rstrip("/")
+        self.server = without_userinfo(cluster.get_string("server")).rstrip("/")
         if not self.server.startswith(("https://", "http://")):
-            raise cluster.error("server", f"the server of cluster {cluster_name!r} is not an https:// URL")
+            raise cluster.make_error(
+                "server", f"the server of cluster {cluster_name!r} is not an https:// URL"
+            )
         if user.values.get("auth-provider"):
             hint = "use an exec plugin such as kubelogin, or pass kubernetes.config.new_client_from_config()"
-            raise user.error("auth-provider", "auth-provider is not supported", hint)
+            raise user.make_error("auth-provider", "auth-provider is not supported", hint)
         self._user = user
         self._tls = _create_tls_context(cluster, user)
         self._lock = threading.Lock()
@@ -92,8 +96,8 @@ class KubeContext:
         if self.server.startswith("https:") and (token := self._get_token()):
             headers["Authorization"] = f"Bearer {token}"
         for key, header in (("as", "Impersonate-User"), ("as-uid", "Impersonate-Uid")):
-            if self._user.text(key):
-                headers[header] = self._user.text(key)
+            if self._user.get_string(key):
+                headers[header] = self._user.get_string(key)
         for group in as_strings(self._user.values.get("as-groups")):
             headers.add("Impersonate-Group", group)
         return headers
@@ -104,10 +108,10 @@ class KubeContext:
             self._plugin.expires_at = 0.0
 
     def _get_token(self) -> str:
-        if file := self._user.text("tokenFile"):
+        if file := self._user.get_string("tokenFile"):
             return read_text(self._user.file.parent / file).strip()
-        if self._plugin is None or self._user.text("token"):
-            return self._user.text("token").strip()
+        if self._plugin is None or self._user.get_string("token"):
+            return self._user.get_string("token").strip()
         with self._lock:
             if self._plugin.expired:
                 self._plugin.run()
@@ -118,7 +122,7 @@ class KubeContext:
         if not plugin.certificate:
             return
         try:
-            load_pair(self._tls, plugin.certificate.encode(), plugin.key.reveal_bytes())
+            load_key_pair(self._tls, plugin.certificate.encode(), plugin.key.reveal_bytes())
         except ValueError as error:
             self.expire()
             raise KubernetesError(f"credential plugin: {error}", 401, "Unauthorized") from None
@@ -146,19 +150,24 @@ def load_context(file: str | os.PathLike[str] | None = None, context: str | None
                     str(item.get("name")), _KubeconfigEntry(as_mapping(item.get(section)), path)
                 )
     if not sections["context"]:
-        raise InputError.single(paths[0], "is not a kubeconfig, or has no contexts", _HINT)
+        raise InputError.single(paths[0], "is not a kubeconfig, or has no contexts", _KUBECONFIG_HINT)
     if context is None or context not in sections["context"]:
         problem = f"has no context {context!r}" if context else "has no current context"
         raise InputError.single(paths[0], problem, f"choose one of: {', '.join(sections['context'])}")
     context_entry = sections["context"][context]
     sections["user"].setdefault("", _KubeconfigEntry({}, context_entry.file))
     for section in ("cluster", "user"):
-        if context_entry.text(section) not in sections[section]:
-            message = f"context {context!r} refers to the undefined {section} {context_entry.text(section)!r}"
-            raise context_entry.error(section, message)
-    cluster = sections["cluster"][context_entry.text("cluster")]
+        if context_entry.get_string(section) not in sections[section]:
+            message = (
+                f"context {context!r} refers to the undefined {section} {context_entry.get_string(section)!r}"
+            )
+            raise context_entry.make_error(section, message)
+    cluster = sections["cluster"][context_entry.get_string("cluster")]
     return KubeContext(
-        context, context_entry.text("cluster"), cluster, sections["user"][context_entry.text("user")]
+        context,
+        context_entry.get_string("cluster"),
+        cluster,
+        sections["user"][context_entry.get_string("user")],
     )
 
 
@@ -169,27 +178,27 @@ def _default_paths() -> list[Path]:
 
 
 def _read_document(path: Path) -> dict[str, Any]:
-    content = read_text(path, hint=_HINT)
+    content = read_text(path, hint=_KUBECONFIG_HINT)
     try:
         return as_mapping(parse_yaml(content, str(path), unique=False))
     except InputError as error:  # the parser's message may quote a token
-        raise InputError.single(path, "is not valid YAML", _HINT, error.problems[0].line) from None
+        raise InputError.single(path, "is not valid YAML", _KUBECONFIG_HINT, error.problems[0].line) from None
 
 
 def _create_tls_context(cluster: _KubeconfigEntry, user: _KubeconfigEntry) -> ssl.SSLContext:
     try:
         tls = ssl.create_default_context(cadata=cluster.read_pem("certificate-authority").decode() or None)
     except (ssl.SSLError, ValueError, TypeError):
-        raise cluster.error("certificate-authority-data", "the CA certificate is invalid") from None
+        raise cluster.make_error("certificate-authority-data", "the CA certificate is invalid") from None
     tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # see `Kubeconfig.create_tls_context`
     if cluster.values.get("insecure-skip-tls-verify") is True:
         tls.check_hostname = False
         tls.verify_mode = ssl.CERT_NONE
     if certificate := user.read_pem("client-certificate"):
         try:
-            load_pair(tls, certificate, user.read_pem("client-key"))
+            load_key_pair(tls, certificate, user.read_pem("client-key"))
         except ValueError as error:
-            raise user.error("client-key-data", str(error)) from None
+            raise user.make_error("client-key-data", str(error)) from None
     return tls
 
 
@@ -206,15 +215,15 @@ def _build_cluster_info(cluster: _KubeconfigEntry) -> dict[str, Any]:
 
 def _create_pool(server: str, cluster: _KubeconfigEntry, tls: ssl.SSLContext) -> urllib3.PoolManager:
     options: dict[str, Any] = {"maxsize": POOL_SIZE, "ssl_context": tls, "cert_reqs": tls.verify_mode}
-    if name := cluster.text("tls-server-name"):
+    if name := cluster.get_string("tls-server-name"):
         options["server_hostname"] = name
     try:
-        proxy = cluster.text("proxy-url") or _get_environment_proxy(server)
+        proxy = cluster.get_string("proxy-url") or _get_environment_proxy(server)
         return _create_proxy_pool(proxy, options) if proxy else urllib3.PoolManager(**options)
     except ValueError:
-        raise cluster.error("server", "the URL of the server or of its proxy is invalid") from None
+        raise cluster.make_error("server", "the URL of the server or of its proxy is invalid") from None
     except ImportError:
-        raise cluster.error("proxy-url", "a SOCKS proxy needs PySocks", "pip install pysocks") from None
+        raise cluster.make_error("proxy-url", "a SOCKS proxy needs PySocks", "pip install pysocks") from None
 
 
 def _get_environment_proxy(server: str) -> str:

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from meshlab.live import yaml_text
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.secret import Secret
 
 
@@ -87,7 +87,7 @@ class Kubeconfig:
         # From Python 3.13 the default rejects CAs that kubectl accepts, such as one without a key usage extension.
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if self.certificate:
-            load_pair(context, self.certificate.encode(), self.key.reveal_bytes())
+            load_key_pair(context, self.certificate.encode(), self.key.reveal_bytes())
         return context
 
     def headers(self) -> dict[str, str]:

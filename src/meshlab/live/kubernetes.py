@@ -509,15 +509,17 @@ class KubernetesApi(KubernetesTransport):
         return self.text("GET", f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/log", query=query)
 
 
-def _diff_objects(before: Mapping[str, Object], now: Mapping[str, Object]) -> Iterator[tuple[str, Object]]:
+def _diff_objects(
+    previous_objects: Mapping[str, Object], current_objects: Mapping[str, Object]
+) -> Iterator[tuple[str, Object]]:
     """Yield the watch events between two listings keyed by UID, deletions first."""
-    for uid, item in before.items():
-        if uid not in now:
+    for uid, item in previous_objects.items():
+        if uid not in current_objects:
             yield "DELETED", item
-    for uid, item in now.items():
-        if uid not in before:
+    for uid, item in current_objects.items():
+        if uid not in previous_objects:
             yield "ADDED", item
-        elif item["metadata"]["resourceVersion"] != before[uid]["metadata"]["resourceVersion"]:
+        elif item["metadata"]["resourceVersion"] != previous_objects[uid]["metadata"]["resourceVersion"]:
             yield "MODIFIED", item
 
 

@@ -201,8 +201,8 @@ class KubernetesTransport:
         path: str,
         body: bytes | None,
         content_type: str,
-        answer_s: float | None,
-        extra: Mapping[str, str] | None = None,
+        read_timeout_s: float | None,
+        extra_headers: Mapping[str, str] | None = None,
     ) -> tuple[int, Any]:
         """Try each server, starting with the current one, and return the first (status, response)."""
         import urllib3
@@ -212,9 +212,9 @@ class KubernetesTransport:
         for index in (*range(start_index, len(self._servers)), *range(start_index)):
             url = self._hosts[index]
             pool = self._servers[index][1]
-            headers = {**(extra or {}), **self._headers}
+            headers = {**(extra_headers or {}), **self._headers}
             timeout = urllib3.Timeout(
-                connect=self._timeouts.connect_s, read=answer_s or self._timeouts.answer_s
+                connect=self._timeouts.connect_s, read=read_timeout_s or self._timeouts.answer_s
             )
             permission.check_allowed()
             try:

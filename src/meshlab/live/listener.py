@@ -41,13 +41,15 @@ class SocketListener:
         The maximum number of connections accepted per event loop iteration.
     """
 
-    def __init__(self, listening: socket.socket, serve: ConnectionHandler, *, backlog: int = 256) -> None:
+    def __init__(
+        self, listening_socket: socket.socket, serve: ConnectionHandler, *, backlog: int = 256
+    ) -> None:
         self._loop = asyncio.get_running_loop()
         self._serve = serve
         self._backlog = backlog
         self._tasks: set[asyncio.Task[None]] = set()
-        self._pause: asyncio.TimerHandle | None = None
-        self._socket = listening
+        self._resume_timer: asyncio.TimerHandle | None = None
+        self._socket = listening_socket
         self._socket.setblocking(False)
         self._loop.add_reader(self._socket, self._accept)
 
@@ -66,7 +68,7 @@ class SocketListener:
                 if error.errno not in _EXHAUSTION_ERRNOS:
                     raise
                 self._loop.remove_reader(self._socket)  # it stays readable, so pause to avoid spinning
-                self._pause = self._loop.call_later(_EXHAUSTION_PAUSE_S, self._resume_accepting)
+                self._resume_timer = self._loop.call_later(_EXHAUSTION_PAUSE_S, self._resume_accepting)
                 return
             client_socket.setblocking(False)
             task = self._loop.create_task(self._serve(client_socket, peer), name=f"connection from {peer}")
@@ -75,34 +77,34 @@ class SocketListener:
             task.add_done_callback(functools.partial(_close, client_socket))
 
     def _resume_accepting(self) -> None:
-        self._pause = None
+        self._resume_timer = None
         self._loop.add_reader(self._socket, self._accept)
 
-    def drop(self) -> None:
+    def drop_connections(self) -> None:
         """Close all connections but keep listening."""
         for task in self._tasks:
             task.cancel()
 
     def close(self) -> None:
         """Stop listening but leave the connections open."""
-        if self._pause is not None:
-            self._pause.cancel()
-            self._pause = None
+        if self._resume_timer is not None:
+            self._resume_timer.cancel()
+            self._resume_timer = None
         if self._socket.fileno() >= 0:
             self._loop.remove_reader(self._socket)
             self._socket.close()
 
-    async def end(self) -> None:
+    async def shut_down(self) -> None:
         """Stop listening, close all connections and wait for their tasks."""
         self.close()
-        self.drop()
+        self.drop_connections()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         # From Python 3.12, `gather` of finished tasks returns before their callbacks have closed the sockets.
         await asyncio.sleep(0)
 
 
-def _close(accepted: socket.socket, _: object) -> None:
-    accepted.close()
+def _close(client_socket: socket.socket, _: object) -> None:
+    client_socket.close()
 
 
 def abort(transport: asyncio.WriteTransport) -> None:
@@ -111,19 +113,19 @@ def abort(transport: asyncio.WriteTransport) -> None:
         transport.abort()
 
 
-async def attach_protocol(accepted: socket.socket, protocol: asyncio.Protocol) -> asyncio.Transport:
+async def attach_protocol(client_socket: socket.socket, protocol: asyncio.Protocol) -> asyncio.Transport:
     """Connect a protocol to an accepted socket and return the transport."""
-    transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, accepted)
+    transport, _ = await asyncio.get_running_loop().connect_accepted_socket(lambda: protocol, client_socket)
     assert isinstance(transport, asyncio.Transport)
     return transport
 
 
-async def open_streams(accepted: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def open_streams(client_socket: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Return a reader and a writer for an accepted socket."""
     reader = asyncio.StreamReader()
     writers: list[asyncio.StreamWriter] = []
     protocol = asyncio.StreamReaderProtocol(reader, lambda _, writer: writers.append(writer))
-    await attach_protocol(accepted, protocol)
+    await attach_protocol(client_socket, protocol)
     return reader, writers[0]
 
 

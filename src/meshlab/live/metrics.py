@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from meshlab.live import permission
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.model.errors import LiveError
 
 if TYPE_CHECKING:
@@ -51,7 +51,9 @@ def stream_etcd_metrics(
         authority, usage="client", common_name="meshlab-reader", lifetime=timedelta(minutes=15)
     )
     context = ssl.create_default_context(cadata=authority.certificate)
-    load_pair(context, client_pair.certificate.encode(), pki.standard_key_pem(client_pair.key).reveal_bytes())
+    load_key_pair(
+        context, client_pair.certificate.encode(), pki.standard_key_pem(client_pair.key).reveal_bytes()
+    )
     permission.check_allowed()
     pool = urllib3.PoolManager(ssl_context=context, server_hostname=address, retries=False)
     try:

@@ -12,21 +12,27 @@ from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import urlencode, urljoin, urlsplit
 
-from meshlab.live.registry_auth import DOCKER_HUB, HOST, RegistryLogin, endpoint
+from meshlab.live.registry_auth import (
+    DOCKER_HUB,
+    REGISTRY_HOST_PATTERN,
+    RegistryLogin,
+    normalize_registry_host,
+)
 from meshlab.live.secret import Secret
 from meshlab.model.errors import LiveError
 
-_ACCEPT = (
+_ACCEPTED_MEDIA_TYPES = (
     "application/vnd.oci.image.index.v1+json, application/vnd.oci.image.manifest.v1+json,"
     " application/vnd.docker.distribution.manifest.list.v2+json,"
     " application/vnd.docker.distribution.manifest.v2+json, */*"
 )
-_COMPONENT = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
-_DIGEST = r"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}"
+_PATH_COMPONENT_PATTERN = r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*"
+_DIGEST_PATTERN = r"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}"
 _IMAGE_NAME_PATTERN = re.compile(
-    rf"({_COMPONENT}(?:/{_COMPONENT})*)(?::(\w[\w.-]{{0,127}}))?(?:@({_DIGEST}))?", re.ASCII
+    rf"({_PATH_COMPONENT_PATTERN}(?:/{_PATH_COMPONENT_PATTERN})*)(?::(\w[\w.-]{{0,127}}))?(?:@({_DIGEST_PATTERN}))?",
+    re.ASCII,
 )
-_MAX_BYTES = 4 * 2**20
+_MAX_RESPONSE_BYTES = 4 * 2**20
 _MAX_REDIRECTS = 5
 
 Failure = Literal["invalid", "not-found", "denied", "unavailable"]
@@ -66,9 +72,9 @@ class ImageReference:
             host = DOCKER_HUB
             name = image
         match = _IMAGE_NAME_PATTERN.fullmatch(name)
-        if match is None or not re.fullmatch(HOST, host):
+        if match is None or not re.fullmatch(REGISTRY_HOST_PATTERN, host):
             raise RegistryError("invalid", "not a valid image reference")
-        host = endpoint(host)
+        host = normalize_registry_host(host)
         repository = match[1]
         if host == DOCKER_HUB and "/" not in repository:
             repository = f"library/{repository}"
@@ -113,7 +119,7 @@ def fetch_architectures(
         manifest = repository.read(f"manifests/{image.version}")
         if "manifests" in manifest:
             platforms = [entry["platform"] for entry in manifest["manifests"] if "platform" in entry]
-        elif re.fullmatch(_DIGEST, digest := manifest["config"]["digest"]):
+        elif re.fullmatch(_DIGEST_PATTERN, digest := manifest["config"]["digest"]):
             platforms = [repository.read(f"blobs/{digest}")]
         else:
             platforms = []
@@ -139,7 +145,7 @@ class _Repository:
     def __init__(self, image: ImageReference, login: RegistryLogin | None, timeout_s: float) -> None:
         self._image = image
         self._timeout_s = timeout_s
-        self._basic = Secret(f"Basic {login.encoded.reveal()}" if login else "")
+        self._basic_authorization = Secret(f"Basic {login.encoded.reveal()}" if login else "")
         self._authorization = Secret("")
 
     def read(self, path: str) -> Any:
@@ -158,21 +164,23 @@ class _Repository:
 
         scheme, _, parameter_text = challenge.partition(" ")
         if scheme.lower() != "bearer":
-            return self._basic
+            return self._basic_authorization
         parameters = {key.lower(): value or "" for key, value in parse_dict_header(parameter_text).items()}
         query = {
             "service": parameters.get("service", ""),
             "scope": f"repository:{self._image.repository}:pull",
         }
         url = parameters["realm"] + ("&" if "?" in parameters["realm"] else "?") + urlencode(query)
-        token_response = self._decode(self._get(url, self._basic))
+        token_response = self._decode(self._get(url, self._basic_authorization))
         return Secret(f"Bearer {token_response.get('token') or token_response['access_token']}")
 
     def _decode(self, response: _Response) -> Any:
         host = self._image.host
         # A 403 without the API's error list may come from a proxy or firewall that the nodes do not use.
         if response.status == 401 or (response.status == 403 and b'"errors"' in response.body):
-            auth_description = "with the given credentials" if self._basic else "without credentials"
+            auth_description = (
+                "with the given credentials" if self._basic_authorization else "without credentials"
+            )
             raise RegistryError(
                 "denied", f"{host} denies access {auth_description}, or the repository does not exist"
             )
@@ -190,7 +198,7 @@ class _Repository:
             if not (is_loopback(url) if self._image.local else urlsplit(url).scheme == "https"):
                 requirement = "on this machine" if self._image.local else "HTTPS"
                 raise RegistryError("unavailable", f"{host} refers to a URL that is not {requirement}")
-            headers = {"Accept": _ACCEPT}
+            headers = {"Accept": _ACCEPTED_MEDIA_TYPES}
             if authorization and urlsplit(url).netloc == origin:
                 headers["Authorization"] = authorization.reveal()
             try:
@@ -202,7 +210,7 @@ class _Repository:
                     ) as response:
                         if not response.is_redirect:
                             challenge = response.headers.get("WWW-Authenticate", "")
-                            body = response.raw.read(_MAX_BYTES, decode_content=True)
+                            body = response.raw.read(_MAX_RESPONSE_BYTES, decode_content=True)
                             return _Response(response.status_code, challenge, body)
                         url = urljoin(url, response.headers["Location"])
             except (OSError, urllib3.exceptions.HTTPError) as error:

@@ -14,11 +14,11 @@ from meshlab.model.errors import InputError
 from meshlab.model.parsing import read_json
 
 DOCKER_HUB = "registry-1.docker.io"
-HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
-_AUTH_KEY_PATTERN = re.compile(rf"(?:https?://)?({HOST})(?:/[\w./-]*)?")
+REGISTRY_HOST_PATTERN = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
+_AUTH_KEY_PATTERN = re.compile(rf"(?:https?://)?({REGISTRY_HOST_PATTERN})(?:/[\w./-]*)?")
 # A browser-based `docker login` stores these extra entries. Image pulls do not use them.
-_BROWSER_LOGIN = ("https://index.docker.io/v1/access-token", "https://index.docker.io/v1/refresh-token")
-_HINT = 'registry_auth_file must contain {"auths": {"HOST": {"username": "...", "password": "..."}}}'
+_BROWSER_LOGIN_KEYS = ("https://index.docker.io/v1/access-token", "https://index.docker.io/v1/refresh-token")
+_FORMAT_HINT = 'registry_auth_file must contain {"auths": {"HOST": {"username": "...", "password": "..."}}}'
 
 
 @dataclass(frozen=True)
@@ -35,12 +35,12 @@ class RegistryLogin:
         return Secret(base64.b64encode(pair).decode(), name="registry login")
 
 
-def endpoint(host: str) -> str:
+def normalize_registry_host(host: str) -> str:
     """Return the host that serves a registry. Talos looks up credentials by this name.
 
     Examples
     --------
-    >>> endpoint("docker.io")
+    >>> normalize_registry_host("docker.io")
     'registry-1.docker.io'
     """
     return DOCKER_HUB if host.lower() in ("docker.io", "index.docker.io") else host.lower()
@@ -56,21 +56,21 @@ def read_logins(path: str) -> dict[str, RegistryLogin]:
     """
     if not path:
         return {}
-    data = read_json(Path(path).expanduser(), _HINT)
+    data = read_json(Path(path).expanduser(), _FORMAT_HINT)
     entries = data.get("auths") if isinstance(data, dict) else None
     if not isinstance(entries, dict) or not entries:
-        raise InputError.single(path, "no registries under `auths`", _HINT)
+        raise InputError.single(path, "no registries under `auths`", _FORMAT_HINT)
     logins: dict[str, RegistryLogin] = {}
     for number, (key, entry) in enumerate(entries.items(), 1):
-        if key in _BROWSER_LOGIN:
+        if key in _BROWSER_LOGIN_KEYS:
             continue
         if not (match := _AUTH_KEY_PATTERN.fullmatch(key)):
-            raise InputError.single(path, f"key {number} of `auths` is not a registry host", _HINT)
-        host = endpoint(match[1])
+            raise InputError.single(path, f"key {number} of `auths` is not a registry host", _FORMAT_HINT)
+        host = normalize_registry_host(match[1])
         login = _parse_login(entry)
         if login is None:
             problem = "no user name and password (credential helpers and identity tokens are not supported)"
-            raise InputError.single(path, f"{host} has {problem}", _HINT)
+            raise InputError.single(path, f"{host} has {problem}", _FORMAT_HINT)
         if logins.setdefault(host, login) != login:
             raise InputError.single(path, f"{host} has two logins", "keep one: Talos uses one per host")
     return dict(sorted(logins.items()))
@@ -91,7 +91,7 @@ def _parse_login(entry: Any) -> RegistryLogin | None:
     return RegistryLogin(Secret(username, name="registry user"), Secret(password, name="registry password"))
 
 
-def auth_documents(path: str) -> Secret[str]:
+def render_auth_documents(path: str) -> Secret[str]:
     """Return one Talos ``RegistryAuthConfig`` document per login in a file, as YAML; empty without a file."""
     documents = [
         {
@@ -108,5 +108,5 @@ def auth_documents(path: str) -> Secret[str]:
 
 def with_registry_auth(config: Secret[str], path: str) -> Secret[str]:
     """Return a machine config with the logins in a file appended."""
-    documents = auth_documents(path)
+    documents = render_auth_documents(path)
     return Secret(f"{config.reveal()}---\n{documents.reveal()}", name=config.name) if documents else config

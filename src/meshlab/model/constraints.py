@@ -20,16 +20,18 @@ TOPOLOGY_KEYS = {
 """The node label that each short topology name stands for."""
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
-_KEY = r"[A-Za-z0-9][\w./-]*"
-_VALUE = r"[\w.-]*"
-_REQUIREMENT = re.compile(
-    rf"!\s*(?P<absent>{_KEY})|(?P<key>{_KEY})(?:\s*(?P<sign>==|=|!=|>|<)\s*(?P<value>{_VALUE})"
+_LABEL_KEY_PATTERN = r"[A-Za-z0-9][\w./-]*"
+_LABEL_VALUE_PATTERN = r"[\w.-]*"
+_REQUIREMENT_PATTERN = re.compile(
+    rf"!\s*(?P<absent>{_LABEL_KEY_PATTERN})|(?P<key>{_LABEL_KEY_PATTERN})(?:\s*(?P<sign>==|=|!=|>|<)\s*(?P<value>{_LABEL_VALUE_PATTERN})"
     r"|\s+(?P<set>in|notin)\s*\((?P<values>[\w.,\s-]*)\))?",
     re.ASCII,
 )
-_TAINT = re.compile(rf"(\*|{_KEY})(?:=({_VALUE}))?(?::({'|'.join(EFFECTS)}))?", re.ASCII)
+_TAINT_PATTERN = re.compile(
+    rf"(\*|{_LABEL_KEY_PATTERN})(?:=({_LABEL_VALUE_PATTERN}))?(?::({'|'.join(EFFECTS)}))?", re.ASCII
+)
 _OPERATORS = {"=": "In", "==": "In", "in": "In", "!=": "NotIn", "notin": "NotIn", ">": "Gt", "<": "Lt"}
-_INTEGER = re.compile(r"-?\d{1,19}")
+_INTEGER_PATTERN = re.compile(r"-?\d{1,19}")
 _MAX_SELECTOR_LENGTH = 50_000
 
 
@@ -113,7 +115,7 @@ class Requirement(NamedTuple):
             return (value in self.values) == (self.operator == "In")
         if self.operator in ("Exists", "DoesNotExist"):
             return (value is not None) == (self.operator == "Exists")
-        if value is None or not _INTEGER.fullmatch(value):
+        if value is None or not _INTEGER_PATTERN.fullmatch(value):
             return False
         return int(value) > int(self.values[0]) if self.operator == "Gt" else int(value) < int(self.values[0])
 
@@ -127,8 +129,8 @@ def parse_selector(text: str) -> tuple[Requirement, ...]:
         raise ValueError(f"a label selector cannot exceed {_MAX_SELECTOR_LENGTH:,} characters")
     requirements = []
     for part in re.findall(r"(?:^|,)((?:[^,(]|\([^)]*\)?)*)", text):
-        match = _REQUIREMENT.fullmatch(part.strip())
-        if not match or (match["sign"] in ("<", ">") and not _INTEGER.fullmatch(match["value"])):
+        match = _REQUIREMENT_PATTERN.fullmatch(part.strip())
+        if not match or (match["sign"] in ("<", ">") and not _INTEGER_PATTERN.fullmatch(match["value"])):
             raise ValueError(
                 f"{text[:80]!r} is not a label selector such as 'disk=ssd, tier in (a, b), !spot'"
             )
@@ -180,7 +182,7 @@ def format_selector(selector: Mapping[str, Any]) -> str:
 @lru_cache(maxsize=1024)
 def parse_taint(text: str) -> tuple[str, str | None, str]:
     """Split a taint or toleration, ``key[=value][:effect]``; raise ValueError if it is invalid."""
-    match = _TAINT.fullmatch(text)
+    match = _TAINT_PATTERN.fullmatch(text)
     if not match:
         raise ValueError(f"{text[:80]!r} is not of the form key=value:effect (effects: {', '.join(EFFECTS)})")
     return match[1], match[2], match[3] or ""

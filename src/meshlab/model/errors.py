@@ -9,7 +9,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 # Also match a single slash, because `Path` collapses the double slash of a URL.
-_URL = re.compile(r"(\b(?:https?|s?ftp|ssh|s3):/{1,2})(?:[^/]*@)?([^?]*).*", re.IGNORECASE)
+_URL_PATTERN = re.compile(r"(\b(?:https?|s?ftp|ssh|s3):/{1,2})(?:[^/]*@)?([^?]*).*", re.IGNORECASE)
 
 
 class MeshlabError(Exception):
@@ -36,7 +36,7 @@ class Problem:
     def __post_init__(self) -> None:
         """Remove the credentials and query of a URL that was given as a file name."""
         if ":/" in str(self.file):
-            object.__setattr__(self, "file", _URL.sub(r"\1\2", str(self.file)))
+            object.__setattr__(self, "file", _URL_PATTERN.sub(r"\1\2", str(self.file)))
 
     def __str__(self) -> str:
         place = self.file if not self.line else f"{self.file}:{self.line}"

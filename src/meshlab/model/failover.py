@@ -34,8 +34,11 @@ REASONS = {
 }
 """Why a pod is not replaced, by cause id."""
 
-_SIZES = ("cores", "memory")
-_GAPS = {"application": (*_SIZES, "replicas", "volume", "affinity"), "machine": ("host",)}
+_SIZE_FIELDS = ("cores", "memory")
+_RELEVANT_FIELDS_BY_KIND = {
+    "application": (*_SIZE_FIELDS, "replicas", "volume", "affinity"),
+    "machine": ("host",),
+}
 # Defaults of kube-controller-manager.
 _UNHEALTHY_ZONE_THRESHOLD = 0.55
 _LARGE_CLUSTER_SIZE = 50
@@ -83,7 +86,7 @@ class Failover:
     def __init__(self, topology: Topology) -> None:
         self._topology = topology
         self._zone_sizes = Counter(machine.place for machine in topology.machines)
-        self._replaced = [not find_failover_blocker(workload) for workload in topology.all_workloads]
+        self._is_replaceable = [not find_failover_blocker(workload) for workload in topology.all_workloads]
         self.initial = initial_placement(topology)
 
     def find_eviction_suspended_nodes(self, unreachable: Collection[str]) -> set[str]:
@@ -111,7 +114,7 @@ class Failover:
             node_index[name] for name in set(unreachable) - self.find_eviction_suspended_nodes(unreachable)
         )
         evicted_pods = [
-            pod for node in tainted_nodes for pod in scheduler.pods[node] if self._replaced[pod[0]]
+            pod for node in tainted_nodes for pod in scheduler.pods[node] if self._is_replaceable[pod[0]]
         ]
         for pod in evicted_pods:
             scheduler.remove(pod)
@@ -140,7 +143,7 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     unsized_machines = {
         machine.name
         for machine in topology.machines
-        if math.isinf(max(map(allocatable(machine).__getitem__, _SIZES)))
+        if math.isinf(max(map(allocatable(machine).__getitem__, _SIZE_FIELDS)))
     }
     target_nodes = {
         name
@@ -173,7 +176,7 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     assumed_fields = [
         f"{key} of {component.name}"
         for component in topology
-        for key in _GAPS.get(component.kind, ())
+        for key in _RELEVANT_FIELDS_BY_KIND.get(component.kind, ())
         if _has_gap(component, key)
     ]
     if assumed_fields:

@@ -8,7 +8,7 @@ from functools import cache
 
 GIB = 2.0**30
 _MIB = 2.0**20
-_SIZE_IN_NAME = (
+_SIZED_NAME_PATTERNS = (
     ("digitalocean", r"(?:s|g|gd|c2|m|m3|m6|so|so1_5)-(\d{1,3})vcpu-(\d{1,4})gb(?:-[\w-]+)?", GIB),
     ("vultr", r"v(?:c2|hf|hp|oc-[a-z])-(\d{1,3})c-(\d{1,4})gb(?:-[\w-]+)?", GIB),
     ("scaleway", r"pop2(?:-h[cm])?-(\d{1,3})c-(\d{1,4})g", GIB),
@@ -53,7 +53,7 @@ def instance_type(name: str) -> InstanceType | None:
     >>> instance_type("cx43").cores, instance_type("t3.medium").provider
     (8, 'aws')
     """
-    for provider, pattern, unit in _SIZE_IN_NAME:
+    for provider, pattern, unit in _SIZED_NAME_PATTERNS:
         if match := re.fullmatch(pattern, name.lower()):
             return InstanceType(name, provider, int(match[1]), int(match[2]) * unit)
     return _load_catalogue().get(name.lower()) if name else None

@@ -27,16 +27,16 @@ class State(StrEnum):
     @property
     def serving(self) -> bool:
         """Whether clients are served in this state. Other states count as downtime."""
-        return self in _SERVING
+        return self in _SERVING_STATES
 
     @property
     def severity(self) -> int:
         """A rank from 0 (up) to 8 (down)."""
-        return _SEVERITY.index(self)
+        return _STATES_BY_SEVERITY.index(self)
 
 
-_SERVING = frozenset({State.UP, State.DEGRADED})
-_SEVERITY = (
+_SERVING_STATES = frozenset({State.UP, State.DEGRADED})
+_STATES_BY_SEVERITY = (
     State.UP,
     State.DEGRADED,
     State.SYNCING,

@@ -13,7 +13,7 @@ from typing import Literal
 
 Dimension = Literal["duration", "rate", "size", "share", "frequency"]
 
-_DURATION = {
+_DURATION_UNITS = {
     "ns": 1e-9,
     "us": 1e-6,
     "µs": 1e-6,
@@ -27,8 +27,8 @@ _DURATION = {
     "mo": 2629800.0,
     "y": 31557600.0,
 }
-_RATE = {"bps": 1.0, "kbps": 1e3, "Mbps": 1e6, "Gbps": 1e9, "Tbps": 1e12}
-_SIZE = {
+_RATE_UNITS = {"bps": 1.0, "kbps": 1e3, "Mbps": 1e6, "Gbps": 1e9, "Tbps": 1e12}
+_SIZE_UNITS = {
     "B": 1.0,
     "kB": 1e3,
     "KB": 1e3,
@@ -42,15 +42,15 @@ _SIZE = {
     "TiB": 2.0**40,
     "PiB": 2.0**50,
 }
-_SHARE = {"%": 0.01, "": 1.0}
-_FREQUENCY = {f"/{unit}": 1.0 / seconds for unit, seconds in _DURATION.items()}
+_SHARE_UNITS = {"%": 0.01, "": 1.0}
+_FREQUENCY_UNITS = {f"/{unit}": 1.0 / seconds for unit, seconds in _DURATION_UNITS.items()}
 
 UNITS: dict[str, dict[str, float]] = {
-    "duration": _DURATION,
-    "rate": _RATE,
-    "size": _SIZE,
-    "share": _SHARE,
-    "frequency": _FREQUENCY,
+    "duration": _DURATION_UNITS,
+    "rate": _RATE_UNITS,
+    "size": _SIZE_UNITS,
+    "share": _SHARE_UNITS,
+    "frequency": _FREQUENCY_UNITS,
 }
 EXAMPLES = {
     "duration": "250ms, 5m, 4h",
@@ -59,13 +59,19 @@ EXAMPLES = {
     "share": "2%, 0.02",
     "frequency": "0.1/y, 2/d",
 }
-_NUMBER = re.compile(r"\s*([+-]?(?:\d+(?:[_,]\d{3})*(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?)\s*([^\d\s].*)?\s*")
-_COMPOUND = re.compile(r"(?:\d+(?:\.\d+)?(?:h|min|m|ms|s|d)){2,}", re.ASCII)
-GO_UNITS = {unit: _DURATION[unit] for unit in ("ns", "us", "µs", "ms", "s", "m", "h")} | {"μs": 1e-6}
+_NUMBER_WITH_UNIT_PATTERN = re.compile(
+    r"\s*([+-]?(?:\d+(?:[_,]\d{3})*(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?)\s*([^\d\s].*)?\s*"
+)
+_COMPOUND_DURATION_PATTERN = re.compile(r"(?:\d+(?:\.\d+)?(?:h|min|m|ms|s|d)){2,}", re.ASCII)
+GO_UNITS = {unit: _DURATION_UNITS[unit] for unit in ("ns", "us", "µs", "ms", "s", "m", "h")} | {"μs": 1e-6}
 DURATION_TERM = re.compile(r"(\d+(?:\.\d*)?|\.\d+)([a-zµμ]+)", re.ASCII)
-_SUFFIXES = {suffix: Decimal(1000) ** power for power, suffix in enumerate((*"num", "", *"kMGTPE"), -3)}
-_SUFFIXES |= {f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", 1)}
-_QUANTITY = re.compile(r"([+-]?(?:\d{1,99}(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d{1,2}$)?)([a-zA-Z]*)", re.ASCII)
+_QUANTITY_MULTIPLIERS = {
+    suffix: Decimal(1000) ** power for power, suffix in enumerate((*"num", "", *"kMGTPE"), -3)
+}
+_QUANTITY_MULTIPLIERS |= {f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", 1)}
+_QUANTITY_PATTERN = re.compile(
+    r"([+-]?(?:\d{1,99}(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d{1,2}$)?)([a-zA-Z]*)", re.ASCII
+)
 
 
 class UnitError(ValueError):
@@ -103,9 +109,9 @@ def parse_with_unit(text: str | int | float, dimension: Dimension) -> float:
         if dimension == "share" or text == 0:
             return _require_finite(float(text), text)
         raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
-    if dimension == "duration" and _COMPOUND.fullmatch(text.strip()):
-        return sum_duration(text.strip(), _DURATION) or 0.0
-    match = _NUMBER.fullmatch(text)
+    if dimension == "duration" and _COMPOUND_DURATION_PATTERN.fullmatch(text.strip()):
+        return sum_duration(text.strip(), _DURATION_UNITS) or 0.0
+    match = _NUMBER_WITH_UNIT_PATTERN.fullmatch(text)
     if not match:
         raise UnitError(f"{text!r} is not a {dimension}; write for example {EXAMPLES[dimension]}")
     number = float(match[1].replace("_", "").replace(",", ""))
@@ -137,9 +143,13 @@ def _require_finite(value: float, text: object) -> float:
 
 def parse_kubernetes_quantity(value: object) -> float | None:
     """Parse a Kubernetes quantity (``500m``, ``16Gi``, ``1e3``); return None if it is invalid."""
-    match = _QUANTITY.fullmatch(str(value))
+    match = _QUANTITY_PATTERN.fullmatch(str(value))
     # Decimal arithmetic makes equal quantities (700m, 0.7) equal floats.
-    return float(Decimal(match[1]) * _SUFFIXES[match[2]]) if match and match[2] in _SUFFIXES else None
+    return (
+        float(Decimal(match[1]) * _QUANTITY_MULTIPLIERS[match[2]])
+        if match and match[2] in _QUANTITY_MULTIPLIERS
+        else None
+    )
 
 
 def parse_go_duration(text: str) -> float | None:

@@ -250,7 +250,7 @@ def read_csv(text: str, file: str, known: Mapping[str, Parameter] | None = None)
 
 
 def _parse_row(
-    row: TableRow, source: str, decimal: str, unit: str, known: Mapping[str, Parameter] | None
+    row: TableRow, source: str, decimal: str, unit: str, known_parameters: Mapping[str, Parameter] | None
 ) -> Parameter:
     name = row["name"].lower()
     unit = row["unit"] or unit
@@ -267,9 +267,9 @@ def _parse_row(
         cells.parse_number_cell(row[column], decimal) if row[column] else value.quantile(probability)
         for column, probability in (("low", 0.05), ("high", 0.95))
     )
-    if known is None:
+    if known_parameters is None:
         return Parameter(name, value, unit, low, high, source, row["meaning"])
-    expected_unit = _get_expected_unit(name, known)
+    expected_unit = _get_expected_unit(name, known_parameters)
     scales = {
         "s": {**UNITS["duration"], "seconds": 1.0, "minutes": 60.0, "hours": 3600.0},
         "share": {"%": 0.01},
@@ -283,10 +283,10 @@ def _parse_row(
     return Parameter(name, value, expected_unit, low * scale, high * scale, source, row["meaning"])
 
 
-def _get_expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
+def _get_expected_unit(name: str, known_parameters: Mapping[str, Parameter]) -> str:
     """Return a parameter's unit. Component names are checked only if the known parameters cover a topology."""
-    if name in known:
-        return known[name].unit
+    if name in known_parameters:
+        return known_parameters[name].unit
     kind = name.partition(".")[0]
     quantity = name.rpartition(".")[2]
     quantities = {
@@ -294,10 +294,12 @@ def _get_expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
         "link": ("latency",),
         "raft": ("heartbeat", "election", "lease"),
     }
-    has_component_rows = any(other.startswith("machine.") and other.count(".") > 1 for other in known)
+    has_component_rows = any(
+        other.startswith("machine.") and other.count(".") > 1 for other in known_parameters
+    )
     if quantity in quantities.get(kind, ()) and (name.count(".") == 1 or not has_component_rows):
         return "s"
-    raise UnknownParameter(name, known)
+    raise UnknownParameter(name, known_parameters)
 
 
 @lru_cache

@@ -31,13 +31,13 @@ class ClientProgram:
     client: str = ""
     version: tuple[int, ...] = ()
     mode: str = ""
-    assumed: bool = False
+    is_mode_assumed: bool = False
 
     def describe(self) -> str:
         """Return a description such as ``geth 1.17.2, full (assumed)``."""
         version = ".".join(str(number) for number in self.version)
         client = f"{self.client} {version}".strip() or f"any {self.part.rpartition('/')[2]} client"
-        mode = f", {self.mode}{' (assumed)' if self.assumed else ''}" if self.mode else ""
+        mode = f", {self.mode}{' (assumed)' if self.is_mode_assumed else ''}" if self.mode else ""
         return client + mode
 
 

@@ -154,7 +154,7 @@ def _load_usage_sources(source: Any) -> Iterator[Usage]:
             raise InputError.single("usage", f"must be files or DataFrames, got {type(item).__name__}")
 
 
-def describe_unused_entries(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
+def describe_unused_entries(topology: Topology, kind: str, used_origins: set[str]) -> Iterator[str]:
     """Yield a note for each unknown column and each unused row of the user's tables."""
     names = [
         *(component.name for component in topology),
@@ -165,7 +165,7 @@ def describe_unused_entries(topology: Topology, kind: str, used: set[str]) -> It
             if column not in COLUMNS[kind]:
                 yield f"{table.file}:{table.header_line}: unused column {column!r}"
         for (name, *_), row in tables.get_validated_rows(table, kind).items():
-            if row.origin not in used and not is_exchange_rate(name):
+            if row.origin not in used_origins and not is_exchange_rate(name):
                 suggestions = suggest_names(name, names) if name not in names else []
                 hint = (
                     f"did you mean {suggestions[0]!r}?"

@@ -12,13 +12,13 @@ def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) 
     """Return a callback that reports to `progress` and calls `tick` `total` times, in proportion to the work done."""
     tick_count = 0
 
-    def report(done: int, count: int, upcoming: str) -> None:
+    def report(completed_steps: int, step_count: int, next_step: str) -> None:
         nonlocal tick_count
-        while tick_count < total * done // count:
+        while tick_count < total * completed_steps // step_count:
             tick_count += 1
             tick()
         if progress is not None:
-            progress(done, count, upcoming)
+            progress(completed_steps, step_count, next_step)
 
     return report
 

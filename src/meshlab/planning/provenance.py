@@ -11,8 +11,15 @@ import re
 from meshlab.planning.tables import SourceDocument, load_source_documents
 
 _SOURCE_KEY_PATTERN = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
-_ESTIMATE = "meshlab estimate"
-_TAGS = {"S": "documented", "D": "derived", "R": "unverified", "E": _ESTIMATE, "M": "measured", "T": "spec"}
+_ESTIMATE_LABEL = "meshlab estimate"
+_LABELS_BY_TAG = {
+    "S": "documented",
+    "D": "derived",
+    "R": "unverified",
+    "E": _ESTIMATE_LABEL,
+    "M": "measured",
+    "T": "spec",
+}
 # Spellings in the reference spec and its copies: old abbreviations, and titles that have a link.
 _ALIASES = {
     "facts 5.3: ": "",
@@ -46,10 +53,10 @@ def split_source(text: str) -> tuple[str | SourceDocument, ...]:
     """Split a stored source into text and documents (keys of ``data/sources.csv``); tags become words."""
     for old, new in _ALIASES.items():
         text = text.replace(old, new)
-    text = re.sub(rf"({_ESTIMATE}[^\[]*) \[E\]", r"\1", text)
-    text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_TAGS[tag[1]]}: ", text)
-    text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_TAGS[tag[1]]})", text.removesuffix(": "))
-    text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_TAGS[tag[1]]}: {tag[2]})", text)
+    text = re.sub(rf"({_ESTIMATE_LABEL}[^\[]*) \[E\]", r"\1", text)
+    text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_LABELS_BY_TAG[tag[1]]}: ", text)
+    text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_LABELS_BY_TAG[tag[1]]})", text.removesuffix(": "))
+    text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_LABELS_BY_TAG[tag[1]]}: {tag[2]})", text)
     documents_by_key = load_source_documents()
     position = 0
     segments: list[str | SourceDocument] = []
@@ -58,8 +65,10 @@ def split_source(text: str) -> tuple[str | SourceDocument, ...]:
         if key in documents_by_key:
             preceding_text = text[position : match.start()]
             position = match.start() + len(key)
-            if documents_by_key[key].title.startswith(_ESTIMATE):  # an adjacent tag would repeat the title
-                preceding_text = preceding_text.removesuffix(f"{_ESTIMATE}: ")
-                position = len(text) - len(text[position:].removeprefix(f" ({_ESTIMATE})"))
+            if documents_by_key[key].title.startswith(
+                _ESTIMATE_LABEL
+            ):  # an adjacent tag would repeat the title
+                preceding_text = preceding_text.removesuffix(f"{_ESTIMATE_LABEL}: ")
+                position = len(text) - len(text[position:].removeprefix(f" ({_ESTIMATE_LABEL})"))
             segments += [preceding_text, documents_by_key[key]]
     return tuple(segment for segment in (*segments, text[position:]) if segment)

@@ -132,15 +132,17 @@ _UNIT_SPELLINGS = {
     "% percent": ("", 0.01),
     "1 server machine node piece": ("", 1.0),
 }
-_TERMS = {word: term for words, term in _UNIT_SPELLINGS.items() for word in words.split()}
-_TERMS |= {unit.lower(): ("bandwidth", scale) for unit, scale in UNITS["rate"].items()}
+_DIMENSION_AND_SCALE_BY_UNIT = {
+    word: term for words, term in _UNIT_SPELLINGS.items() for word in words.split()
+}
+_DIMENSION_AND_SCALE_BY_UNIT |= {unit.lower(): ("bandwidth", scale) for unit, scale in UNITS["rate"].items()}
 _CURRENCY_PATTERN = re.compile(
     "(?i)aud|brl|cad|chf|cny|czk|dkk|eur|gbp|hkd|inr|jpy|krw|nok|nzd|pln|sek|sgd|zar"
 )
 _SYMBOLS = {"$": "usd", "€": "eur", "£": "gbp", "bit/s": "bps"}
 
 
-def validate_rows(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, ...], RangeRow]:
+def validate_rows(table: CsvTable, kind: str, *, is_user_table: bool) -> dict[tuple[str, ...], RangeRow]:
     """Return the rows of a ``prices``, ``growth`` or ``requirements`` table by their key columns.
 
     Raises
@@ -155,10 +157,10 @@ def validate_rows(table: CsvTable, kind: str, *, user: bool) -> dict[tuple[str, 
     for row in sorted(table.rows, key=lambda row: not is_exchange_rate(row["item"])):
         try:
             key, units = _parse_key(row, kind)
-            if user and key in rows_by_key:
+            if is_user_table and key in rows_by_key:
                 raise ValueError(f"this row repeats {rows_by_key[key].origin}")
             low, mid, high, unit = _parse_amounts(table, row, kind, units, exchange_rates)
-            origin = f"{table.file}:{row.line}" if user else ""
+            origin = f"{table.file}:{row.line}" if is_user_table else ""
             day = parse_row_date(row["date"], dayfirst) if kind == "growth" else None
             rows_by_key[key] = RangeRow(
                 low, mid, high, unit, format_row_source(row, Path(origin).name), day, origin
@@ -191,7 +193,9 @@ def parse_row_date(text: str, dayfirst: bool | None = None) -> date | None:
     return cells.parse_date_cell(text, dayfirst).date()
 
 
-def get_conversion_factor(unit: str, target: str, rates: Mapping[str, float] | None = None) -> float | None:
+def get_conversion_factor(
+    unit: str, target: str, exchange_rates: Mapping[str, float] | None = None
+) -> float | None:
     """Return the factor from one unit to another, or None if they measure different things.
 
     Examples
@@ -204,12 +208,12 @@ def get_conversion_factor(unit: str, target: str, rates: Mapping[str, float] | N
     if target == "USD/GB-month":  # storage is billed by the GiB, which price lists call GB
         unit = re.sub("(?i)gib?", "GB", unit)
     unit = {("m", "cores"): "millicore", ("W", "kW"): "watt"}.get((unit, target), unit)
-    dimensions, scale = _parse_unit(unit, rates or {})
+    dimensions, scale = _parse_unit(unit, exchange_rates or {})
     target_dimensions, target_scale = _parse_unit(target, {})
     return scale / target_scale if dimensions == target_dimensions else None
 
 
-def _parse_unit(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, int]], float]:
+def _parse_unit(unit: str, exchange_rates: Mapping[str, float]) -> tuple[list[tuple[str, int]], float]:
     """Return a unit's dimensions with their exponents, and its factor to base units."""
     text = re.sub(r"\bper\b", "/", re.sub(r"([MG])b/s", r"\1bps", unit).lower())
     for symbol, word in _SYMBOLS.items():
@@ -217,16 +221,20 @@ def _parse_unit(unit: str, rates: Mapping[str, float]) -> tuple[list[tuple[str, 
     dimensions = []
     scale = 1.0
     for index, word in enumerate(part.strip() for part in re.split("[/-]", text)):
-        if is_exchange_rate(word) and word not in rates:
+        if is_exchange_rate(word) and word not in exchange_rates:
             raise ValueError(f"bills are in USD; add a row with the item {word.upper()} and its price in USD")
         size = cells.parse_size_unit(word)
         if size:
             fallback = ("bytes", size)
-        elif word in rates:
-            fallback = ("money", rates[word])
+        elif word in exchange_rates:
+            fallback = ("money", exchange_rates[word])
         else:
             fallback = (word, 1.0)
-        name, factor = _TERMS.get(word) or _TERMS.get(word.removesuffix("s")) or fallback
+        name, factor = (
+            _DIMENSION_AND_SCALE_BY_UNIT.get(word)
+            or _DIMENSION_AND_SCALE_BY_UNIT.get(word.removesuffix("s"))
+            or fallback
+        )
         power = -1 if index else 1
         dimensions += [(name, power)] if name else []
         scale *= factor**power
@@ -264,7 +272,7 @@ def _parse_key(row: TableRow, kind: str) -> tuple[tuple[str, ...], tuple[str, ..
 
 
 def _parse_amounts(
-    table: CsvTable, row: TableRow, kind: str, units: tuple[str, ...], rates: Mapping[str, float]
+    table: CsvTable, row: TableRow, kind: str, units: tuple[str, ...], exchange_rates: Mapping[str, float]
 ) -> tuple[float, float, float, str]:
     """Return a row's low, mid and high values, converted to one of `units`, and that unit."""
     columns = ("least", "advised") if kind == "requirements" else ("mid", "low", "high")
@@ -281,7 +289,7 @@ def _parse_amounts(
         )
         unit = unit or (units[0] if units[0] in ("cores", "IOPS") else "")
         factors = (
-            (candidate, get_conversion_factor(unit, candidate, rates))
+            (candidate, get_conversion_factor(unit, candidate, exchange_rates))
             for candidate in ([unit] if unit in units else units)
         )
         target, factor = next(((candidate, factor) for candidate, factor in factors if factor), ("", 0.0))

@@ -72,7 +72,7 @@ def classify_sources(provenances: Iterable[str]) -> str:
 
 
 def load_prices(
-    topology: Topology | None = None, live: Mapping[str, RangeRow] | None = None
+    topology: Topology | None = None, live_prices: Mapping[str, RangeRow] | None = None
 ) -> dict[str, RangeRow]:
     """Return prices by `make_price_key`. The user's rows override live prices, which override bundled ones.
 
@@ -82,7 +82,7 @@ def load_prices(
         make_price_key(*key): row
         for key, row in get_validated_rows(_load_bundled_table("prices"), "prices", False).items()
     }
-    prices |= live or {}
+    prices |= live_prices or {}
     for table in load_user_tables(topology, "prices"):
         rows = get_validated_rows(table, "prices")
         prices = {name: row for name, row in prices.items() if (name.split()[0], "") not in rows}
@@ -151,9 +151,11 @@ def load_user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ..
 
 
 @lru_cache
-def get_validated_rows(table: CsvTable, kind: str, user: bool = True) -> Mapping[tuple[str, ...], RangeRow]:
+def get_validated_rows(
+    table: CsvTable, kind: str, is_user_table: bool = True
+) -> Mapping[tuple[str, ...], RangeRow]:
     """Return the validated rows of a table."""
-    return MappingProxyType(validate_rows(table, kind, user=user))
+    return MappingProxyType(validate_rows(table, kind, is_user_table=is_user_table))
 
 
 @lru_cache
@@ -186,15 +188,15 @@ def _merge_tables(
         merged_rows = {
             old_key: row
             for old_key, row in merged_rows.items()
-            if not any(_covers(new_key, old_key) for new_key in rows)
+            if not any(_overrides_key(new_key, old_key) for new_key in rows)
         } | rows
     return MappingProxyType(merged_rows)
 
 
-def _covers(new: WorkloadRowKey, old: WorkloadRowKey) -> bool:
-    is_same_workload_or_part = f"{old.workload}/".startswith(f"{new.workload}/")
+def _overrides_key(new_key: WorkloadRowKey, old_key: WorkloadRowKey) -> bool:
+    is_same_workload_or_part = f"{old_key.workload}/".startswith(f"{new_key.workload}/")
     return is_same_workload_or_part and all(
-        new_field in ("", old_field) for new_field, old_field in zip(new[1:], old[1:], strict=True)
+        new_field in ("", old_field) for new_field, old_field in zip(new_key[1:], old_key[1:], strict=True)
     )
 
 

@@ -19,9 +19,9 @@ from meshlab.prometheus.transport import PrometheusError, Transport, direct_get
 
 TOKEN_VARIABLE = "MESHLAB_PROMETHEUS_TOKEN"
 TIMEOUT_S = 120.0
-_QUERY_PARAMETERS = re.compile(r"query|start|end|step|time|g\d+\..*")
+_QUERY_PARAMETER_PATTERN = re.compile(r"query|start|end|step|time|g\d+\..*")
 """Matches the parameters to discard from a pasted API or web UI URL, because they describe that URL's query."""
-_CREDENTIAL_NAME = re.compile(r"auth|token|key|secret|pass|cookie|sig|jwt", re.IGNORECASE)
+_CREDENTIAL_NAME_PATTERN = re.compile(r"auth|token|key|secret|pass|cookie|sig|jwt", re.IGNORECASE)
 _BASE_URL_HINT = "check that this is the base URL of the Prometheus API"
 
 
@@ -98,7 +98,7 @@ class Prometheus:
         self.url = f"{parsed_url.scheme}://{parsed_url.netloc.rpartition('@')[2]}{path}"
         self._transport = direct_get
         parameters = parse_qsl(parsed_url.query, keep_blank_values=True)
-        self._parameters = [pair for pair in parameters if not _QUERY_PARAMETERS.fullmatch(pair[0])]
+        self._parameters = [pair for pair in parameters if not _QUERY_PARAMETER_PATTERN.fullmatch(pair[0])]
         if parsed_url.username:
             self._password = unquote(parsed_url.password or "")
             pair = f"{unquote(parsed_url.username)}:{self._password}"
@@ -218,7 +218,9 @@ class Prometheus:
         text = str(message)
         request_fields = (*self._headers.items(), *self._parameters)
         secrets = [
-            value.rpartition(" ")[2] for name, value in request_fields if _CREDENTIAL_NAME.search(name)
+            value.rpartition(" ")[2]
+            for name, value in request_fields
+            if _CREDENTIAL_NAME_PATTERN.search(name)
         ]
         for secret in filter(None, (*secrets, self._password)):
             text = text.replace(secret, "***").replace(quote_plus(secret), "***")

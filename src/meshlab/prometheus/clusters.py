@@ -36,8 +36,8 @@ CLUSTER_LABELS = (
 BY_CLUSTER = ", ".join(CLUSTER_LABELS)
 REPLICA_LABELS = ("prometheus_replica", "replica", "__replica__", "receive_replica", "rule_replica")
 """Labels that distinguish the HA replicas of one Prometheus."""
-_INFRASTRUCTURE = ("node_", "kubelet_", "container_", "kube_pod_container_", "etcd_")
-_MAX_VALUES = 12
+_INFRASTRUCTURE_METRIC_PREFIXES = ("node_", "kubelet_", "container_", "kube_pod_container_", "etcd_")
+_MAX_DISPLAYED_VALUES = 12
 _RELABELLING_SAMPLES = 3
 """When a label is added, range queries return both the old and the new series for up to this many steps."""
 
@@ -57,8 +57,8 @@ class MixedClusters(NamedTuple):
     values: tuple[str, ...]
 
     def __str__(self) -> str:
-        value_list = ", ".join(f'"{value[:80]}"' for value in self.values[:_MAX_VALUES])
-        if len(self.values) > _MAX_VALUES:
+        value_list = ", ".join(f'"{value[:80]}"' for value in self.values[:_MAX_DISPLAYED_VALUES])
+        if len(self.values) > _MAX_DISPLAYED_VALUES:
             value_list += ", ..."
         return f"the series come from {len(self.values)} clusters: label {self.label} has the values {value_list}"
 
@@ -73,32 +73,32 @@ class MixedClusters(NamedTuple):
 
 
 @lru_cache(maxsize=1024)
-def label_key(label: str) -> str:
+def normalize_label(label: str) -> str:
     """Return a label name without case and punctuation, which CSV headers do not preserve."""
     return re.sub(r"[\W_]", "", label.lower())
 
 
-_CLUSTER_KEYS = tuple(dict.fromkeys(map(label_key, CLUSTER_LABELS)))
+_CLUSTER_KEYS = tuple(dict.fromkeys(map(normalize_label, CLUSTER_LABELS)))
 
 
 def is_cluster_label(label: str) -> bool:
     """Return whether a label or CSV column names a cluster."""
-    return label_key(label) in _CLUSTER_KEYS
+    return normalize_label(label) in _CLUSTER_KEYS
 
 
-def is_infrastructure(metric: str) -> bool:
+def is_infrastructure_metric(metric: str) -> bool:
     """Return whether a metric's ``cluster`` label names the Kubernetes cluster, and not a Vault or database cluster."""
-    return metric.startswith(_INFRASTRUCTURE)
+    return metric.startswith(_INFRASTRUCTURE_METRIC_PREFIXES)
 
 
-def mixed_clusters(series: Collection[SampledSeries]) -> MixedClusters | None:
+def detect_mixed_clusters(series: Collection[SampledSeries]) -> MixedClusters | None:
     """Return the first cluster label with several values, if any.
 
     Unlabelled series count as another cluster if they overlap in time with labelled series of the same metric.
     That is how a Prometheus stores its local cluster alongside those that it receives by remote write.
     """
     labels = {label for entry in series for label in entry.labels if is_cluster_label(label)}
-    for label in sorted(labels, key=lambda name: (_CLUSTER_KEYS.index(label_key(name)), name)):
+    for label in sorted(labels, key=lambda name: (_CLUSTER_KEYS.index(normalize_label(name)), name)):
         relevant_series = [entry for entry in series if not _names_storage_backend(entry, label)]
         values = {entry.labels.get(label, "") for entry in relevant_series}
         if "" in values and not _unlabelled_overlaps_labelled(relevant_series, label):

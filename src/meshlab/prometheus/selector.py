@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 from meshlab.model.errors import InputError
 
-_MATCHER = re.compile(
+_MATCHER_PATTERN = re.compile(
     r"""\s* (?P<label>[A-Za-z_]\w*) \s* (?P<operator>=~|!~|!=|=) \s*
     (?P<value>"(?:[^"\\]|\\.)*" | '[^']*' | [^\s,"'={}~]*) \s* (?:,|$)""",
     re.VERBOSE | re.ASCII,
 )
-_BRACES = re.compile(r"\{([^{}]*)\}")
+_BRACES_PATTERN = re.compile(r"\{([^{}]*)\}")
 
 
 class LabelMatcher(NamedTuple):
@@ -52,7 +52,7 @@ def parse_selector(selector: str | Mapping[str, str] | None) -> Selector:
     matchers = []
     while text:
         try:
-            matcher, text = _first_matcher(text)
+            matcher, text = _parse_first_matcher(text)
         except (ValueError, re.error):
             hint = 'use PromQL label matchers, such as cluster="prod"'
             raise InputError.single("selector", f"invalid label matcher {text[:80]!r}", hint) from None
@@ -60,8 +60,8 @@ def parse_selector(selector: str | Mapping[str, str] | None) -> Selector:
     return tuple(matchers)
 
 
-def _first_matcher(text: str) -> tuple[LabelMatcher, str]:
-    match = _MATCHER.match(text)
+def _parse_first_matcher(text: str) -> tuple[LabelMatcher, str]:
+    match = _MATCHER_PATTERN.match(text)
     if match is None:
         raise ValueError(text)
     literal = match["value"]
@@ -89,4 +89,4 @@ def restrict(query: str, selector: Selector) -> str:
         matchers = ",".join(filter(None, (braces[1], selector_text(selector))))
         return f"{{{matchers}}}" if matchers else ""
 
-    return _BRACES.sub(add_matchers, query)
+    return _BRACES_PATTERN.sub(add_matchers, query)

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from meshlab.model.parsing.coercion import as_mapping, as_mappings
 
-_REFERENCE = re.compile(
+_SERVICE_ADDRESS_PATTERN = re.compile(
     r"(?P<namespace>[a-z0-9-]+)/(?:(?P<scheme>https?):)?(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)"
     r"(?P<prefix>(?:/\w[\w:.-]*)*)/?",
     re.ASCII,
@@ -27,7 +27,7 @@ class ServiceAddress(NamedTuple):
     @classmethod
     def parse(cls, text: str) -> ServiceAddress | None:
         """Parse ``namespace/[https:]service:port[/prefix]``; return None for any other text."""
-        match = _REFERENCE.fullmatch(text)
+        match = _SERVICE_ADDRESS_PATTERN.fullmatch(text)
         return cls(**match.groupdict("")) if match else None
 
     @property
@@ -60,7 +60,7 @@ _PRODUCTS = (
     _Product(r"(.*-)?mimir-query-frontend", (8080,), "/prometheus"),
 )
 """In order of preference: a cluster's own Prometheus is the least likely to hold other clusters."""
-_OTHER_COMPONENT = re.compile(
+_NON_QUERY_SERVICE_PATTERN = re.compile(
     r".*-(exporter|alertmanager|pushgateway|operator|adapter|agent|grafana|state-metrics|thanos|discovery|sidecar)"
 )
 _WEB_PORTS = ("web", "http-web", "http", "https")
@@ -82,7 +82,7 @@ def _match_service(service: Mapping[str, Any], product: _Product) -> ServiceAddr
     metadata = as_mapping(service.get("metadata"))
     spec = as_mapping(service.get("spec"))
     name = str(metadata.get("name", ""))
-    if spec.get("type") == "ExternalName" or _OTHER_COMPONENT.fullmatch(name):
+    if spec.get("type") == "ExternalName" or _NON_QUERY_SERVICE_PATTERN.fullmatch(name):
         return None
     selector = as_mapping(spec.get("selector"))
     application = str(selector.get("app.kubernetes.io/name") or selector.get("app") or "")

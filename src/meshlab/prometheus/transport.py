@@ -18,7 +18,7 @@ from meshlab.model.parsing import JSON_LIMITS
 
 Transport = Callable[[str, Mapping[str, str], float], tuple[int, bytes]]
 """Takes a URL or path, headers and a timeout in seconds; returns status and body, or raises `OSError`."""
-_CHUNK = 1 << 16
+_CHUNK_BYTES = 1 << 16
 
 
 class PrometheusError(LiveError):
@@ -65,7 +65,7 @@ def read_body(read: Callable[[int], bytes], deadline: float) -> bytes:
     """Read a response until it ends or exceeds the size limit. `deadline` is a `time.monotonic` value."""
     limit = JSON_LIMITS.with_env_overrides().size
     body = bytearray()
-    while len(body) <= limit and (chunk := read(_CHUNK)):
+    while len(body) <= limit and (chunk := read(_CHUNK_BYTES)):
         if time.monotonic() > deadline:
             raise TimeoutError("timed out")
         body += chunk

@@ -176,13 +176,13 @@ def _extract_secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
     raise InputError.single("--live", problem, "use a talosconfig with the os:admin role")
 
 
-def _read_workloads(kubeconfig: Secret[str], routes: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
+def _read_workloads(kubeconfig: Secret[str], router: AccessRouter, control_plane: Sequence[str]) -> Snapshot:
     """Read the objects that affect capacity. Raises `LiveError` if no API server responds."""
     from meshlab.live.kubernetes import connect
     from meshlab.live.kubernetes_snapshot import read_kubernetes
     from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
-    with connect(kubeconfig, dial=routes.dial, endpoints=routes.api_servers(control_plane)) as api:
+    with connect(kubeconfig, dial=router.dial, endpoints=router.api_servers(control_plane)) as api:
         api.text("GET", "/version")  # one timeout instead of one for each kind
         return read_kubernetes(api, WORKLOAD_KINDS)
 
@@ -223,13 +223,13 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
 def is_adopted(topology: Topology, target: Target) -> bool:
     """Return whether meshlab did not create the cluster: it was imported, or is bound without stored state."""
     with open_context(target, topology.name) as context:
-        return context.connections.foreign or ADOPTED in context.strongbox
+        return context.connections.is_foreign_cluster or ADOPTED in context.strongbox
 
 
 def require_created_by_meshlab(topology: Topology, target: Target) -> None:
     """Raise `CannotPlan` instead of destroying a cluster that meshlab did not create."""
     with open_context(target, topology.name) as context:
-        if context.connections.foreign:
+        if context.connections.is_foreign_cluster:
             raise CannotPlan(f"refusing to destroy {topology.name}: {NO_STATE_MESSAGE}")
     if is_adopted(topology, target):
         raise CannotPlan(
@@ -239,14 +239,14 @@ def require_created_by_meshlab(topology: Topology, target: Target) -> None:
         )
 
 
-def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
+def add_adopted_cluster_steps(builder: PlanBuilder) -> None:
     """Add steps that renew meshlab's credentials and check an imported cluster against the spec.
 
     The cluster is never changed, because a spec cannot express all of its settings.
     """
-    topology = draft.topology
-    control_plane = draft.control_plane
-    credentials = draft.add(
+    topology = builder.topology
+    control_plane = builder.control_plane
+    credentials = builder.add(
         "strongbox/talosconfig",
         "strongbox.talosconfig",
         "Check meshlab's talosconfig and renew it if needed",
@@ -254,7 +254,7 @@ def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
         CHECK_DURATION,
         settings={"endpoints": control_plane},
     )
-    draft.add(
+    builder.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
         f"Check that etcd has {len(control_plane)} voter{'s' if len(control_plane) > 1 else ''}",
@@ -263,7 +263,7 @@ def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
         credentials,
         settings={"control_plane": control_plane},
     )
-    kubeconfig = draft.add(
+    kubeconfig = builder.add(
         "talos/kubeconfig",
         "talos.kubeconfig",
         "Check meshlab's kubeconfig and renew it if needed",
@@ -272,7 +272,7 @@ def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
         credentials,
         settings={"node": control_plane[0]},
     )
-    api = draft.add(
+    api = builder.add(
         "kubernetes/api",
         "kubernetes.api",
         "Check that the Kubernetes API is ready",
@@ -281,7 +281,7 @@ def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
         kubeconfig,
         settings={"control_plane": control_plane},
     )
-    draft.add(
+    builder.add(
         "kubernetes/nodes",
         "kubernetes.nodes",
         "Check that every machine is a Ready node",
@@ -292,16 +292,18 @@ def add_adopted_cluster_steps(draft: PlanBuilder) -> None:
     )
 
 
-def add_bound_cluster_checks(draft: PlanBuilder) -> None:
+def add_bound_cluster_checks(builder: PlanBuilder) -> None:
     """Add the imported-cluster checks that the bound clients can run, without issuing credentials."""
-    if open_plan := find_open_plan(draft.target, draft.topology.name, lambda plan: not has_only_checks(plan)):
+    if open_plan := find_open_plan(
+        builder.target, builder.topology.name, lambda plan: not has_only_checks(plan)
+    ):
         raise CannotPlan(
             f"applying checks here would abandon the unfinished run {open_plan.run}, and {NO_STATE_MESSAGE}"
         )
-    add_adopted_cluster_steps(draft)
-    bound_systems = draft.target.clients.systems if draft.target.clients else ()
-    addresses = {"addresses": {machine.name: machine.address for machine in draft.topology.machines}}
-    checks = [step for step in draft.steps if is_wait_step(step) and step.system in bound_systems]
-    draft.steps[:] = [replace(step, needs=(), settings={**step.settings, **addresses}) for step in checks]
-    if not draft.steps:
+    add_adopted_cluster_steps(builder)
+    bound_systems = builder.target.clients.systems if builder.target.clients else ()
+    addresses = {"addresses": {machine.name: machine.address for machine in builder.topology.machines}}
+    checks = [step for step in builder.steps if is_wait_step(step) and step.system in bound_systems]
+    builder.steps[:] = [replace(step, needs=(), settings={**step.settings, **addresses}) for step in checks]
+    if not builder.steps:
         raise CannotPlan(f"nothing to check without talos= or kubernetes= in bind(), and {NO_STATE_MESSAGE}")

@@ -62,11 +62,11 @@ class Drift:
     """
 
     differences: tuple[DriftEntry, ...]
-    unseen: tuple[DriftEntry, ...]
-    below: tuple[DriftEntry, ...] = ()
+    unreachable: tuple[DriftEntry, ...]
+    missing_prerequisites: tuple[DriftEntry, ...] = ()
 
     def __bool__(self) -> bool:
-        return bool(self.differences or self.unseen)
+        return bool(self.differences or self.unreachable)
 
 
 _EXTRA_NODE_MESSAGE = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
@@ -106,22 +106,22 @@ def plan_bringup(
     """
     created_by_meshlab = not is_adopted(topology, target)
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         if not created_by_meshlab:
             return (
-                add_bound_cluster_checks(draft)
-                if observed.context.connections.foreign
-                else add_adopted_cluster_steps(draft)
+                add_bound_cluster_checks(builder)
+                if observed.context.connections.is_foreign_cluster
+                else add_adopted_cluster_steps(builder)
             )
-        draft.revoke_root = revoke_root
+        builder.revoke_root = revoke_root
         _require_control_plane_routes(topology)
         without_omni = for_export or (target.clients is not None and target.clients.omni is None)
-        if draft.mode == "direct" or not without_omni:
-            _require_explicit_addresses(draft)
-        require_supported_design(draft)
+        if builder.mode == "direct" or not without_omni:
+            _require_explicit_addresses(builder)
+        require_supported_design(builder)
         for system in (*SYSTEMS, verify.SYSTEM):
-            system.bring_up(draft)
-        draft.steps = order_free_steps_first(draft, read_completed_steps(observed.journal))
+            system.bring_up(builder)
+        builder.steps = order_free_steps_first(builder, read_completed_steps(observed.journal))
 
     name = f"Bring up {topology.name}"
     plan = build_plan(
@@ -150,14 +150,14 @@ def _require_control_plane_routes(topology: Topology) -> None:
             )
 
 
-def _require_explicit_addresses(draft: PlanBuilder) -> None:
+def _require_explicit_addresses(builder: PlanBuilder) -> None:
     """Refuse to contact real on-premises machines at addresses that an import assumed."""
     hostnames = [
         machine.name
-        for machine in draft.topology.machines
-        if machine not in draft.cloud_machines and not is_specified(machine, "address")
+        for machine in builder.topology.machines
+        if machine not in builder.cloud_machines and not is_specified(machine, "address")
     ]
-    if draft.target.real and hostnames:
+    if builder.target.real and hostnames:
         raise CannotPlan(
             f"the addresses of {join_names(hostnames)} were assumed on import and may belong to other hosts: set each"
             " machine's `address` in the spec and delete its `gap` note"
@@ -186,17 +186,17 @@ def destroy(
     """
     require_created_by_meshlab(topology, target)
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        draft.left_out = leave_out
-        draft.copies = tuple(
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        builder.left_out = leave_out
+        builder.copies = tuple(
             name for name in open_snapshot_store(observed.context).names() if name.startswith("vault-")
         )
         if aws_only:
-            return _destroy_aws(draft)
+            return _destroy_aws(builder)
         for system in reversed(SYSTEMS):
-            system.removal(draft)
+            system.removal(builder)
         for system in reversed(SYSTEMS):
-            system.after_removal(draft)
+            system.after_removal(builder)
 
     name = f"Destroy the AWS resources of {topology.name}" if aws_only else f"Destroy {topology.name}"
     try:
@@ -218,17 +218,17 @@ def destroy(
         raise
 
 
-def _destroy_aws(draft: PlanBuilder) -> None:
-    if not draft.cloud_machines:
-        raise CannotPlan(f"{draft.topology.name} has no machines on AWS: omit --aws-only")
-    leftovers = describe_omni_leftovers(draft)
+def _destroy_aws(builder: PlanBuilder) -> None:
+    if not builder.cloud_machines:
+        raise CannotPlan(f"{builder.topology.name} has no machines on AWS: omit --aws-only")
+    leftovers = describe_omni_leftovers(builder)
     on_premises_names = ", ".join(
-        machine.name for machine in draft.topology.machines if machine not in draft.cloud_machines
+        machine.name for machine in builder.topology.machines if machine not in builder.cloud_machines
     )
-    if on_premises_names and draft.mode == "direct":
+    if on_premises_names and builder.mode == "direct":
         leftovers.append(f"the machine config and cluster keys on {on_premises_names}")
-    add_aws_removal_steps(draft)
-    add_leftover_check(draft, [*leftovers, "the cluster's secret store and journal on this computer"])
+    add_aws_removal_steps(builder)
+    add_leftover_check(builder, [*leftovers, "the cluster's secret store and journal on this computer"])
 
 
 def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) -> Plan:
@@ -246,7 +246,7 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
         steps += plan_bringup(topology, target, mode, fresh=True, compare_live=False)
         steps += destroy(topology, target, mode, fresh=True, compare_live=False)
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         context = observed.context
         unowned = find_unowned(steps, context)
         resources = (
@@ -257,7 +257,7 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
             if not resource.owned:
                 uids.setdefault(str(resource), []).append(resource.uid)
         unchecked_note = "".join(
-            f"; {system} was not checked ({reason})" for system, reason in unowned.unread.items()
+            f"; {system} was not checked ({reason})" for system, reason in unowned.read_errors.items()
         )
         if not uids:
             raise CannotPlan(f"found nothing to adopt for {topology.name}{unchecked_note}")
@@ -265,7 +265,7 @@ def plan_adoption(topology: Topology, target: Target, mode: Mode | None = None) 
             f"later plans can change what is adopted, and `destroy` deletes it with its data{unchecked_note}"
         )
         for number, name in enumerate(uids, 1):
-            draft.add(
+            builder.add(
                 f"strongbox/adopt-{number}",
                 "strongbox.adopt",
                 f"Adopt {name}",
@@ -313,13 +313,15 @@ def detect_drift(topology: Topology, target: Target, mode: Mode | None = None) -
         for resource in resources:
             unowned_steps.setdefault(str(resource), step_id)
     unchecked = [
-        make_entry(step, f"not checked: depends on {plan.below[step.id]}, which does not exist")
+        make_entry(
+            step, f"not checked: depends on {plan.missing_prerequisites[step.id]}, which does not exist"
+        )
         for step in changed_steps
-        if step.id in plan.below
+        if step.id in plan.missing_prerequisites
     ]
     differences = []
     for step in changed_steps:
-        if step.id not in plan.below:
+        if step.id not in plan.missing_prerequisites:
             details = (plan.reasons.get(step.id) or "does not exist", last_changes.get(step.id))
             differences.append(make_entry(step, ": ".join(filter(None, details))))
     for name, step_id in unowned_steps.items():

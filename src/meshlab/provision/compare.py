@@ -17,7 +17,7 @@ from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.state.client_requirements import get_required_systems
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
@@ -108,7 +108,7 @@ def compare_with_results(
         reasons=reasons,
         edits=edits,
         unlooked=unverified_steps,
-        below=missing_prerequisites,
+        missing_prerequisites=missing_prerequisites,
     )
     return compared_plan, {
         step_id: probe.result for step_id, probe in probes.items() if isinstance(probe, Found)
@@ -189,7 +189,7 @@ def _probe_once(step: Step, context: OperationContext) -> ProbeOutcome:
 
 
 def _decide_action(
-    step: Step, probe: ProbeOutcome, ancestor_actions: Mapping[str, Action], completed: Collection[str]
+    step: Step, probe: ProbeOutcome, ancestor_actions: Mapping[str, Action], completed_steps: Collection[str]
 ) -> tuple[Action, str]:
     """Return a step's action and the reason for it, given its probe and its ancestors' actions."""
     if step.intent == "check":
@@ -207,18 +207,18 @@ def _decide_action(
         return (Action.CHANGE if probe.differs else Action.UNCHANGED), probe.reason
     if isinstance(probe, MissingPrerequisite):
         if ancestor_actions.get(probe.missing) is Action.UNREACHABLE or (
-            step.irreversible and step.id in completed
+            step.irreversible and step.id in completed_steps
         ):
             return Action.UNREACHABLE, f"not checked (depends on {probe.missing}, whose state is unknown)"
         return (Action.WAIT if is_wait_step(step) else Action.CREATE), ""
-    if step.irreversible and step.id in completed:
+    if step.irreversible and step.id in completed_steps:
         raise StepFailed(
             f"{step.title}: the journal records this step as done, but its result is"
             f" missing{f' ({probe.reason})' if probe.reason else ''}. The step cannot be repeated: restore from a"
             " snapshot, or destroy the cluster first",
             "needs-you",
         )
-    if probe.hint and step.id in completed:
+    if probe.hint and step.id in completed_steps:
         probe = Absent(f"{probe.reason}. {probe.hint}")
     if not is_wait_step(step):
         return Action.CREATE, probe.reason
@@ -244,5 +244,7 @@ def read_completed_steps(journal: Journal) -> frozenset[str]:
     """Return the ids of the steps that have completed since the cluster was last destroyed."""
     generation = journal.read_generation()
     return frozenset(
-        record.step for record in journal.records() if record.life == generation and record.kind in SETTLED
+        record.step
+        for record in journal.records()
+        if record.life == generation and record.kind in COMPLETION_KINDS
     )

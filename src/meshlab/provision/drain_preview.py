@@ -93,14 +93,14 @@ def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
             snapshot = read_kubernetes(api, WORKLOAD_KINDS)
         if not all(snapshot.covers(kind) for kind in WORKLOAD_KINDS):
             return plan
-        return replace(plan, observed=with_workloads(topology, snapshot))
+        return replace(plan, observed_topology=with_workloads(topology, snapshot))
     except MeshlabError:  # a reboot must be possible without Kubernetes; the preview names its source
         return plan
 
 
 def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     """Return the predicted effect of each drain and reboot. DaemonSet and static pods stay and are not listed."""
-    topology = plan.observed or topology
+    topology = plan.observed_topology or topology
     batches = list(_iter_batches(plan, topology))
     if not batches or not topology.all_workloads:
         return ()
@@ -131,8 +131,8 @@ def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
 
 def format_drain_notices(plan: Plan, topology: Topology) -> list[str]:
     """Summarise the preview in a few lines, worst nodes first, with its assumptions."""
-    topology = plan.observed or topology
-    source = "the running cluster" if plan.observed else "the spec"
+    topology = plan.observed_topology or topology
+    source = "the running cluster" if plan.observed_topology else "the spec"
     drains = [drain for drain in preview_drains(plan, topology) if drain.pods]
     if not drains:
         return _warn_missing_waits(plan)
@@ -184,71 +184,73 @@ def _iter_batches(
 
 
 def _take_down(
-    state: Scheduler, topology: Topology, machines: Sequence[str], action: DrainAction
+    scheduler: Scheduler, topology: Topology, machines: Sequence[str], action: DrainAction
 ) -> tuple[tuple[PodOutcome, ...], list[str]]:
     """Simulate one batch going down. Return its pods, and the workloads that drop below their ready minimum."""
-    cluster = state.cluster
+    cluster = scheduler.cluster
     nodes = [cluster.node_index[name] for name in machines]
-    was_schedulable = state.open[nodes]
-    state.open[nodes] = False
+    was_schedulable = scheduler.open[nodes]
+    scheduler.open[nodes] = False
     leaving_pods = {
         pod: node
         for node in nodes
-        for pod in state.pods[node]
+        for pod in scheduler.pods[node]
         if cluster.workloads[pod[0]].controller not in ("daemonset", "static")
     }
     remaining_pods = dict(leaving_pods)
     stopped_workloads = set[int]()
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
-    while evicted := [pod for pod in remaining_pods if _evict(state, pod, action)]:
-        stopped_workloads |= _find_below_minimum(state, topology, evicted)
-        displaced = state.run(evicted) | displaced
+    while evicted := [pod for pod in remaining_pods if _evict(scheduler, pod, action)]:
+        stopped_workloads |= _find_below_minimum(scheduler, topology, evicted)
+        displaced = scheduler.run(evicted) | displaced
         remaining_pods = {pod: node for pod, node in remaining_pods.items() if pod not in displaced}
-    stopped_workloads |= _find_below_minimum(state, topology, list(displaced))
+    stopped_workloads |= _find_below_minimum(scheduler, topology, list(displaced))
     pods = tuple(
-        _classify_pod(state, pod, node, pod in remaining_pods, action)
+        _classify_pod(scheduler, pod, node, pod in remaining_pods, action)
         for pod, node in (leaving_pods | displaced).items()
     )
     if action != "remove":
-        state.open[nodes] = was_schedulable
+        scheduler.open[nodes] = was_schedulable
         for pod in leaving_pods:
-            if pod in state.homes and cluster.templates[pod[0]].mobility == "none":
-                state.bind(pod, leaving_pods[pod])
-        state.run([pod for pod in displaced if pod in state.homes])
+            if pod in scheduler.homes and cluster.templates[pod[0]].mobility == "none":
+                scheduler.bind(pod, leaving_pods[pod])
+        scheduler.run([pod for pod in displaced if pod in scheduler.homes])
     return pods, [cluster.workloads[workload_index].name for workload_index in sorted(stopped_workloads)]
 
 
-def _count_running(state: Scheduler, workload_index: int) -> int:
-    return sum(node >= 0 for node in state.where[workload_index])
+def _count_running(scheduler: Scheduler, workload_index: int) -> int:
+    return sum(node >= 0 for node in scheduler.where[workload_index])
 
 
-def _find_below_minimum(state: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
+def _find_below_minimum(scheduler: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
     return {
         workload_index
         for workload_index, _ in pods
-        if _count_running(state, workload_index)
-        < topology.pods_needed(state.cluster.workloads[workload_index])
+        if _count_running(scheduler, workload_index)
+        < topology.pods_needed(scheduler.cluster.workloads[workload_index])
     }
 
 
-def _evict(state: Scheduler, pod: Pod, action: DrainAction) -> bool:
-    workload = state.cluster.workloads[pod[0]]
+def _evict(scheduler: Scheduler, pod: Pod, action: DrainAction) -> bool:
+    workload = scheduler.cluster.workloads[pod[0]]
     budget = workload.disruption_budget
     exhausted = budget is not None and not budget.count_allowed_evictions(
-        len(state.where[pod[0]]), _count_running(state, pod[0])
+        len(scheduler.where[pod[0]]), _count_running(scheduler, pod[0])
     )
     if action != "reboot" and (exhausted or workload.controller == "none"):
         return False
-    state.remove(pod)
+    scheduler.remove(pod)
     return True
 
 
-def _classify_pod(state: Scheduler, pod: Pod, source: int, blocked: bool, action: DrainAction) -> PodOutcome:
+def _classify_pod(
+    scheduler: Scheduler, pod: Pod, source: int, blocked: bool, action: DrainAction
+) -> PodOutcome:
     from meshlab.model.scheduling import Placement
 
-    workload = state.cluster.workloads[pod[0]]
-    names = state.cluster.names
+    workload = scheduler.cluster.workloads[pod[0]]
+    names = scheduler.cluster.names
     subject = workload.name, names[source]
     if workload.controller == "none":
         return PodOutcome(
@@ -256,8 +258,8 @@ def _classify_pod(state: Scheduler, pod: Pod, source: int, blocked: bool, action
         )
     if blocked:
         return PodOutcome(*subject, "blocked", reason="its PodDisruptionBudget allows no further eviction")
-    if pod not in state.homes:
-        return PodOutcome(*subject, "moves", names[state.where[pod[0]][pod[1]]])
+    if pod not in scheduler.homes:
+        return PodOutcome(*subject, "moves", names[scheduler.where[pod[0]][pod[1]]])
     if workload.mobility == "none":
         return PodOutcome(*subject, "pending" if action == "remove" else "waits", reason="local volume")
-    return PodOutcome(*subject, "pending", reason=Placement(state, {pod: source}, {}).pending[0].reason)
+    return PodOutcome(*subject, "pending", reason=Placement(scheduler, {pod: source}, {}).pending[0].reason)

@@ -42,8 +42,8 @@ class BootMedia:
 def plan_media(topology: Topology, target: Target) -> Plan:
     """Return the plan that creates or extends the cluster's join token and changes nothing else."""
 
-    def add_steps(draft: PlanBuilder, _: ObservedState) -> None:
-        add_join_token_steps(draft, media=True)
+    def add_steps(builder: PlanBuilder, _: ObservedState) -> None:
+        add_join_token_steps(builder, media=True)
 
     try:
         return build_plan(topology, target, f"Create boot media for {topology.name}", add_steps, mode="omni")

@@ -103,7 +103,7 @@ class ObservedState:
 
     def list_local_volumes(self, machine: str) -> dict[str, str]:
         """Return the path of each local or hostPath PersistentVolume that may be on a machine, by volume name."""
-        from meshlab.importers.configs.kubectl import nodes_of
+        from meshlab.importers.configs.kubectl import get_volume_nodes
 
         def request() -> list[dict[str, Any]]:
             with translate_kubernetes_errors("reading the persistent volumes"):
@@ -113,7 +113,7 @@ class ObservedState:
         for volume in call_with_retries(request):
             spec = volume["spec"]
             source = spec.get("local") or spec.get("hostPath")
-            if source and machine in (nodes_of(spec) or {machine}):
+            if source and machine in (get_volume_nodes(spec) or {machine}):
                 paths[volume["metadata"]["name"]] = str(source["path"])
         return paths
 

@@ -6,11 +6,11 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from meshlab.provision.plan.builder import PlanBuilder
-from meshlab.provision.plan.phases import AWS_NETWORK, prepares_machines
+from meshlab.provision.plan.phases import AWS_NETWORK_OPERATIONS, prepares_machines
 from meshlab.provision.plan.step import Step
 
 
-def order_free_steps_first(draft: PlanBuilder, settled: Collection[str]) -> list[Step]:
+def order_free_steps_first(builder: PlanBuilder, completed_steps: Collection[str]) -> list[Step]:
     """Return the builder's steps with dependencies that delay AWS charges.
 
     AWS steps wait for the check of the Omni account. Billed steps also wait for the machine inspections. Every
@@ -22,18 +22,20 @@ def order_free_steps_first(draft: PlanBuilder, settled: Collection[str]) -> list
         The steps that have completed since the cluster was last destroyed. A machine that is already a member is
         not awaited: an outage on premises must not block the replacement of a control-plane instance.
     """
-    uses_omni = draft.mode == "omni"
+    uses_omni = builder.mode == "omni"
     inspection_id_format, join_id_format = (
         ("omni/{}-inspected", "omni/{}-joined") if uses_omni else ("talos/{}-waits", "talos/{}-config")
     )
     inspections = tuple(
         inspection_id_format.format(machine.name)
-        for machine in draft.topology.machines
-        if machine not in draft.cloud_machines
-        and not ("talos/etcd-voters" in settled and join_id_format.format(machine.name) in settled)
+        for machine in builder.topology.machines
+        if machine not in builder.cloud_machines
+        and not (
+            "talos/etcd-voters" in completed_steps and join_id_format.format(machine.name) in completed_steps
+        )
     )
     account_steps = ("omni/account",) if uses_omni else ()
-    clients = draft.target.clients
+    clients = builder.target.clients
     # With only an AWS client bound, the free network can still be created step by step.
     network_dependencies = (
         () if clients is not None and clients.aws is not None and clients.omni is None else account_steps
@@ -44,14 +46,16 @@ def order_free_steps_first(draft: PlanBuilder, settled: Collection[str]) -> list
             return step
         # Depend on each step directly. An intermediate step whose result already exists would complete early.
         dependencies = (
-            network_dependencies if step.operation in AWS_NETWORK else (*account_steps, *inspections)
+            network_dependencies
+            if step.operation in AWS_NETWORK_OPERATIONS
+            else (*account_steps, *inspections)
         )
         return replace(step, needs=tuple(dict.fromkeys((*step.needs, *dependencies))))
 
     def rank_step(step: Step) -> int:
         """Return the sort key. An interactive run executes the steps in list order."""
-        if step.operation in AWS_NETWORK or step.id in network_dependencies:
+        if step.operation in AWS_NETWORK_OPERATIONS or step.id in network_dependencies:
             return 0
         return 1 if prepares_machines(step) else 2
 
-    return sorted(map(add_dependencies, draft.steps), key=rank_step)
+    return sorted(map(add_dependencies, builder.steps), key=rank_step)

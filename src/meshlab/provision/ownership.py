@@ -47,7 +47,7 @@ ALLOWED_WITHOUT_STATE = frozenset(
     }
 )
 """Reboots and snapshots change no configuration or data. Binding one's own credentials is enough for them."""
-_OTHER_SCOPES = {
+_CHANGED_SYSTEMS_OVERRIDES = {
     "omni.join-token": (),
     "omni.token-revoked": (),
     "omni.forgotten": (),
@@ -72,7 +72,7 @@ class StepFindings(Generic[T]):
     """A check's findings by step id, and the error for each system that could not be read."""
 
     by_step: dict[str, list[T]]
-    unread: dict[str, str]
+    read_errors: dict[str, str]
 
     @property
     def distinct(self) -> list[T]:
@@ -86,7 +86,7 @@ def read_cluster_resources(systems: Sequence[str], context: OperationContext) ->
     clients = context.target.clients
     if _is_routed_through_omni(systems, context):
         resources += context.get_cached("Omni cluster", lambda: find_omni_cluster(context))
-    elif "talos" in systems and clients and clients.talos and context.connections.foreign:
+    elif "talos" in systems and clients and clients.talos and context.connections.is_foreign_cluster:
         digest = hashlib.sha256(clients.talos.ca.encode()).hexdigest()
         resources.append(
             context.ownership.classify(f"Talos cluster with CA {digest[:12]}", f"talos/{digest}")
@@ -99,10 +99,10 @@ def read_cluster_resources(systems: Sequence[str], context: OperationContext) ->
 def find_unowned(steps: Iterable[Step], context: OperationContext) -> StepFindings[LiveResource]:
     """Return the existing resources of these steps that are not owned. Reads only."""
 
-    def list_unowned(operation: Operation, shared: OperationContext) -> list[LiveResource]:
-        return [resource for resource in _list_resources(operation, shared) if not resource.owned]
+    def list_unowned(operation: Operation, cached_context: OperationContext) -> list[LiveResource]:
+        return [resource for resource in _list_resources(operation, cached_context) if not resource.owned]
 
-    return _inspect(steps, context, list_unowned)
+    return _check_steps(steps, context, list_unowned)
 
 
 def check_plan(plan: Plan, context: OperationContext) -> None:
@@ -122,9 +122,9 @@ def check_plan(plan: Plan, context: OperationContext) -> None:
     changes = (
         step
         for step in plan.changes
-        if step not in plan.unreachable_steps and step.system not in unowned.unread
+        if step not in plan.unreachable_steps and step.system not in unowned.read_errors
     )
-    if locks := _inspect(changes, context, _list_locks).distinct:
+    if locks := _check_steps(changes, context, _list_locks).distinct:
         raise CannotPlan("; ".join(locks))
 
 
@@ -146,11 +146,11 @@ def check_step(operation: Operation, context: OperationContext, *, writing: bool
         context.ownership.record(resource.uid for resource in resources)
 
 
-def _get_scopes(operation: Operation) -> tuple[str, ...]:
+def _get_changed_systems(operation: Operation) -> tuple[str, ...]:
     """Return the systems through which an operation changes the cluster. By default that follows from its name."""
     if isinstance(operation, WaitOperation):
         return ()
-    return _OTHER_SCOPES.get(operation.step.operation, get_required_systems(operation.step))
+    return _CHANGED_SYSTEMS_OVERRIDES.get(operation.step.operation, get_required_systems(operation.step))
 
 
 def _is_routed_through_omni(systems: Sequence[str], context: OperationContext) -> bool:
@@ -166,16 +166,19 @@ def _list_resources(operation: Operation, context: OperationContext) -> list[Liv
     if (
         has_bound_clients
         and operation.step.operation in ALLOWED_WITHOUT_STATE
-        and context.connections.foreign
+        and context.connections.is_foreign_cluster
     ):
         return []
-    return [*read_cluster_resources(_get_scopes(operation), context), *operation.find_resources(context)]
+    return [
+        *read_cluster_resources(_get_changed_systems(operation), context),
+        *operation.find_resources(context),
+    ]
 
 
 def _list_locks(operation: Operation, context: OperationContext) -> list[str]:
     step = operation.step
     if step.operation in _ALLOWED_WHILE_LOCKED or not _is_routed_through_omni(
-        _get_scopes(operation), context
+        _get_changed_systems(operation), context
     ):
         return []
     locks = context.get_cached("Omni locks", lambda: read_locks(context))
@@ -185,7 +188,7 @@ def _list_locks(operation: Operation, context: OperationContext) -> list[str]:
     return [locks.machines[uuid] for uuid in sorted(affected)]
 
 
-def _inspect(
+def _check_steps(
     steps: Iterable[Step], context: OperationContext, check: Callable[[Operation, OperationContext], list[T]]
 ) -> StepFindings[T]:
     """Run a check on all steps concurrently. A system that did not respond is not called again."""

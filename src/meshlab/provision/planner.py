@@ -127,7 +127,7 @@ def _make_comparison_key(plan: Plan) -> object:
     return plan.purpose, [step.work for step in plan]
 
 
-def _is_same_request(old: Plan, new: Plan, observed: ObservedState) -> bool:
+def _is_same_request(stored_plan: Plan, new_plan: Plan, observed: ObservedState) -> bool:
     """Return whether an earlier release began this bring-up from the same spec and target, and was interrupted.
 
     A run that failed is planned again instead, so that it gets this release's corrections.
@@ -137,16 +137,16 @@ def _is_same_request(old: Plan, new: Plan, observed: ObservedState) -> bool:
     def make_request_key(plan: Plan) -> object:
         return plan.purpose, plan.mode, {step.operation for step in plan} & _OPTIONAL_OPERATIONS
 
-    run = observed.journal.run(old.run)
+    run = observed.journal.run(stored_plan.run)
     target = observed.context.target
     if (
-        new.purpose != "bring-up"
-        or make_request_key(old) != make_request_key(new)
+        new_plan.purpose != "bring-up"
+        or make_request_key(stored_plan) != make_request_key(new_plan)
         or run is None
         or run.outcome.final
     ):
         return False
-    run_files = Workspace.ensure(target, old.cluster).run(old.run)
+    run_files = Workspace.ensure(target, stored_plan.cluster).run(stored_plan.run)
     try:
         topology = load(run_files.topology)
         stored_target = target if target.clients is not None else Target.load(run_files.target)

@@ -30,7 +30,7 @@ OPTION_NAMES = {
 
 The Python API also accepts the field names as options, so they cannot change.
 """
-_MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
+_MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
 
 
 def _format_flag(field: str) -> str:
@@ -108,7 +108,9 @@ class PlanRequest:
             object.__setattr__(self, "save", str(self.snapshot))
             object.__setattr__(self, "snapshot", None)
         flags = [
-            _format_flag(name) for name, value in asdict(self).items() if value and name not in _MODIFIERS
+            _format_flag(name)
+            for name, value in asdict(self).items()
+            if value and name not in _MODIFIER_FIELDS
         ]
         if len(flags) > 1:
             raise InputError.single(
@@ -204,10 +206,10 @@ class PlanRequest:
         """
         from meshlab.provision.drain_preview import with_running_pods
 
-        plan = self._select(topology, target, mode, compare_live)
+        plan = self._build_plan(topology, target, mode, compare_live)
         return with_running_pods(plan, topology, target) if compare_live else plan
 
-    def _select(self, topology: Topology, target: Target, mode: Mode | None, compare_live: bool) -> Plan:
+    def _build_plan(self, topology: Topology, target: Target, mode: Mode | None, compare_live: bool) -> Plan:
         from meshlab.provision.bringup import destroy, plan_adoption, plan_bringup
         from meshlab.provision.maintenance import (
             clocks,

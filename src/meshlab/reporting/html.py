@@ -17,11 +17,11 @@ from meshlab.reporting.blocks import Document, Text, get_fragments, to_plain_tex
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-_PACKAGE = Path(__file__).parents[1]
+_PACKAGE_DIR = Path(__file__).parents[1]
 _CSS_CLASS_BY_SYMBOL = {"●": "good", "▲": "look", "✖": "bad"}
-_SHORT_CELL = 13
-_LONG_CELL = 32
-_LONG_WORD = 26
+_SHORT_CELL_CHARS = 13
+_LONG_CELL_CHARS = 32
+_LONG_WORD_CHARS = 26
 
 
 @dataclass(frozen=True)
@@ -41,7 +41,7 @@ def render(template: str, **values: object) -> str:
 
 def read_asset(path: str) -> str:
     """Return a style sheet or script, named by its path inside the meshlab package."""
-    return (_PACKAGE / path).read_text(encoding="utf-8")
+    return (_PACKAGE_DIR / path).read_text(encoding="utf-8")
 
 
 def html_table(
@@ -77,11 +77,11 @@ def _choose_cell_class(cell: Text) -> str:
     text = to_plain_text(cell)
     if text[:1] in _CSS_CLASS_BY_SYMBOL:
         return f"tone {_CSS_CLASS_BY_SYMBOL[text[0]]}"
-    if any(len(word) > _LONG_WORD for word in text.split()):
+    if any(len(word) > _LONG_WORD_CHARS for word in text.split()):
         return "long"
-    if len(text) <= _SHORT_CELL:
+    if len(text) <= _SHORT_CELL_CHARS:
         return "short"
-    return "text" if len(text) > _LONG_CELL else ""
+    return "text" if len(text) > _LONG_CELL_CHARS else ""
 
 
 @cache
@@ -89,7 +89,7 @@ def _get_environment() -> Environment:
     from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
     environment = Environment(
-        loader=FileSystemLoader(_PACKAGE),
+        loader=FileSystemLoader(_PACKAGE_DIR),
         autoescape=True,
         extensions=["jinja2.ext.do"],
         undefined=StrictUndefined,

@@ -85,17 +85,17 @@ class _MarkdownWriter:
         lines = (f"| {' | '.join(row)} |" for row in (header_row, ["---"] * len(header_row), *rows))
         return "\n".join([caption + self.render_citations(table.source), "", *lines])
 
-    def render_citations(self, places: Iterable[str], form: str = " ({})") -> str:
-        links = ", ".join(self.render_fragment(self.document.cite(location)) for location in places)
-        return links and form.format(links)
+    def render_citations(self, locations: Iterable[str], template: str = " ({})") -> str:
+        links = ", ".join(self.render_fragment(self.document.cite(location)) for location in locations)
+        return links and template.format(links)
 
     def render_text(self, text: blocks.Text) -> str:
         return "".join(map(self.render_fragment, blocks.get_fragments(text)))
 
-    def render_fragment(self, piece: str | blocks.Number | blocks.Link) -> str:
-        if isinstance(piece, str):
-            return _escape(piece)
-        link = self.document.bases[piece.basis] if isinstance(piece, blocks.Number) else piece
+    def render_fragment(self, fragment: str | blocks.Number | blocks.Link) -> str:
+        if isinstance(fragment, str):
+            return _escape(fragment)
+        link = self.document.bases[fragment.basis] if isinstance(fragment, blocks.Number) else fragment
         if link.url:
-            return f"[{_escape(piece.text)}]({link.url})"
-        return (link.anchor and f'<a id="{quote(link.anchor)}"></a>') + _escape(piece.text)
+            return f"[{_escape(fragment.text)}]({link.url})"
+        return (link.anchor and f'<a id="{quote(link.anchor)}"></a>') + _escape(fragment.text)

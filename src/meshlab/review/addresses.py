@@ -147,9 +147,11 @@ def check_ranges_overlap(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _may_overlap(a: AddressRange, b: AddressRange) -> bool:
+def _may_overlap(first_range: AddressRange, second_range: AddressRange) -> bool:
     """Return whether an overlap is expected: a zone or address within its site, or operators on a node network."""
-    kinds = {a.kind, b.kind}
+    kinds = {first_range.kind, second_range.kind}
     if kinds <= {"site", "zone", "machine"}:
-        return "machine" in kinds or (a.site == b.site and a.kind != b.kind)
+        return "machine" in kinds or (
+            first_range.site == second_range.site and first_range.kind != second_range.kind
+        )
     return "operators" in kinds and not kinds & {"pods", "services"}

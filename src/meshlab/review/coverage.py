@@ -9,7 +9,7 @@ from meshlab.model.scope import compute_scope
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 
-_MAX_LISTED = 3
+_MAX_LISTED_ITEMS = 3
 
 
 @review_rule("not-judged", sources=["https://aws.amazon.com/elasticloadbalancing/sla/"])
@@ -33,14 +33,14 @@ def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
             (*applications, *balancers) or tuple(site.name for site in topology.sites),
             "; ".join(notes),
             "Availability, simulations and advice exclude failures of components that are not modelled.",
-            "; ".join(topology.left_out[:_MAX_LISTED]) + _describe_remainder(topology)
+            "; ".join(topology.left_out[:_MAX_LISTED_ITEMS]) + _describe_remainder(topology)
             or "applications, load-balancers",
             "Set `fails` and `repair` on load balancers, and check `left-out` for missing dependencies.",
         )
 
 
 def _describe_remainder(topology: Topology) -> str:
-    remaining = len(topology.left_out) - _MAX_LISTED
+    remaining = len(topology.left_out) - _MAX_LISTED_ITEMS
     return f"; and {remaining} more (see `left-out` in the spec)" if remaining > 0 else ""
 
 

@@ -200,7 +200,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         if target.site != source.site
         and not target.nat
         and not target.public_address
-        and _is_cloud(topology, target)
+        and _is_on_aws(topology, target)
     ]
     if unreachable_pairs:
         yield Finding(
@@ -238,7 +238,7 @@ def check_nat_traversal(topology: Topology) -> Iterator[Finding]:
         )
 
 
-def _is_cloud(topology: Topology, machine: Machine) -> bool:
+def _is_on_aws(topology: Topology, machine: Machine) -> bool:
     return any(site.name == machine.site and site.place == "aws-region" for site in topology.sites)
 
 

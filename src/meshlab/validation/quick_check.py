@@ -10,13 +10,13 @@ from typing import Any
 from meshlab.validation.experiment import Experiment
 from meshlab.validation.runner import measure_real_system, simulate_samples
 
-KILLS = 3
+LEADER_KILL_COUNT = 3
 REPLICATES = 300
 MAX_ELECTION_TIMEOUTS = 15.0
 """An election that takes more than this many election timeouts counts as failed."""
 
 
-async def run_quick_validation(kills: int = KILLS, *, progress: bool = False) -> dict[str, Any]:
+async def run_quick_validation(kills: int = LEADER_KILL_COUNT, *, progress: bool = False) -> dict[str, Any]:
     """Kill the leader of three real etcd processes a few times. With short timers this takes about ten seconds."""
     experiment = Experiment(heartbeat=0.05, election=0.5, repeats=kills)
     return await measure_real_system(experiment, progress=progress)

@@ -35,26 +35,30 @@ def load_compared_results(directory: Path | None = None) -> dict[str, Document]:
     return {name: document for name, document in load_results(directory).items() if "comparison" in document}
 
 
-def describe_experiment(s: Document) -> str:
+def describe_experiment(setting: Document) -> str:
     """Return an experiment's display name, given its stored fields."""
-    run = f", run {s['seed']}" if s["seed"] != 1 else ""
+    run = f", run {setting['seed']}" if setting["seed"] != 1 else ""
     delay = (
-        f", {_format_ms(s['link_delay'])}"
-        + (f" ± {_format_ms(s['jitter'])}" if s["jitter"] else "")
+        f", {_format_ms(setting['link_delay'])}"
+        + (f" ± {_format_ms(setting['jitter'])}" if setting["jitter"] else "")
         + " one way"
     )
-    if s["system"] == "mesh":
-        label = "down for" if s["fault"] == "restart" else "for"
-        duration = f"{s['cut']:g} to {s['cut'] + 10:g} s"
-        return f"{s['fault']} {label} {duration}{delay if s['link_delay'] else ''}{run}"
-    timers = f", {s['heartbeat'] * 1000:g}/{s['election'] * 1000:g}" if s["system"] != "vault" else ""
-    if s["measure"] == "commit":
-        clients = s["clients"]
-        return f"{s['members']} members{timers}{delay}, {clients} client{'s' * (clients > 1)}"
-    timeout = f", timeout {s['client_timeout']:g} s" if s["measure"] == "outage" else ""
-    server = f", {s['server']}" if s.get("server") else ""
-    delay = delay if s["link_delay"] else ""
-    return f"{s['fault']}, {s['members']} members{timers}{delay}{timeout}{server}{run}"
+    if setting["system"] == "mesh":
+        label = "down for" if setting["fault"] == "restart" else "for"
+        duration = f"{setting['cut']:g} to {setting['cut'] + 10:g} s"
+        return f"{setting['fault']} {label} {duration}{delay if setting['link_delay'] else ''}{run}"
+    timers = (
+        f", {setting['heartbeat'] * 1000:g}/{setting['election'] * 1000:g}"
+        if setting["system"] != "vault"
+        else ""
+    )
+    if setting["measure"] == "commit":
+        clients = setting["clients"]
+        return f"{setting['members']} members{timers}{delay}, {clients} client{'s' * (clients > 1)}"
+    timeout = f", timeout {setting['client_timeout']:g} s" if setting["measure"] == "outage" else ""
+    server = f", {setting['server']}" if setting.get("server") else ""
+    delay = delay if setting["link_delay"] else ""
+    return f"{setting['fault']}, {setting['members']} members{timers}{delay}{timeout}{server}{run}"
 
 
 def _format_ms(seconds: float) -> str:
@@ -156,22 +160,22 @@ def _matches(document: Document, **fields: Any) -> bool:
 
 
 def _check_ks_distance(
-    selected: list[Document], limit: float, key: str = "leader_after_ms"
+    documents: list[Document], limit: float, key: str = "leader_after_ms"
 ) -> list[TargetResult]:
     distances = [
         (document, document["comparison"][key]["ks"])
-        for document in selected
+        for document in documents
         if key in document["comparison"]
     ]
     return [(describe_experiment(document["setting"]), ks, ks <= limit) for document, ks in distances]
 
 
 def _check_percentile_error(
-    selected: list[Document], key: str, percentile: str, limit: float
+    documents: list[Document], key: str, percentile: str, limit: float
 ) -> list[TargetResult]:
     errors = [
         (document, abs(document["comparison"][key]["error_percent"][percentile]))
-        for document in selected
+        for document in documents
         if key in document["comparison"]
     ]
     return [(describe_experiment(document["setting"]), error, error <= limit) for document, error in errors]

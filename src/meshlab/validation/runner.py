@@ -35,7 +35,7 @@ from meshlab.validation.statistics import compare, estimate_proportion, estimate
 from meshlab.validation.vault import trials as vault_trials
 from meshlab.validation.vault.model import VaultModel
 
-SCHEMA = 1
+SCHEMA_VERSION = 1
 NO_MEASUREMENTS = HostMeasurements([], [], [])
 STORED_QUANTILES = 200
 """The number of quantiles stored for each host measurement. The model samples from them."""
@@ -84,7 +84,7 @@ async def measure_real_system(experiment: Experiment, *, progress: bool = True) 
             trials = [trial async for trial in _run_real_trials(experiment, folder, progress)]
     host = reduce_to_quantiles(host)
     return {
-        "schema": SCHEMA,
+        "schema": SCHEMA_VERSION,
         "setting": experiment.as_json(),
         "when": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"),
         "versions": collect_versions(experiment),
@@ -178,20 +178,20 @@ def _collect_samples(results: Iterable[Any]) -> Document:
     return side
 
 
-def simulate_samples(document: Document, simulate: int = DEFAULT_REPLICATES) -> Document:
+def simulate_samples(document: Document, trial_count: int = DEFAULT_REPLICATES) -> Document:
     """Simulate a document's experiment with its stored host measurements."""
     experiment = Experiment(**document["setting"])
     cpu_usage = EtcdCpuUsage(**document["use"]) if document.get("use") else None
     host = HostMeasurements(
         **{name: [v / 1000 for v in values] for name, values in document["inputs"].items()}, use=cpu_usage
     )
-    return _collect_samples(_simulate_trials(experiment, host, simulate, document["versions"]))
+    return _collect_samples(_simulate_trials(experiment, host, trial_count, document["versions"]))
 
 
-def with_simulation(document: Document, simulate: int = DEFAULT_REPLICATES) -> Document:
+def with_simulation(document: Document, trial_count: int = DEFAULT_REPLICATES) -> Document:
     """Return the document with the simulated side and the comparison recomputed."""
     experiment = Experiment(**document["setting"])
-    simulated_samples = simulate_samples(document, simulate)
+    simulated_samples = simulate_samples(document, trial_count)
     return document | {
         "simulated": _summarize_simulation(simulated_samples),
         "comparison": _compare_sides(experiment, document["real"], simulated_samples),

@@ -21,7 +21,7 @@ def render_incident_page(panel: IncidentPanel, title: str, summary: str = "") ->
     `panel` supplies the observed and predicted timelines. `summary` describes the incident in a sentence or two.
     """
     times = [0.0, *(time for _, time in panel.list_state_changes())][:MAX_FRAMES]
-    diagram_urls, diagram_indices = _render_maps(panel, times)
+    diagram_urls, diagram_indices = _render_diagrams(panel, times)
     timeline_image = TimelineImage(panel.lanes(), TIMELINE_ALT_TEXT)
     frames = {
         "times": times,
@@ -53,7 +53,7 @@ def write_page(panel: IncidentPanel, path: Path, title: str, summary: str = "") 
     return path
 
 
-def _render_maps(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int]]:
+def _render_diagrams(panel: IncidentPanel, times: list[float]) -> tuple[list[str], list[int]]:
     """Return the distinct topology diagrams as data URLs, and the index of the diagram for each time."""
     import matplotlib
 

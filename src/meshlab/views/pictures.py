@@ -30,7 +30,7 @@ class Picture:
     def _repr_mimebundle_(self, **_: Any) -> dict[str, str]:
         width = round(self.figure.get_figwidth() * PIXELS_PER_INCH)
         html = DARK_THEME_STYLE + render_image(
-            render_png(self.figure, DPI, signed=True), self.alt_text, width=width
+            render_png(self.figure, DPI, include_version=True), self.alt_text, width=width
         )
         return {"text/html": html, "text/plain": repr(self)}
 

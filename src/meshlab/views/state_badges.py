@@ -42,9 +42,9 @@ def make_state_cell(state: State | None) -> Cell:
     return Cell(f"{STATE_SYMBOLS[state]} {state.value}", style=style)
 
 
-def render_status(markup: str, *, bad: bool = False) -> str:
+def render_status(markup: str, *, is_error: bool = False) -> str:
     """Wrap trusted HTML in a status line that screen readers announce."""
-    role, css_class = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
+    role, css_class = ("alert", "meshlab-status bad") if is_error else ("status", "meshlab-status")
     return f'<div role="{role}" class="{css_class}">{markup}</div>'
 
 
@@ -59,11 +59,13 @@ def render_image(picture: bytes, alt_text: str, *, width: int = 0) -> str:
     )
 
 
-def render_png(figure: Figure, dpi: int = 80, *, signed: bool = False) -> bytes:
+def render_png(figure: Figure, dpi: int = 80, *, include_version: bool = False) -> bytes:
     """Render a figure as PNG, optionally with the matplotlib version in the metadata."""
     buffer = BytesIO()
     with _RENDER_LOCK:
-        figure.savefig(buffer, format="png", dpi=dpi, metadata=None if signed else {"Software": None})
+        figure.savefig(
+            buffer, format="png", dpi=dpi, metadata=None if include_version else {"Software": None}
+        )
     return buffer.getvalue()
 
 

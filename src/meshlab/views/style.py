@@ -34,14 +34,14 @@ STATE_STYLES: dict[State, StateStyle] = {
     State.DOWN: StateStyle("#4a1a24", "--", "v", "#ffffff"),
 }
 
-INK = "#1d2733"
+TEXT_COLOUR = "#1d2733"
 """Text and outlines."""
-MUTED = "#5b6775"
+MUTED_COLOUR = "#5b6775"
 """Secondary text."""
-PAPER = "#ffffff"
-FAINT = "#c9d2dc"
+BACKGROUND_COLOUR = "#ffffff"
+GRID_COLOUR = "#c9d2dc"
 """Grid lines and other unobtrusive lines."""
-MESH = "#5aa9a1"
+MESH_COLOUR = "#5aa9a1"
 """The WireGuard mesh."""
 
 SITE_COLOURS = {
@@ -61,4 +61,4 @@ BADGE_COLOURS = {
 
 def get_state_style(state: State | None) -> StateStyle:
     """Return the style of a state. An unknown state is drawn blank."""
-    return STATE_STYLES[state] if state is not None else StateStyle(PAPER, "", ".", INK)
+    return STATE_STYLES[state] if state is not None else StateStyle(BACKGROUND_COLOUR, "", ".", TEXT_COLOUR)

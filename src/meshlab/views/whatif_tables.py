@@ -33,109 +33,111 @@ _SAMPLING_NOTE = (
 _LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon. "
 
 
-GOOD = "●"
-WARNING = "▲"
-BAD = "✖"
-_SEVERITY_ORDER = (BAD, WARNING, GOOD)
+GOOD_SYMBOL = "●"
+WARNING_SYMBOL = "▲"
+BAD_SYMBOL = "✖"
+_SEVERITY_ORDER = (BAD_SYMBOL, WARNING_SYMBOL, GOOD_SYMBOL)
 
 
-def summarize_answer(answer: WhatIfResult) -> str:
+def summarize_result(result: WhatIfResult) -> str:
     """Summarise the results in a few sentences, most severe first."""
-    ordered = sorted(build_statements(answer), key=lambda statement: _SEVERITY_ORDER.index(statement[0]))
+    ordered = sorted(build_statements(result), key=lambda statement: _SEVERITY_ORDER.index(statement[0]))
     return ". ".join(text for _, text in ordered) + "."
 
 
-def get_status_symbol(answer: WhatIfResult) -> str:
+def get_status_symbol(result: WhatIfResult) -> str:
     """Return the symbol of the most severe result: ● good, ▲ warning or ✖ bad."""
-    return min((symbol for symbol, _ in build_statements(answer)), key=_SEVERITY_ORDER.index)
+    return min((symbol for symbol, _ in build_statements(result)), key=_SEVERITY_ORDER.index)
 
 
-def build_statements(answer: WhatIfResult) -> list[tuple[str, str]]:
+def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     """Return a (status symbol, sentence) pair for each result."""
-    capacity = summarise_capacity(answer.fits, answer.resources)
-    statements = [(GOOD, "All workloads fit today")]
+    capacity = summarise_capacity(result.fits, result.resources)
+    statements = [(GOOD_SYMBOL, "All workloads fit today")]
     if capacity.short:
-        statements = [(BAD, "Insufficient capacity: " + "; ".join(capacity.short))]
+        statements = [(BAD_SYMBOL, "Insufficient capacity: " + "; ".join(capacity.short))]
     elif capacity.unknown:
         statements = []
-    if answer.first is not None:
-        statements.append(_describe_exhaustion(answer, answer.first))
+    if result.first is not None:
+        statements.append(_describe_exhaustion(result, result.first))
     saturated = [
         f"{latency.request} saturates ({latency.saturated})"
-        for latency in answer.requests
+        for latency in result.requests
         if latency.saturated
     ]
     if saturated:
-        statements.append((BAD, "Overloaded: " + "; ".join(saturated)))
-    elif answer.requests:
+        statements.append((BAD_SYMBOL, "Overloaded: " + "; ".join(saturated)))
+    elif result.requests:
         slowest = max(
-            (latency for latency in answer.requests if latency.request != "kubectl-omni"),
+            (latency for latency in result.requests if latency.request != "kubectl-omni"),
             key=lambda latency: latency.p99.value,
-            default=answer.requests[0],
+            default=result.requests[0],
         )
         statements.append(
-            (GOOD, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}")
+            (GOOD_SYMBOL, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}")
         )
-    price = f"Monthly cost: {least(answer.total)} USD"
-    if answer.total.missing:
-        statements.append((WARNING, f"{price}. Excludes: {'; '.join(answer.total.missing)}"))
+    price = f"Monthly cost: {least(result.total)} USD"
+    if result.total.missing:
+        statements.append((WARNING_SYMBOL, f"{price}. Excludes: {'; '.join(result.total.missing)}"))
     else:
-        statements.append((GOOD, price))
+        statements.append((GOOD_SYMBOL, price))
     if capacity.unknown and not capacity.short:  # after the known problems of the same severity
         statements.append(
-            (WARNING, "Workloads with known requirements fit. Unknown: " + "; ".join(capacity.unknown))
+            (WARNING_SYMBOL, "Workloads with known requirements fit. Unknown: " + "; ".join(capacity.unknown))
         )
     return statements
 
 
-def _describe_exhaustion(answer: WhatIfResult, first: Resource) -> tuple[str, str]:
+def _describe_exhaustion(result: WhatIfResult, earliest: Resource) -> tuple[str, str]:
     text = (
-        f"{first.subject}'s {first.resource} runs out first, in {years(first.days_left.mid)}; "
-        f"probability of running out within {span(answer.horizon)}: {share(first.within_horizon)}"
+        f"{earliest.subject}'s {earliest.resource} runs out first, in {years(earliest.days_left.mid)}; "
+        f"probability of running out within {span(result.horizon)}: {share(earliest.within_horizon)}"
     )
-    riskiest = max(answer.resources, key=lambda resource: resource.within_horizon)
-    if riskiest.within_horizon > max(first.within_horizon, LIKELY):
+    riskiest = max(result.resources, key=lambda resource: resource.within_horizon)
+    if riskiest.within_horizon > max(earliest.within_horizon, LIKELY):
         text += f" ({riskiest.subject}'s {riskiest.resource}: {share(riskiest.within_horizon)})"
     if riskiest.within_horizon > 0.5:
-        return BAD, text
+        return BAD_SYMBOL, text
     if riskiest.within_horizon > LIKELY:
-        return WARNING, text
-    return GOOD, text
+        return WARNING_SYMBOL, text
+    return GOOD_SYMBOL, text
 
 
-def render_answer(answer: WhatIfResult, base: WhatIfResult, *, bars: bool = True) -> str:
+def render_result(result: WhatIfResult, baseline: WhatIfResult, *, show_bars: bool = True) -> str:
     """Render the results as HTML, showing the baseline wherever it differs.
 
     Pass ``show_bars=False`` for untrusted notebooks, which strip inline SVG and would show gaps.
     """
-    tables = render_sections(answer, base, bars=bars).values()
+    tables = render_sections(result, baseline, show_bars=show_bars).values()
     cells = "".join(f'<div style="margin:0 28px 12px 0">{table}</div>' for table in tables if table)
     return (
         '<p class="meshlab-answer" aria-live="polite" style="max-width:70em">'
-        f"{escape(get_status_symbol(answer))} {escape(summarize_answer(answer))}</p>"
+        f"{escape(get_status_symbol(result))} {escape(summarize_result(result))}</p>"
         f'<div style="display:flex;flex-wrap:wrap;align-items:flex-start">{cells}</div>'
-        f'<p style="opacity:.75;margin:0">{_LEGEND if bars else ""}{_SAMPLING_NOTE}</p>'
+        f'<p style="opacity:.75;margin:0">{_LEGEND if show_bars else ""}{_SAMPLING_NOTE}</p>'
     )
 
 
-def render_sections(answer: WhatIfResult, base: WhatIfResult, *, bars: bool = True) -> dict[str, str]:
+def render_sections(
+    result: WhatIfResult, baseline: WhatIfResult, *, show_bars: bool = True
+) -> dict[str, str]:
     """Return the HTML tables by section name. See `render_result` for the arguments."""
     return {
-        "room": _render_capacity(answer, base, bars),
-        "requests": _render_latency(answer, base, bars),
-        "downtime": _render_availability(answer, base, bars),
-        "cost": _render_cost(answer, base),
+        "room": _render_capacity(result, baseline, show_bars),
+        "requests": _render_latency(result, baseline, show_bars),
+        "downtime": _render_availability(result, baseline, show_bars),
+        "cost": _render_cost(result, baseline),
     }
 
 
-def _render_capacity(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> str:
-    if not answer.resources:
+def _render_capacity(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
+    if not result.resources:
         return ""
-    baseline_resources = {(resource.subject, resource.resource): resource for resource in base.resources}
+    baseline_resources = {(resource.subject, resource.resource): resource for resource in baseline.resources}
     axis_range = (0.0, MOST_YEARS)
-    horizon = answer.horizon / 86_400 / DAYS
+    horizon = result.horizon / 86_400 / DAYS
     rows: list[tuple[str | Cell, ...]] = []
-    for resource in answer.resources[:_MAX_RESOURCE_ROWS]:
+    for resource in result.resources[:_MAX_RESOURCE_ROWS]:
         previous = baseline_resources.get((resource.subject, resource.resource))
         bar = render_interval_bar(
             *(
@@ -152,26 +154,28 @@ def _render_capacity(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> st
             (
                 f"{resource.subject}, {resource.resource}",
                 time_left,
-                *_make_bar_cells(bar, bars),
+                *_make_bar_cells(bar, show_bars),
                 share(resource.within_horizon),
             )
         )
     headings = [
         "resource",
         "runs out in",
-        *([f"0 to {MOST_YEARS:.0f} years"] if bars else []),
-        f"risk within {span(answer.horizon)}",
+        *([f"0 to {MOST_YEARS:.0f} years"] if show_bars else []),
+        f"risk within {span(result.horizon)}",
     ]
     return html_table("meshlab-room", "Time until resources run out", headings, rows)
 
 
-def _render_latency(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> str:
-    if not answer.requests:
+def _render_latency(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
+    if not result.requests:
         return ""
-    baseline_latencies = {latency.request: latency for latency in base.requests}
+    baseline_latencies = {latency.request: latency for latency in baseline.requests}
     rows: list[tuple[str | Cell, ...]] = []
-    for latency in answer.requests:
-        bar = _make_bar_cells(_render_latency_bar(latency, baseline_latencies.get(latency.request)), bars)
+    for latency in result.requests:
+        bar = _make_bar_cells(
+            _render_latency_bar(latency, baseline_latencies.get(latency.request)), show_bars
+        )
         cause = f"✖ {latency.saturated} saturated" if latency.saturated else latency.dominant
         rows.append(
             (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), *bar, cause)
@@ -180,7 +184,7 @@ def _render_latency(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> str
         "request",
         "p50",
         "p99",
-        *(["p50 to p99: 1 to 1,000 ms"] if bars else []),
+        *(["p50 to p99: 1 to 1,000 ms"] if show_bars else []),
         "largest contributor",
     ]
     return html_table("meshlab-requests", "Request latency", headings, rows)
@@ -199,10 +203,10 @@ def _render_latency_bar(latency: Latency, previous: Latency | None) -> str:
     )
 
 
-def _render_availability(answer: WhatIfResult, base: WhatIfResult, bars: bool) -> str:
+def _render_availability(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
     rows: list[tuple[str | Cell, ...]] = []
-    for name, service in answer.services.items():
-        previous = base.services.get(name)
+    for name, service in result.services.items():
+        previous = baseline.services.get(name)
         low, high = (bound * MINUTES_PER_YEAR for bound in service.interval)
         bar = render_interval_bar(
             low,
@@ -215,19 +219,19 @@ def _render_availability(answer: WhatIfResult, base: WhatIfResult, bars: bool) -
         )
         main_cause = " and ".join(service.cut_sets[0].events) if service.cut_sets else ""
         downtime = minutes_between(low, service.downtime_minutes_per_year, high)
-        rows.append((name, downtime, *_make_bar_cells(bar, bars), main_cause))
-    headings = ["service", "downtime per year", *(["0.1 to 1,000 min"] if bars else []), "main cause"]
+        rows.append((name, downtime, *_make_bar_cells(bar, show_bars), main_cause))
+    headings = ["service", "downtime per year", *(["0.1 to 1,000 min"] if show_bars else []), "main cause"]
     return html_table("meshlab-downtime", "Expected downtime", headings, rows) if rows else ""
 
 
-def _render_cost(answer: WhatIfResult, base: WhatIfResult) -> str:
-    difference = answer.total.monthly.mid - base.total.monthly.mid
+def _render_cost(result: WhatIfResult, baseline: WhatIfResult) -> str:
+    difference = result.total.monthly.mid - baseline.total.monthly.mid
     change = (
         f"{'+' if difference > 0 else '−'}{money(abs(difference))}" if abs(difference) >= 0.5 else "unchanged"
     )
-    rows = [("total", least(answer.total), change)]
+    rows = [("total", least(result.total), change)]
     return html_table("meshlab-cost", "Monthly cost", ["item", "USD", "change"], rows)
 
 
-def _make_bar_cells(bar: str, bars: bool) -> list[Cell]:
-    return [Cell(markup=bar, style="vertical-align:middle")] if bars else []
+def _make_bar_cells(bar: str, show_bars: bool) -> list[Cell]:
+    return [Cell(markup=bar, style="vertical-align:middle")] if show_bars else []

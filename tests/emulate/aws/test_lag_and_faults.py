@@ -98,9 +98,9 @@ def test_lost_reply_drops_connection_after_commit(lab: AwsLab) -> None:
 
 def test_random_faults_also_replace_error_responses(lab: AwsLab) -> None:
     lab.cloud.faults.api_faults = injector = ScriptedFaultInjector()
-    injector.trouble = ApiFault.DONE_AND_FAILED
+    injector.trouble = ApiFault.ERROR_AFTER_COMMIT
     assert expect_error_code(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InternalError"
-    injector.trouble = ApiFault.UNANSWERED
+    injector.trouble = ApiFault.LOST_REPLY
     with pytest.raises(ConnectionClosedError):
         lab.ec2.delete_vpc(VpcId="vpc-00000000")
     assert expect_error_code(lab.ec2.delete_vpc, VpcId="vpc-00000000") == "InvalidVpcID.NotFound"
@@ -112,7 +112,7 @@ def test_stale_reads_expire(
     clock = ManualClock()
     lab = make_lab(clock=clock)
     lab.cloud.faults.api_faults = injector = ScriptedFaultInjector()
-    injector.always = frozenset({ApiFault.OUTDATED})
+    injector.always = frozenset({ApiFault.STALE_READ})
     net = lab.create_network()
     ec2 = lab.ec2
     iam = lab.client("iam")

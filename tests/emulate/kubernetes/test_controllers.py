@@ -117,7 +117,7 @@ def test_meshlab_unblocks_rollout_of_unready_chain_node(lab: KubeLab, tmp_path: 
     )
     wait_until_serving = create_operation(replace(plan["chains/tron"], settings={"pods": {"tron-0": "n3"}}))
     volume = storage.build_local_volume(
-        "tron", machine="n3", path="/var/mnt/data", storage=100, claim=("chains", "data-tron-0")
+        "tron", machine="n3", path="/var/mnt/data", storage_mib=100, claim=("chains", "data-tron-0")
     )
     apply(lab, storage.build_storage_class(), chains.build_namespace(), volume)
 

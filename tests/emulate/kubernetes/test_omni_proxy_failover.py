@@ -17,7 +17,7 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import create_listening_socket
 from meshlab.emulate.omni import kubernetes_proxy
 from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend, KubernetesProxy
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos import pki
 
 HANGING_SERVER = "10.93.1.11"
@@ -31,7 +31,7 @@ async def request_through_omni(servers: Sequence[str]) -> tuple[int, str]:
     bundle = shared_bundle()
     pair = pki.issue(bundle.kubernetes, usage="server", addresses=(loopback(HEALTHY_SERVER),))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
+    load_key_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
     proxy = KubernetesProxy(lambda _: KubernetesBackend(servers, bundle))
     server = web.ServerRunner(web.Server(handle))
     async with AsyncExitStack() as stack:

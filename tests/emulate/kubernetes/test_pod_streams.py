@@ -15,7 +15,7 @@ import pytest
 from fakes import manifests
 from fakes.kubelab import KubeLab, is_ready, wait_for
 from meshlab.emulate.network.addresses import loopback
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect
 from meshlab.live.kubernetes_streams import fetch_pod_certificate, run
 from meshlab.live.secret import Secret
@@ -61,7 +61,7 @@ def test_pod_certificate_is_readable_through_port_forward(api: KubernetesApi, la
     pair = pki.issue(pki.create_ca("ecdsa", common_name="own"), usage="server", common_name="pod")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0  # the client may have closed before a session ticket is written
-    load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
+    load_key_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
     host = loopback(lab.get("pod", POD)["status"]["podIP"])
     with socket.create_server((host, 0)) as listener:
         received: list[bytes] = []

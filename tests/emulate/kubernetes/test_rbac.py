@@ -74,7 +74,7 @@ class KubeconfigIssuer:
 
 
 def _is_allowed(api: KubernetesApi, user_group: str, permission: Permission) -> bool:
-    resource_path, _, group = permission.on.partition(".")
+    resource_path, _, group = permission.resource.partition(".")
     resource, _, subresource = resource_path.partition("/")
     attributes = {"verb": permission.verb, "group": group, "resource": resource, "subresource": subresource}
     attributes |= {"namespace": permission.namespace, "name": permission.name}
@@ -112,12 +112,14 @@ def test_apply_permissions_are_sufficient_and_minimal(issuer: KubeconfigIssuer) 
 
     for operation in map(create_operation, steps):
         permissions = operation.permissions()
-        signature = frozenset((permission.verb, permission.on) for permission in permissions)
+        signature = frozenset((permission.verb, permission.resource) for permission in permissions)
         if signature in seen and ("get", "namespaces") not in signature:
             continue
         seen.add(signature)
         for permission in sorted(permissions):
-            if permission.on != "pods":  # Pod permissions are needed only to update an existing StatefulSet.
+            if (
+                permission.resource != "pods"
+            ):  # Pod permissions are needed only to update an existing StatefulSet.
                 with pytest.raises(StepFailed, match="forbidden"):
                     perform_with(operation, permissions - {permission})
         perform_with(operation, permissions)

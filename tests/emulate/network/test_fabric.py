@@ -132,11 +132,11 @@ def test_bytes_are_relayed_and_counted() -> None:
         await round_trip(streams, data)
         (flow,) = lab.fabric.flows()
         assert (flow.source, flow.target, flow.port) == ("a", "b", lab.port)
-        assert (flow.sent, flow.received) == (len(data), len(data))
+        assert (flow.sent_bytes, flow.received_bytes) == (len(data), len(data))
         streams[1].close()
         await until(lambda: lab.fabric.flows() == [])
         total = lab.fabric.traffic()[("a", "b", lab.port)]
-        assert (total.connections, total.sent, total.received) == (1, len(data), len(data))
+        assert (total.connections, total.sent_bytes, total.received_bytes) == (1, len(data), len(data))
 
     run(scenario)
 

@@ -116,7 +116,7 @@ def test_server_can_bind_port_of_outgoing_connection() -> None:
                 outgoing.getsockname()[1],
                 server.getsockname(),
             )
-            await listener.end()
+            await listener.shut_down()
 
     asyncio.run(main())
 
@@ -132,6 +132,6 @@ def test_connection_closes_when_handler_returns() -> None:
             with client:
                 client.setblocking(False)
                 assert await asyncio.get_running_loop().sock_recv(client, 1) == b""
-        await listener.end()
+        await listener.shut_down()
 
     asyncio.run(main())

@@ -52,7 +52,7 @@ def test_template_creates_cluster_from_joined_machines(tmp_path: Path) -> None:
             assert await call(clusters.diff_template, env.client, env.template) == []
             config = env.worker.config
             assert config is not None
-            assert config.at("machine.nodeLabels") == {"topology.kubernetes.io/zone": "dc-1"}
+            assert config.get_value("machine.nodeLabels") == {"topology.kubernetes.io/zone": "dc-1"}
             assert config.kubespan.get("enabled") is True
             assert env.site.hooks.calls.count(("bootstrap etcd", "master-1")) == 1
             await call(clusters.delete, env.client, "reference", wait_for_cleanup)
@@ -66,12 +66,16 @@ def test_faults_are_injected_before_and_after_execution(tmp_path: Path) -> None:
         async with start_omni_site(tmp_path, 41) as env:
             env.site.site.api_faults = storm = ScriptedFaultInjector()
             before = len(await call(env.client.resources, types.JOIN_TOKEN))
-            for fault, created in ((ApiFault.THROTTLED, 0), (ApiFault.FAILED, 0), (ApiFault.UNANSWERED, 1)):
+            for fault, created in (
+                (ApiFault.THROTTLED, 0),
+                (ApiFault.ERROR_BEFORE_COMMIT, 0),
+                (ApiFault.LOST_REPLY, 1),
+            ):
                 storm.trouble = fault
                 with pytest.raises(OmniError):
                     await call(env.client.create_join_token, "struck", timedelta(days=1))
                 assert len(await call(env.client.resources, types.JOIN_TOKEN)) == before + created
-            storm.trouble = ApiFault.FAILED
+            storm.trouble = ApiFault.ERROR_BEFORE_COMMIT
             assert await call(env.client.machines)  # reads are retried
             assert storm.trouble is None
 

@@ -22,7 +22,7 @@ def test_chain_manifests_use_volume_and_expose_rpc(role: str) -> None:
     sizes = {"storage": 1, "cores": 1.0, "memory": 1024}
     manifest = chains.build_stateful_set(role, name=role, machine="worker", image=chain.images[0], **sizes)  # type: ignore[arg-type]
     for program, container in zip(
-        chain.programs, manifest["spec"]["template"]["spec"]["containers"], strict=True
+        chain.containers, manifest["spec"]["template"]["spec"]["containers"], strict=True
     ):
         require_data_volume(container)
         assert list_exposed_ports(container, {"POD_IP": "10.244.0.7"}) == [program.port]

@@ -623,7 +623,7 @@ def test_mount_paths_map_to_host_paths() -> None:
 
 
 def test_probe_state_changes_at_threshold() -> None:
-    tracker = ProbeTracker(ProbeTiming(failures=3, successes=1))
+    tracker = ProbeTracker(ProbeTiming(failure_threshold=3, success_threshold=1))
     results = [True, False, False, True, False, False, False, True]
     states = []
     for succeeded in results:

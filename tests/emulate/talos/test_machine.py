@@ -217,9 +217,12 @@ def test_config_changes_are_applied_staged_or_rejected(tmp_path: Path, bundle: S
             client = site.client(21)
             labels = site.config("worker-1", "worker", labels={"a": "b"})
             plan = await call(client.apply_configuration, labels, dry_run=True)
-            assert "without a reboot" in plan.mode_details and worker.config.at("machine.nodeLabels") is None
+            assert (
+                "without a reboot" in plan.mode_details
+                and worker.config.get_value("machine.nodeLabels") is None
+            )
             await call(client.apply_configuration, labels)
-            assert worker.config.at("machine.nodeLabels") == {"a": "b"} and worker.boots == 1
+            assert worker.config.get_value("machine.nodeLabels") == {"a": "b"} and worker.boots == 1
             proxied = Secret(
                 apply_patches(labels.reveal(), ["machine: {env: {http_proxy: x}}"]), name="changed"
             )
@@ -227,10 +230,10 @@ def test_config_changes_are_applied_staged_or_rejected(tmp_path: Path, bundle: S
                 await call(client.apply_configuration, proxied, mode="no-reboot")
             assert caught.value.code == "INVALID_ARGUMENT" and "machine.env" in caught.value.message
             await call(client.apply_configuration, proxied, mode="staged")
-            assert worker.config.at("machine.env") is None
+            assert worker.config.get_value("machine.env") is None
             await call(client.reboot)
             await until(lambda: worker.boots == 2 and worker.stage == "running", "it is back")
-            assert worker.config.at("machine.env") == {"http_proxy": "x"}
+            assert worker.config.get_value("machine.env") == {"http_proxy": "x"}
             sysctls = site.config("worker-1", "worker", sysctls={"vm.max_map_count": "1000000"})
             revert_plan = await call(client.apply_configuration, sysctls, dry_run=True)
             assert "with a reboot" in revert_plan.mode_details and "+  sysctls:" in revert_plan.mode_details

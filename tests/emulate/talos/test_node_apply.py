@@ -8,7 +8,7 @@ from typing import Any
 
 from fakes.talos_site import call, shared_bundle, start_talos_site, until, with_kubernetes
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.talos.node_apply import CONTROL_PLANE, NodeSpec, apply_node_spec
+from meshlab.emulate.talos.node_apply import CONTROL_PLANE_ROLE_KEY, NodeSpec, apply_node_spec
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect
 from meshlab.live.secret import Secret
 from meshlab.live.talos.patch import apply_patches
@@ -77,7 +77,7 @@ def test_node_follows_config_except_worker_taints(tmp_path: Path) -> None:
             worker = await site.worker(labels={"disk": "fast"})
             with connect(await call(site.client(11).kubeconfig), dial=loopback) as api:
                 await wait_for_node(api, "worker-1", "disk", "fast")
-                await wait_for_node(api, "master-1", CONTROL_PLANE, "", CONTROL_PLANE)
+                await wait_for_node(api, "master-1", CONTROL_PLANE_ROLE_KEY, "", CONTROL_PLANE_ROLE_KEY)
                 allow_scheduling = "cluster: {allowSchedulingOnControlPlanes: true}"
                 await configure(
                     11,
@@ -85,7 +85,7 @@ def test_node_follows_config_except_worker_taints(tmp_path: Path) -> None:
                     allow_scheduling,
                     "machine: {nodeTaints: {a: 'b:NoSchedule'}}",
                 )
-                await wait_for_node(api, "master-1", CONTROL_PLANE, "", "a")
+                await wait_for_node(api, "master-1", CONTROL_PLANE_ROLE_KEY, "", "a")
                 await configure(21, site.config("worker-1", "worker"))
                 await wait_for_node(api, "worker-1", "disk", None)
                 slow = site.config("worker-1", "worker", labels={"disk": "slow"})

@@ -78,7 +78,7 @@ def test_injected_fault_masks_error_response(tmp_path: Path) -> None:
             await machine.power_on()
             await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             client = site.insecure(21)
-            for fault, code in ((ApiFault.DONE_AND_FAILED, "UNAVAILABLE"), (None, "INVALID_ARGUMENT")):
+            for fault, code in ((ApiFault.ERROR_AFTER_COMMIT, "UNAVAILABLE"), (None, "INVALID_ARGUMENT")):
                 storm.trouble = fault
                 with pytest.raises(TalosError) as caught:
                     await call(client.apply_configuration, "machine: {}")
@@ -118,6 +118,6 @@ def test_kubeconfig_grants_admin_at_cluster_endpoint(tmp_path: Path) -> None:
             import base64
 
             certificate = base64.b64decode(config["users"][0]["user"]["client-certificate-data"]).decode()
-            assert pki.organizations(pki.load_certificate(certificate)) == ["system:masters"]
+            assert pki.get_organizations(pki.load_certificate(certificate)) == ["system:masters"]
 
     asyncio.run(scenario())

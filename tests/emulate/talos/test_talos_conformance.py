@@ -168,10 +168,12 @@ def test_try_mode_expires_on_timeout_or_reboot(tmp_path: Path) -> None:
                 request = pb.ApplyConfigurationRequest(data=trial_config.encode(), mode="TRY")
                 request.try_mode_timeout.FromMilliseconds(round(1000 * seconds))
                 await MachineCalls(machine).ApplyConfiguration(request, TalosCaller(frozenset({"os:admin"})))
-                assert machine.config is not None and machine.config.at("machine.nodeLabels")
+                assert machine.config is not None and machine.config.get_value("machine.nodeLabels")
 
             await apply_in_try_mode(0.05)
-            await until(lambda: not machine.config.at("machine.nodeLabels"), "the old configuration is back")
+            await until(
+                lambda: not machine.config.get_value("machine.nodeLabels"), "the old configuration is back"
+            )
             await apply_in_try_mode(3.0)
             deadline = asyncio.get_running_loop().time() + 3.5
             machine.user_data = None

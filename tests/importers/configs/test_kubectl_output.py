@@ -10,7 +10,7 @@ import pytest
 from fakes.amber import make_node, make_pod, render_cluster_objects, render_object_list
 from meshlab.importers import import_design
 from meshlab.importers.configs.kubectl import Kubectl
-from meshlab.importers.configs.kubernetes.objects import quantity
+from meshlab.importers.configs.kubernetes.objects import parse_quantity
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import InputError
 from meshlab.model import components as c
@@ -99,7 +99,7 @@ def test_list_without_nodes_is_rejected(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("text", "value"), [("500m", 0.5), ("16Gi", 2.0**34), ("2", 2.0), ("1e3", 1e3)])
 def test_quantities_are_read_as_kubernetes_writes_them(text: str, value: float) -> None:
-    assert quantity(text) == value
+    assert parse_quantity(text) == value
 
 
 def test_concatenated_lists_are_merged() -> None:

@@ -41,7 +41,7 @@ def test_examples_are_classified_correctly() -> None:
     texts = sorted({text for _, text, _ in examples})
     parsed = build_evidence({f"{number}.log": f"{text}\n" for number, text in enumerate(texts)})
     matched = defaultdict(list)
-    for match in parsed.matched:
+    for match in parsed.signature_matches:
         matched[texts[int(match.row.source.removesuffix(".log"))]].append(match.matcher)
     wrong = [
         (matcher.fault.id, text, [other.fault.id for other in matched[text]])

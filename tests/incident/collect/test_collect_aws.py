@@ -66,7 +66,7 @@ def test_scaling_activities_stop_paging_at_start_time() -> None:
                     "StatusCode": "Successful",
                 }
 
-    activities = trail.activities(Session(), now - timedelta(hours=2.5))  # type: ignore[arg-type]
+    activities = trail.iter_scaling_activities(Session(), now - timedelta(hours=2.5))  # type: ignore[arg-type]
     assert [activity["ActivityId"] for activity in activities] == ["stuck", "1", "2"]
     assert fetched == [1, 2, 3]
 
@@ -82,6 +82,6 @@ def test_global_service_events_are_collected_once(lab: AwsLab) -> None:
     keys.create_key(frankfurt, "regional", {"of": "test"})
     virginia.call("ec2", "create_internet_gateway")
     for session, regional in ((frankfurt, "CreateKey"), (virginia, "CreateInternetGateway")):
-        events = [event["EventName"] for event in trail.changes(session, *window)]
+        events = [event["EventName"] for event in trail.iter_write_events(session, *window)]
         session.close()
         assert events == [regional, "CreateRole", "CreateHostedZone"]

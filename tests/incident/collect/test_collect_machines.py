@@ -45,7 +45,10 @@ def test_collected_logs_show_election_after_leader_loss(tmp_path: Path, cluster:
 
             folder = tmp_path / "logs"
             sources = LiveSources(
-                topology, quiet=frozenset({old}), talos=talos, etcd=(lambda: shared_bundle().etcd, loopback)
+                topology,
+                unresponsive_machines=frozenset({old}),
+                talos=talos,
+                etcd=(lambda: shared_bundle().etcd, loopback),
             )
             collection = await asyncio.to_thread(collect, sources, folder)
         assert collection.missing == (f"all of {old}: the machine is unresponsive",)
@@ -103,7 +106,7 @@ def test_maintenance_stage_is_collected(tmp_path: Path, cluster: Topology) -> No
             await machine.wait_for("maintenance", WAIT_TIMEOUT_S)
             sources = LiveSources(
                 cluster.without("dc-1"),
-                quiet=frozenset(MASTERS[1:]),
+                unresponsive_machines=frozenset(MASTERS[1:]),
                 talos=lambda _: site.client(11),
                 maintenance=lambda _: site.insecure(11),
             )

@@ -80,7 +80,7 @@ def test_lists_are_paginated_and_items_get_their_kind(cluster: Topology, tmp_pat
             "items": [{"metadata": {"name": f"event-{page}"}}],
         }
 
-    collect(LiveSources(cluster, door=lambda: FakeApiProbeClient({"/api/v1/events": events})), tmp_path)
+    collect(LiveSources(cluster, api_client=lambda: FakeApiProbeClient({"/api/v1/events": events})), tmp_path)
     result = read_json_lines(tmp_path / "kubernetes-events.json")
     assert [entry["metadata"]["name"] for entry in result] == ["event-0", "event-1", "event-2"]
     assert {(entry["kind"], entry["apiVersion"]) for entry in result} == {("Event", "v1")}
@@ -108,7 +108,9 @@ def test_pod_logs_fall_back_to_kubernetes_api(cluster: Topology, tmp_path: Path)
             ),
         }
     )
-    result = collect(LiveSources(cluster, NOW, talos=fail_to_connect, door=lambda: api_client), tmp_path)
+    result = collect(
+        LiveSources(cluster, NOW, talos=fail_to_connect, api_client=lambda: api_client), tmp_path
+    )
     logs = {file.relative_to(tmp_path).as_posix(): file.read_text() for file in tmp_path.rglob("*.log")}
     folder = "master-1/namespaces/vault/v1/pod/vault-0"
     since = datetime.fromtimestamp(NOW, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -141,7 +143,7 @@ def test_vault_token_bypasses_api_proxy(cluster: Topology, tmp_path: Path) -> No
         return {"nodes": [node]}
 
     result = get_outcomes(
-        collect(LiveSources(cluster, door=lambda: api_client, vault=lambda: as_root), tmp_path)
+        collect(LiveSources(cluster, api_client=lambda: api_client, vault=lambda: as_root), tmp_path)
     )
     assert read_json_lines(tmp_path / "health/vault-0.txt")[0]["sealed"] is True
     assert (result["raft/vault-0.txt"], result["raft/vault-1.txt"]) == (
@@ -155,7 +157,7 @@ def test_vault_token_bypasses_api_proxy(cluster: Topology, tmp_path: Path) -> No
         ingested.tallies[name].not_understood for name in ("health/vault-0.txt", "members/vault-0.txt")
     )
 
-    without_token = collect(LiveSources(cluster, door=lambda: api_client), tmp_path.parent / "open")
+    without_token = collect(LiveSources(cluster, api_client=lambda: api_client), tmp_path.parent / "open")
     assert {entry.file for entry in without_token.results if entry.holder == "vault-0"} == {
         "health/vault-0.txt",
         "seal/vault-0.txt",
@@ -334,7 +336,7 @@ def test_local_files_are_decompressed_and_masked(cluster: Topology, tmp_path: Pa
     (tmp_path / "audit.log").write_bytes(b'{"password": "correct-horse"}\n')
     (tmp_path / "shot.png").write_bytes(b"\x89PNG\r\n\x1a\n" + bytes(99))
     paths = tuple(tmp_path / name for name in ("flow.log.gz", "audit.log", "shot.png", "gone.log"))
-    result = collect(LiveSources(cluster, given=paths), tmp_path / "bundle")
+    result = collect(LiveSources(cluster, local_files=paths), tmp_path / "bundle")
     assert (tmp_path / "bundle/given/flow.log").read_bytes() == flow
     assert (tmp_path / "bundle/given/audit.log").read_bytes() == b'{"password": "xxxxxxxxxxxxx"}\n'
     reasons = {entry.file: entry.why for entry in result.results if entry.outcome is FetchOutcome.REFUSED}
@@ -358,7 +360,10 @@ def test_unresponsive_machines_are_reported(cluster: Topology, tmp_path: Path) -
     with Journal(tmp_path / "journal.sqlite") as journal:
         journal.add("run-1", "reboot", RecordKind.INTENT)
     sources = LiveSources(
-        cluster, talos=time_out, quiet=frozenset({"worker-3"}), journal=tmp_path / "journal.sqlite"
+        cluster,
+        talos=time_out,
+        unresponsive_machines=frozenset({"worker-3"}),
+        journal=tmp_path / "journal.sqlite",
     )
     result = collect(sources, tmp_path / "bundle")
     assert [file.name for file in result.files] == ["journal.json"]

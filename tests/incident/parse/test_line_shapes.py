@@ -180,7 +180,7 @@ def test_patterns_use_only_protected_digits() -> None:
         pattern for value in tables if isinstance(value, MessageClassifier) for pattern, _, _ in value.rows
     ]
     assert len(patterns) > 100
-    for pattern in (*patterns, *map(re.escape, messages.PROGRAMS)):
+    for pattern in (*patterns, *map(re.escape, messages.PROGRAM_BY_SOURCE_FILE)):
         for word in SIGNIFICANT_DIGIT_TOKENS:
             pattern = pattern.replace(word.decode(), "").replace(re.escape(word.decode()), "")
         pattern = re.sub(r":53\): .*", "", pattern)  # the DNS port token, split by a closing parenthesis

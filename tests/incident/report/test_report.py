@@ -305,7 +305,7 @@ def test_margin_measures_time_at_each_tolerance(cluster):
     }
     assert spare[1].seconds == pytest.approx(70.0)
     assert spare[0].seconds == pytest.approx(25.0)
-    assert spare[-1].stretches == ((30, 35),)
+    assert spare[-1].periods == ((30, 35),)
 
 
 def test_output_files_share_a_folder(files):

@@ -201,7 +201,7 @@ def test_not_found_is_retried_only_for_new_resources(make_lab: Callable[..., Aws
     fresh = network.create_vpc(aws, "10.30.0.0/16", TAGS)
     other_session = session(lab, **clock_options)
     assert catch_error_kind(network.delete_vpc, other_session, fresh.id) is ErrorKind.NOT_FOUND
-    other_session.expect(fresh.id)
+    other_session.mark_created(fresh.id)
     network.delete_vpc(other_session, fresh.id)
 
 
@@ -236,9 +236,9 @@ def test_duplicate_natural_key_raises_exists(lab: AwsLab) -> None:
 
 def test_permission_check_changes_nothing(lab: AwsLab) -> None:
     aws = session(lab)
-    assert aws.allowed("ec2", "create_vpc", CidrBlock="10.20.0.0/16")
+    assert aws.is_allowed("ec2", "create_vpc", CidrBlock="10.20.0.0/16")
     lab.cloud.faults.deny("CreateVpc")
-    assert not aws.allowed("ec2", "create_vpc", CidrBlock="10.20.0.0/16")
+    assert not aws.is_allowed("ec2", "create_vpc", CidrBlock="10.20.0.0/16")
     assert lab.cloud.log.find_committed("CreateVpc") == []
 
 

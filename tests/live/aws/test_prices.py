@@ -13,7 +13,7 @@ import boto3
 import pytest
 
 import meshlab
-from meshlab.live.aws.prices import live_prices
+from meshlab.live.aws.prices import fetch_prices
 from meshlab.live.aws.session import AwsSession
 from meshlab.model.errors import LiveError
 from meshlab.model.spec import reference
@@ -66,7 +66,7 @@ def session() -> Iterator[AwsSession]:
 
 
 def test_live_prices_override_table(session: AwsSession) -> None:
-    prices = live_prices(session, "us-east-1", ["m6i.xlarge"])
+    prices = fetch_prices(session, "us-east-1", ["m6i.xlarge"])
     assert prices["m6i.xlarge"].mid == 0.2
     assert prices["gp3"].mid == 0.085
     assert {a["operation"] for a in Pricing.asked} == {"AWSPriceListService.GetProducts"}
@@ -77,11 +77,11 @@ def test_live_prices_override_table(session: AwsSession) -> None:
 
 def test_missing_price_raises(session: AwsSession) -> None:
     with pytest.raises(LiveError, match=r"no price for instanceType m99\.mega"):
-        live_prices(session, "us-east-1", ["m99.mega"])
+        fetch_prices(session, "us-east-1", ["m99.mega"])
 
 
 def test_volume_types_are_priced_separately(session: AwsSession) -> None:
-    prices = live_prices(session, "us-east-1", [], ["io2", "gp3"])
+    prices = fetch_prices(session, "us-east-1", [], ["io2", "gp3"])
     assert {kind: row.mid for kind, row in prices.items()} == {"gp3": 0.085, "io2": 0.13}
     assert all("AWS Pricing API, us-east-1" in row.source for row in prices.values())
 

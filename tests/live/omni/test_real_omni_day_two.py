@@ -166,7 +166,7 @@ def test_bringup_leaves_no_drift(site: Site) -> None:
     site.run(plan_bringup(site.spec(), site.target), site.spec())
     topology = site.spec()
     report = detect_drift(topology, site.target)
-    assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unseen
+    assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unreachable
     site.target.save(site.folder / "target.json")
     result = CliRunner().invoke(
         app, ["status", topology.origin, "--target", str(site.folder / "target.json"), "--json"]
@@ -211,7 +211,7 @@ def test_retired_worker_replaces_control_plane_node(site: Site, monkeypatch: pyt
     site.machine_ids["master-3"] = free
     site.run(plan_bringup(site.spec(talos=1, kubernetes=1), site.target), site.spec(talos=1, kubernetes=1))
     report = detect_drift(site.spec(talos=1, kubernetes=1), site.target)
-    assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unseen
+    assert {item.step for item in report.differences} <= set(NOT_SIMULATED) and not report.unreachable
 
 
 def test_destroy_releases_all_machines(site: Site) -> None:

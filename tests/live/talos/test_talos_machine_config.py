@@ -94,8 +94,8 @@ def test_a_broken_key_is_refused_without_being_shown(bundle: SecretsBundle) -> N
 def test_the_admin_certificate_is_client_only_with_its_role(bundle: SecretsBundle) -> None:
     admin = Talosconfig.issue(bundle, "reference", endpoints=["10.20.1.11"])
     certificate = pki.load_certificate(admin.certificate)
-    assert pki.organizations(certificate) == ["os:admin"]
-    assert pki.extended_usages(certificate) == [ExtendedKeyUsageOID.CLIENT_AUTH.dotted_string]
+    assert pki.get_organizations(certificate) == ["os:admin"]
+    assert pki.get_extended_key_usages(certificate) == [ExtendedKeyUsageOID.CLIENT_AUTH.dotted_string]
     assert isinstance(pki.load_key(admin.key), ed25519.Ed25519PrivateKey)
     assert Talosconfig.from_yaml(admin.to_yaml()) == admin
 

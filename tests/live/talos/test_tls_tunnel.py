@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import abort
 from meshlab.live.talos import pki, tls_tunnel
 from meshlab.live.talos.fingerprint import fingerprint, parse_console_fingerprint
@@ -46,10 +46,10 @@ def connect_client(proxy: TlsTunnel) -> socket.socket:
 
 def create_server_context() -> tuple[ssl.SSLContext, str]:
     """Return a maintenance-mode server context and its certificate fingerprint."""
-    pair = pki.self_signed("maintenance-service.talos.dev", addresses=["127.0.0.1"])
+    pair = pki.issue_maintenance_certificate("maintenance-service.talos.dev", addresses=["127.0.0.1"])
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_alpn_protocols(["h2"])
-    load_pair(context, pair.certificate.encode(), pki.standard_key_pem(pair.key).reveal_bytes())
+    load_key_pair(context, pair.certificate.encode(), pki.standard_key_pem(pair.key).reveal_bytes())
     return context, fingerprint(ssl.PEM_cert_to_DER_cert(pair.certificate))
 
 
@@ -111,9 +111,9 @@ def test_timeout_state_persists_during_reconnect() -> None:
             "127.0.0.1", listener.getsockname()[1], tls_context(None), None, connect_timeout_s=0.2
         )
         with connect_client(proxy), listener.accept()[0]:
-            until(lambda: proxy.silent, "the end of its patience")
+            until(lambda: proxy.timed_out, "the end of its patience")
         with connect_client(proxy), listener.accept()[0]:
-            assert proxy.silent and "no answer" in proxy.problem
+            assert proxy.timed_out and "no answer" in proxy.problem
         proxy.close()
 
 
@@ -125,7 +125,7 @@ def test_tunnel_accepts_connections_after_drop() -> None:
         proxy.drop_if_stalled(time.monotonic())
         with first, accepted:
             assert first.recv(1) == b""
-        assert proxy.silent
+        assert proxy.timed_out
         second = connect_client(proxy)
         again, _ = listener.accept()
         proxy.close()
@@ -147,9 +147,9 @@ def test_active_connection_is_not_dropped() -> None:
                 assert client.recv(100) == word
                 proxy.drop_if_stalled(sent_at)
                 flush_tunnel_loop()
-                assert not proxy.silent
+                assert not proxy.timed_out
             proxy.drop_if_stalled(time.monotonic() + 1.0)
-            assert client.recv(1) == b"" and proxy.silent
+            assert client.recv(1) == b"" and proxy.timed_out
         proxy.close()
 
 
@@ -204,8 +204,10 @@ def test_fingerprint_mismatch_sends_no_data(untrusted_server: tuple[int, str, li
             with contextlib.suppress(OSError):  # on a mismatch, the tunnel may already have closed
                 client.sendall(b"every key")
             until(lambda n=expected: received and received[-1] == n, "he was told what he may know")  # type: ignore[misc]
-        assert proxy.refused == (pinned != server_fingerprint)
-        assert (f"fingerprint is {server_fingerprint}, not {pinned}" in proxy.problem) == proxy.refused
+        assert proxy.certificate_rejected == (pinned != server_fingerprint)
+        assert (
+            f"fingerprint is {server_fingerprint}, not {pinned}" in proxy.problem
+        ) == proxy.certificate_rejected
         proxy.close()
 
 
@@ -225,7 +227,7 @@ def test_last_console_fingerprint_is_used() -> None:
 
 @pytest.mark.skipif(shutil.which("openssl") is None, reason=format_skip_reason("openssl"))
 def test_fingerprint_matches_openssl(tmp_path: Path) -> None:
-    certificate = pki.self_signed("machine").certificate
+    certificate = pki.issue_maintenance_certificate("machine").certificate
     public = subprocess.run(
         ["openssl", "x509", "-pubkey", "-noout"], input=certificate.encode(), capture_output=True, check=True
     )

@@ -255,7 +255,7 @@ def test_incident_folder_is_accepted_as_evidence(tmp_path: Path) -> None:
     )
     (folder / "rows.json").write_text("[]", encoding="utf-8")  # Other incident files are ignored.
     inputs = load_measurements([str(folder)], reference())
-    assert inputs.embedded == [str(folder)] and not inputs.live
+    assert inputs.embedded_sources == [str(folder)] and not inputs.live_sources
     (history,) = inputs.histories
     assert history.file == str(folder / "timeline.json") and history.date == "2025-10-09"
 

@@ -20,7 +20,7 @@ from meshlab.planning.whatif import Change, WhatIfEvaluator
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.preview import summarize_plan
 from meshlab.provision.run.approval_summary import format_approval_summary
-from meshlab.views.whatif_tables import summarize_answer
+from meshlab.views.whatif_tables import summarize_result
 
 MISSING = "EC2 m7a.xlarge"
 MONTH = 31_557_600.0 / 12
@@ -80,7 +80,7 @@ def test_design_adding_unpriced_items_is_rejected(unpriced_cluster: Topology) ->
 
 
 def test_panel_names_unpriced_items(unpriced_cluster: Topology) -> None:
-    text = summarize_answer(
+    text = summarize_result(
         WhatIfEvaluator(unpriced_cluster, samples=200, comparison_samples=100)(Change(), 24 * MONTH)
     )
     assert "cost: at least" in text and MISSING in text

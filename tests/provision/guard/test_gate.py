@@ -31,7 +31,9 @@ def fast_polling(monkeypatch: pytest.MonkeyPatch) -> None:
 def build_gate(
     plan: Plan, cluster: Topology, down: Callable[[], Iterable[str]], *, overridden: bool = False
 ) -> QuorumGate:
-    return QuorumGate(plan, cluster, Guard(cluster, down), done=tuple, overridden=lambda: overridden)
+    return QuorumGate(
+        plan, cluster, Guard(cluster, down), get_completed_steps=tuple, is_overridden=lambda: overridden
+    )
 
 
 def try_admit(gate: QuorumGate, candidate: Step) -> str:

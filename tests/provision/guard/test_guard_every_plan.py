@@ -89,7 +89,9 @@ def test_sealed_voter_affects_only_vault(cluster: Topology, target: Target) -> N
         idle = frozenset({"master-1"} if group.engine == "hashicorp" else ())
         return replace(RaftMembers.from_spec(group), idle=idle)
 
-    (refusal,) = Guard(cluster, members=read_members).refusals(plan_reboot(cluster, target, ["master-2"]))
+    (refusal,) = Guard(cluster, read_members=read_members).refusals(
+        plan_reboot(cluster, target, ["master-2"])
+    )
     assert refusal.group == "vault"
     assert "master-1 is up but not participating in vault" in refusal.reason
 

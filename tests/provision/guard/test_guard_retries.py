@@ -64,7 +64,7 @@ def test_sealed_pod_is_found_after_failed_pod_list(cluster: Topology) -> None:
     )
     connections.target = SimpleNamespace(clients=None)
     (group,) = [candidate for candidate in cluster.raft_groups if candidate.name == "vault"]
-    assert MembershipObserver(cluster, connections).members(group).idle == {"master-2"}
+    assert MembershipObserver(cluster, connections).read_members(group).idle == {"master-2"}
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ def test_pod_list_needs_etcd_quorum_or_ready_api(cluster, monkeypatch, down, idl
         observed, "_read_etcd_members", lambda group: RaftMembers(frozenset(group.voters), frozenset(idle))
     )
     groups = {group.name: group for group in cluster.raft_groups}
-    observed.down()
-    observed.members(groups["etcd"])
-    observed.members(groups["vault"])
+    observed.read_down_machines()
+    observed.read_members(groups["etcd"])
+    observed.read_members(groups["vault"])
     assert len(calls) == lists

@@ -111,7 +111,7 @@ def test_etcd_tolerance_is_consistent(cluster: Topology, world: FakeCloud, maste
         spare = case.compute_tolerance()
         timeline = case.build_timeline(design)
         details = vars(case)
-        last = max(compute_quorum_margins(design, timeline), key=lambda entry: entry.stretches[-1])
+        last = max(compute_quorum_margins(design, timeline), key=lambda entry: entry.periods[-1])
         assert last.spare == spare, details
         for condition in (case.build_condition(), infer_condition_from_recording(timeline, design)):
             _, (advice,) = advise_on_condition(condition, design)
@@ -160,7 +160,7 @@ def test_vault_tolerance_is_consistent(cluster: Topology, world: FakeCloud, othe
     )
     timeline = samples_to_timeline(merge_samples(*runs, end=END_S), design)
     _, (advice,) = advise_on_condition(infer_condition_from_recording(timeline, design), design)
-    last = max(compute_quorum_margins(design, timeline), key=lambda entry: entry.stretches[-1])
+    last = max(compute_quorum_margins(design, timeline), key=lambda entry: entry.periods[-1])
     assert advice.now.margin == last.spare == case.compute_tolerance()
     refused = case.build_guard(design).check_step(
         make_disruptive_step(world, frozenset(etcd.voters[:1]), wipes=False)

@@ -124,7 +124,7 @@ def resume_via_status(
     target_path = folder / "target.json"
     spec.write_text(data_file("reference.yaml").read_text())
     target.save(target_path)
-    monkeypatch.setattr(status, "_read_chain_lag", lambda *_: {})
+    monkeypatch.setattr(status, "_read_blockchain_lag", lambda *_: {})
     resumed: list[Plan] = []
 
     def capture_plan(plan: Plan, *_: object) -> None:

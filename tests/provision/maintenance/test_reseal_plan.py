@@ -95,7 +95,7 @@ def test_guard_counts_only_vault_and_earlier_unseals(cluster: Topology, target: 
         def members(group: RaftGroup) -> RaftMembers:
             return RaftMembers(frozenset(group.voters), frozenset({machine}))
 
-        return Guard(cluster, members=members)
+        return Guard(cluster, read_members=members)
 
     plan = plan_migration(
         make_builder(cluster, target, seal="awskms"), SHAMIR, SHAMIR, MIGRATING, in_progress=True

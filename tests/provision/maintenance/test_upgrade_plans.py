@@ -43,7 +43,9 @@ def test_next_machine_waits_for_previous_to_recover(cluster: Topology, target: T
 def test_control_plane_drain_is_refused_with_peer_down(cluster: Topology, target: Target) -> None:
     plan = plan_upgrade(cluster, target, "talos", compare_live=False)
     assert Guard(cluster).refusals(plan) == ()
-    verdicts = {verdict.step: verdict for verdict in Guard(cluster, down=lambda: ["master-1"]).verdicts(plan)}
+    verdicts = {
+        verdict.step: verdict for verdict in Guard(cluster, read_outages=lambda: ["master-1"]).verdicts(plan)
+    }
     assert verdicts["kubernetes/drain-master-2"].ruling == "refused"
     assert verdicts["kubernetes/drain-worker-1"].ruling == "untouched"
 
@@ -91,7 +93,7 @@ def test_omni_upgrade_requires_quorum_margin(cluster: Topology, target: Target) 
         ("etcd", 0),
         ("vault", 0),
     }
-    (refused,) = Guard(cluster, down=lambda: ["master-1"]).refusals(plan)
+    (refused,) = Guard(cluster, read_outages=lambda: ["master-1"]).refusals(plan)
     assert refused.step == "omni/talos-version"
 
 

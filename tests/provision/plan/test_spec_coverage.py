@@ -161,10 +161,10 @@ def test_talos_config_has_spec_raft_timeouts(wan_cluster: Topology, target: Targ
     with open_context(target, wan_cluster.name) as context:
         context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
         config = ConfigView(yaml_text.load_all(render_desired_config(context, step.settings).reveal()))
-    etcd = {key: value for key, value in config.at("cluster.etcd").items() if key != "ca"}
-    assert (etcd, config.at("machine.time")) == (ETCD, {"servers": ["time.example.net"]})
-    assert config.at("cluster.allowSchedulingOnControlPlanes")
-    assert "api.example.net" in config.at("cluster.apiServer.certSANs")
+    etcd = {key: value for key, value in config.get_value("cluster.etcd").items() if key != "ca"}
+    assert (etcd, config.get_value("machine.time")) == (ETCD, {"servers": ["time.example.net"]})
+    assert config.get_value("cluster.allowSchedulingOnControlPlanes")
+    assert "api.example.net" in config.get_value("cluster.apiServer.certSANs")
 
 
 def test_omni_control_plane_patch_has_spec_settings(wan_cluster: Topology, target: Target) -> None:

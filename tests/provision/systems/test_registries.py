@@ -226,7 +226,7 @@ def test_the_auth_file_is_relative_to_the_target_and_survives_saving(tmp_path: P
 
 
 def get_passwords(config: ConfigView | None) -> list[str]:
-    return [document["password"] for document in config.documents_of("RegistryAuthConfig")] if config else []
+    return [document["password"] for document in config.get_documents("RegistryAuthConfig")] if config else []
 
 
 def assert_masked_drift(probe: Probe) -> None:

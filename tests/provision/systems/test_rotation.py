@@ -85,7 +85,7 @@ def test_talos_ca_rotation_revokes_old_credentials(tmp_path: Path, target: Targe
                 for host in (11, 21):
                     with pytest.raises(TalosError) as caught:
                         await call(site.client(host).talos_version)
-                    assert caught.value.distrust
+                    assert caught.value.certificate_rejected
                     with context.connections.talos(site.address(host)) as client:
                         assert "acceptedCAs" not in (await call(client.machine_configuration)).reveal()
 

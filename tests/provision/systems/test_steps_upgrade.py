@@ -293,7 +293,7 @@ def test_drain_respects_budgets_and_skips_node_pods(target: Target, upgrade: Pla
     )
     drain = create_operation(upgrade["kubernetes/drain-master-2"])
     messages = list[str]()
-    with open_context(target, "hybrid", say=messages.append) as context:
+    with open_context(target, "hybrid", report_progress=messages.append) as context:
         live = context.with_changes(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
         assert drain.probe(live) == Absent("the node is not cordoned")
         drain.perform(live)

@@ -305,7 +305,7 @@ def test_a_plan_without_changes_is_approved_by_its_own_phrase(
     assert not plan.changes
     monkeypatch.setattr(RunHandle, "_ensure_runner", lambda _: None)
     offered = format_approval_phrase(plan) if matches else "apply 00000000"
-    assert start_if_new(RunHandle(plan, cluster, target), pytest.fail, PauseOptions(), offered=offered)
+    assert start_if_new(RunHandle(plan, cluster, target), pytest.fail, PauseOptions(), offered_phrase=offered)
     with open_journal(target) as journal:
         assert bool(journal.is_approved(plan.run)) == matches
 

@@ -57,4 +57,4 @@ def test_persistent_failure_is_reported_after_timeout(
     assert unmeasured == VerificationResult(
         "The design holds", "could not be checked: no answer", False, ran=False
     )
-    assert (unmeasured.status, unmeasured.blocks) == ("not run", True)
+    assert (unmeasured.status, unmeasured.is_blocking) == ("not run", True)

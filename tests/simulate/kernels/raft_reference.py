@@ -145,7 +145,7 @@ class ReferenceRaft:
         self.new: tuple[int, int] | None = None
         self.elected = self.serving = math.inf
         self.now = 0.0
-        first = s.first if s.first >= 0 else int(common() * n)
+        first = s.initial_leader if s.initial_leader >= 0 else int(common() * n)
         for number, (at, *fault) in enumerate(faults):
             self.add(at, number, "fault", *fault)
         self.members = [ReferenceMember(clocks[i]() * s.tick, clocks[i], disks[i]) for i in range(n)]
@@ -156,7 +156,7 @@ class ReferenceRaft:
             member.timeout = self.draw_timeout(member)
             if i == first:
                 member.role = "leader"
-                member.since_check = int(common() * s.ticks)
+                member.since_check = int(common() * s.election_ticks)
                 member.progress = {j: ReferenceProgress(0, 1, True, active=True) for j in range(n)}
                 self.next_beat(i, member.base + 1)
             else:
@@ -175,7 +175,7 @@ class ReferenceRaft:
         return math.floor((self.now - member.phase) / self.s.tick + 1e-9)
 
     def draw_timeout(self, member: ReferenceMember) -> int:
-        return self.s.ticks + int(member.stream() * self.s.ticks)
+        return self.s.election_ticks + int(member.stream() * self.s.election_ticks)
 
     def arm_election_timer(self, i: int) -> None:
         member = self.members[i]
@@ -430,7 +430,7 @@ class ReferenceRaft:
         if not member.is_active or member.role != "leader" or tick != member.next_beat:
             return None
         member.since_check += 1
-        if member.since_check >= self.s.ticks:
+        if member.since_check >= self.s.election_ticks:
             member.since_check = 0
             if self.s.check_quorum:
                 active = 1 + sum(member.progress[j].active for j in range(self.n) if j != i)
@@ -462,7 +462,7 @@ class ReferenceRaft:
         member = self.members[i]
         if msg.term > member.term:
             in_lease = member.lead is not None and (
-                member.role == "leader" or self.tick(member) - member.base < self.s.ticks
+                member.role == "leader" or self.tick(member) - member.base < self.s.election_ticks
             )
             if msg.kind in ("prevote", "vote") and self.s.check_quorum and in_lease:
                 return

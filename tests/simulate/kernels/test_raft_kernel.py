@@ -41,8 +41,9 @@ def make_tables(spread: float) -> np.ndarray:
 
 def make_settings(**overrides: object) -> x.KernelSettings:
     defaults = x.KernelSettings(
-        tick=TICK, ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3, horizon=40.0, measure_from=2.0,
-        stop_early=False, skip=False, max_delay=0.12, first=-1, client_timeout=3.0, backoff=0.05,
+        tick=TICK, election_ticks=TICKS, prevote=True, check_quorum=True, fast_forward=3,
+        horizon=40.0, measure_from=2.0,
+        stop_early=False, skip=False, max_delay=0.12, initial_leader=-1, client_timeout=3.0, backoff=0.05,
         warm_up=0.0, apply=0.0001,
     )  # fmt: skip
     return defaults._replace(**overrides)  # type: ignore[arg-type]
@@ -117,7 +118,7 @@ def test_kernel_matches_reference(
     ).run()  # fmt: skip
     history = [
         (t, int(i), int(term), EVENT_NAMES[int(kind)])
-        for t, i, term, kind in arrays.history[: arrays.tally[x.HISTORY_ROWS]]
+        for t, i, term, kind in arrays.history[: arrays.counters[x.HISTORY_ROWS]]
     ]
     assert history == reference.told
     assert tuple(times) == (reference.elected, reference.serving)
@@ -136,7 +137,11 @@ def test_skipping_idle_periods_changes_nothing(members: int) -> None:
             config = make_settings(horizon=2500.0, measure_from=900.0, skip=skip, max_delay=0.06)
             arrays, times, counts = run_kernel(key, members, config, faults, [], 1.0, 0)
             results.append(
-                (arrays.history[: arrays.tally[x.HISTORY_ROWS]].tolist(), times.tolist(), counts[:5].tolist())
+                (
+                    arrays.history[: arrays.counters[x.HISTORY_ROWS]].tolist(),
+                    times.tolist(),
+                    counts[:5].tolist(),
+                )
             )
         assert counts[6] > 15_000
         assert results[0] == results[1]
@@ -154,11 +159,11 @@ def test_array_overflow_is_reported() -> None:
     arrays = x.allocate_group(
         np.zeros((3, 3), np.int64), np.full(3, 2), make_tables(1.0), np.zeros(0), np.zeros((0, 3), np.int64)
     )
-    small = arrays._replace(out=np.zeros((3, 2, x.SLOT_COLUMNS), np.int64))
+    small = arrays._replace(outbox=np.zeros((3, 2, x.SLOT_COLUMNS), np.int64))
     times = np.zeros((2, 2))
     counts = np.zeros((2, 8), np.int64)
     keys = np.arange(2, dtype=np.uint64)
     kill = small._replace(fault_at=np.array([1.0]), fault=np.array([[x.KILL, -1, 0]]))
     assert raft.run_replicates(kill, make_settings(), keys, times, counts) in (0, 1, 2)
-    tiny = arrays._replace(free=arrays.free[:4], slots=arrays.slots[:4])
+    tiny = arrays._replace(free_slots=arrays.free_slots[:4], slots=arrays.slots[:4])
     assert raft.run_replicates(tiny, make_settings(), keys, times, counts) == 1

@@ -27,7 +27,7 @@ def test_wide_area_election_time_matches_thesis() -> None:
     """Ongaro's thesis, 9.5: the mean is about 475 ms with one of five servers down, and 650 ms with two."""
     for failed, published in ((0, 0.475), (1, 0.650)):
         durations = [
-            election.after
+            election.duration_s
             for election in simulate_elections(ElectionStudy((0.3, 0.6), (0.03, 0.04), failed=failed), 400)
         ]
         assert sum(durations) / len(durations) == pytest.approx(published, rel=0.1)

@@ -47,7 +47,7 @@ def make_group(
         leader="m0",
         fast_forward=fast_forward,
         retention_s=retention_s,
-        transfer=transfer,
+        snapshot_transfer_s=transfer,
     )
 
 

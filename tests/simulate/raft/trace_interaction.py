@@ -321,7 +321,7 @@ class InteractionRunner:
         entries: tuple[RaftEntry, ...],
     ) -> None:
         if hard is not None:
-            peer.storage.hard = hard
+            peer.storage.hard_state = hard
         if snapshot is not None:
             peer.storage.apply_snapshot(snapshot)
         else:

@@ -168,7 +168,7 @@ class UnreliableNetwork:
         entries: tuple[RaftEntry, ...],
     ) -> None:
         if hard is not None:
-            host.storage.hard = hard
+            host.storage.hard_state = hard
         if snapshot is not None:
             host.storage.apply_snapshot(snapshot)
             host.storage.history.append(snapshot)

@@ -159,7 +159,7 @@ def open_account(
     # Use a long call timeout, so that replies are lost only when a test injects that.
     patience = replace(Patience.short(), call=WAIT_TIMEOUT_S, read_lag=lag, poll=0.1)
     clients = SingleFlightCache()
-    create = AwsSession._new_client
+    create = AwsSession._create_client
 
     def get_cached_client(session: AwsSession, *client_args: Any) -> Any:
         """Creating boto3 clients for every run would take a quarter of the time."""
@@ -168,7 +168,7 @@ def open_account(
         return clients.get_or_compute(cache_key, lambda: create(session, *client_args))
 
     try:
-        with patch.object(AwsSession, "_new_client", get_cached_client):
+        with patch.object(AwsSession, "_create_client", get_cached_client):
             yield EmulatedAccount(
                 cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, patience=patience)
             )

@@ -36,7 +36,7 @@ def count_resources(account: EmulatedAccount) -> Counter[str]:
         non_ec2 = {
             "key": enabled_keys,
             "zone": dns.list_private_zones(aws),
-            "group": scaling.groups_tagged(aws, CLUSTER_TAG, "hybrid"),
+            "group": scaling.find_groups_by_tag(aws, CLUSTER_TAG, "hybrid"),
         }
         return Counter(
             {

@@ -11,8 +11,8 @@ from support.provision.aws_account import EmulatedAccount
 
 def get_group_members(account: EmulatedAccount) -> dict[str, list[str]]:
     with account.open_session() as aws:
-        groups = scaling.groups_tagged(aws, CLUSTER_TAG, "hybrid")
-    assert not any(group.active for group in groups)
+        groups = scaling.find_groups_by_tag(aws, CLUSTER_TAG, "hybrid")
+    assert not any(group.active_processes for group in groups)
     return {group.id: list(group.members) for group in groups}
 
 

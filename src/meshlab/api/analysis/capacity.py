@@ -31,7 +31,7 @@ from meshlab.planning.report import formatting
 from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.formatting import DAYS, MOST_YEARS, years
 from meshlab.planning.usage.limits import ETCD_QUOTA_BYTES
-from meshlab.planning.usage.summary import NEARLY_FULL, usage_notes, usage_rows, usage_warnings
+from meshlab.planning.usage.summary import NEARLY_FULL_FRACTION, usage_notes, usage_rows, usage_warnings
 from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -54,8 +54,8 @@ class Capacity(Result):
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
         self._topology = topology
-        self._horizon = horizon
-        self._growth = growth
+        self._horizon_s = horizon
+        self._growth_factor = growth
         self.coverage = compute_scope(topology)
         self._samples = samples
         self._seed = seed
@@ -80,7 +80,11 @@ class Capacity(Result):
         """The date on which the cluster stops surviving the loss of a node, host or zone."""
         with NotebookProgressBar("Finding the N+1 date") as bar:
             return n_plus_one_date(
-                self._topology, horizon=self._horizon, day=self._day, growth=self._growth, progress=bar.update
+                self._topology,
+                horizon=self._horizon_s,
+                day=self._day,
+                growth=self._growth_factor,
+                progress=bar.update,
             )
 
     @cached_property
@@ -134,7 +138,7 @@ class Capacity(Result):
         quota_warnings = [
             f"{name} is at {share:.0%} of its quota"
             for name, share in quota_usage.items()
-            if share > NEARLY_FULL
+            if share > NEARLY_FULL_FRACTION
         ]
         return [*quota_warnings, *usage_warnings(self._usage)]
 
@@ -142,7 +146,7 @@ class Capacity(Result):
         notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
         notes += [
             *describe_unused_inputs(self._topology),
-            *usage_notes(self._usage, self._day, self._horizon / 86_400),
+            *usage_notes(self._usage, self._day, self._horizon_s / 86_400),
         ]
         if "measured on nodes" in self.headroom.basis:
             notes.append("requests are assumed to grow at the rate measured on the nodes")
@@ -172,7 +176,7 @@ class Capacity(Result):
         recovery = recoveries(self._topology, samples=self._samples, seed=self._seed)
         return {
             "day": self._day.isoformat(),
-            "horizon_s": self._horizon,
+            "horizon_s": self._horizon_s,
             "worlds": self._samples,
             "seed": self._seed,
             "headroom": self.headroom.to_dict(),
@@ -287,11 +291,11 @@ class Capacity(Result):
         from meshlab.views.plots.usage import plot_usage
 
         if rows := [row for row in self._usage if component in (None, row.measurement.subject)]:
-            return finish_plot(plot_usage(rows, self._horizon, self._growth, ax), ax)
+            return finish_plot(plot_usage(rows, self._horizon_s, self._growth_factor, ax), ax)
         if component is not None:
             measured_components = dict.fromkeys(row.measurement.subject for row in self._usage)
             raise UnknownComponent(str(component), measured_components, "measured component")
-        return finish_plot(plot_runouts(self._runouts, self._horizon, ax), ax)
+        return finish_plot(plot_runouts(self._runouts, self._horizon_s, ax), ax)
 
     def widget(self, folder: str | Path = ".") -> WhatIfPanel:
         """Return sliders for growth, load, distance and worker count. Its export button writes to `folder`."""
@@ -299,17 +303,17 @@ class Capacity(Result):
 
         arguments.require_widgets()
         panel = WhatIfPanel(self._topology, folder, design=Path(self._topology.origin).name, seed=self._seed)
-        panel.turn(growth=self._growth, months=max(1, round(self._horizon / SECONDS_PER_MONTH)))
+        panel.turn(growth=self._growth_factor, months=max(1, round(self._horizon_s / SECONDS_PER_MONTH)))
         return panel
 
 
 def _fetch_live_prices(
     topology: Topology, aws: AwsSession, required: bool
 ) -> tuple[dict[str, RangeRow], tuple[str, ...]]:
-    from meshlab.live.aws.prices import design_prices
+    from meshlab.live.aws.prices import fetch_topology_prices
 
     try:
-        return design_prices(aws, topology)
+        return fetch_topology_prices(aws, topology)
     except LiveError as error:
         if required:
             raise

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 def search_designs(
     topology: Topology,
-    varied: Sequence[str],
+    dimension_values: Sequence[str],
     *,
     horizon_s: float,
     budget: float | None,
@@ -63,7 +63,7 @@ def search_designs(
     constraints = parse_limits(months, budget, min_availability, max_latency, topology.service_names)
     exploration = explore(
         topology,
-        varied,
+        dimension_values,
         asked=constraints,
         load=load,
         service=service,

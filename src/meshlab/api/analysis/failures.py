@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from meshlab.views.panels.scenarios import ScenarioPanel
 
 HOUR_S = 3600.0
-_INCOMPLETE = "unknown, because the import is incomplete"
+_INCOMPLETE_IMPORT_OUTCOME = "unknown, because the import is incomplete"
 
 
 def resolve_failure_targets(topology: Topology, *components: Names) -> tuple[str, ...]:
@@ -103,7 +103,11 @@ class SteadyState(Result):
         outages = {"unavailable": unavailable_names, "down until pods are rescheduled": interrupted_names}
         outcome = "; ".join(f"{format_name_list(names)} {label}" for label, names in outages.items() if names)
         if self.coverage.missing:
-            outcome = f"{outcome}; otherwise {_INCOMPLETE}" if outcome else _INCOMPLETE
+            outcome = (
+                f"{outcome}; otherwise {_INCOMPLETE_IMPORT_OUTCOME}"
+                if outcome
+                else _INCOMPLETE_IMPORT_OUTCOME
+            )
         outcome = outcome or ("no outage" if self.states else "no services")
         return f"With {format_name_list(self.down) or 'nothing'} down: {outcome}" + (
             f"; {format_name_list(degraded_names)} degraded" if degraded_names else ""
@@ -297,7 +301,11 @@ class Simulation(Result):
         else:
             outcome = "no downtime at p95" if services else "no services"
         if self.coverage.missing:
-            outcome = f"{outcome}; otherwise {_INCOMPLETE}" if downtimes else _INCOMPLETE
+            outcome = (
+                f"{outcome}; otherwise {_INCOMPLETE_IMPORT_OUTCOME}"
+                if downtimes
+                else _INCOMPLETE_IMPORT_OUTCOME
+            )
         return f"{self.scenario.name}: {outcome}" + (
             f"; degraded: {format_name_list(degraded_names)}" if degraded_names else ""
         )

@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from meshlab.incident.report.counterfactuals import Counterfactual
     from meshlab.incident.report.from_logs.impact import Impact
 
-TIME = "datetime64[us, UTC]"
-TEXT = "string"
-NUMBER = "float64"
-UNKNOWN = "unknown"
+TIME_DTYPE = "datetime64[us, UTC]"
+TEXT_DTYPE = "string"
+FLOAT_DTYPE = "float64"
+UNKNOWN_CAUSE = "unknown"
 NO_FAULT = "no-fault"
-_SPAN = {"start": TIME, "end": TIME, "duration_s": NUMBER}
-_PREDICTED = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95_s"), NUMBER)
+_TIME_SPAN_COLUMNS = {"start": TIME_DTYPE, "end": TIME_DTYPE, "duration_s": FLOAT_DTYPE}
+_PREDICTION_COLUMNS = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95_s"), FLOAT_DTYPE)
 
 
 def tabulate_findings(summary: Mapping[str, Any]) -> pd.DataFrame:
@@ -40,10 +40,10 @@ def tabulate_findings(summary: Mapping[str, Any]) -> pd.DataFrame:
     for index in numbers(summary):
         finding = summary["findings"][index]
         times = _parse_span(finding["began"], finding["ended"])
-        details = _select_fields(finding, "component", "kind", "state", "text")
+        details = _get_fields_and_evidence(finding, "component", "kind", "state", "text")
         rows.append((*times, *details, episode_numbers.get(index)))
-    columns = dict.fromkeys(("component", "kind", "state", "description", "evidence"), TEXT)
-    return _number_rows(_build_frame(rows, **_SPAN, **columns, episode="Int64"), "finding")
+    columns = dict.fromkeys(("component", "kind", "state", "description", "evidence"), TEXT_DTYPE)
+    return _number_rows(_build_frame(rows, **_TIME_SPAN_COLUMNS, **columns, episode="Int64"), "finding")
 
 
 def tabulate_state(summary: Mapping[str, Any]) -> pd.DataFrame:
@@ -51,7 +51,7 @@ def tabulate_state(summary: Mapping[str, Any]) -> pd.DataFrame:
     checks = sorted(summary["capture"]["checks"], key=lambda check: check["healthy"] is not False)
     rows = [
         (
-            *_select_fields(check, "kind", "name", "node", "healthy", "status"),
+            *_get_fields_and_evidence(check, "kind", "name", "node", "healthy", "status"),
             _parse_time(check["since"]),
             check.get("namespace", ""),
         )
@@ -59,14 +59,14 @@ def tabulate_state(summary: Mapping[str, Any]) -> pd.DataFrame:
     ]
     return _build_frame(
         rows,
-        kind=TEXT,
-        name=TEXT,
-        node=TEXT,
+        kind=TEXT_DTYPE,
+        name=TEXT_DTYPE,
+        node=TEXT_DTYPE,
         healthy="boolean",
-        status=TEXT,
-        evidence=TEXT,
-        since=TIME,
-        namespace=TEXT,
+        status=TEXT_DTYPE,
+        evidence=TEXT_DTYPE,
+        since=TIME_DTYPE,
+        namespace=TEXT_DTYPE,
     )
 
 
@@ -84,7 +84,14 @@ def tabulate_episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
         )
         for index, episode in enumerate(summary["episodes"])
     ]
-    frame = _build_frame(rows, **_SPAN, resolved="boolean", title=TEXT, components=TEXT, selected="bool")
+    frame = _build_frame(
+        rows,
+        **_TIME_SPAN_COLUMNS,
+        resolved="boolean",
+        title=TEXT_DTYPE,
+        components=TEXT_DTYPE,
+        selected="bool",
+    )
     return _number_rows(frame, "episode")
 
 
@@ -93,28 +100,35 @@ def tabulate_anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
     rows = [
         (
             _parse_time(anomaly["at"]),
-            *_select_fields(anomaly, "reason", "count", "component", "template", "raw"),
+            *_get_fields_and_evidence(anomaly, "reason", "count", "component", "template", "raw"),
         )
         for anomaly in selected(summary).get("anomalies", ())
     ]
-    columns = dict.fromkeys(("component", "template", "text", "evidence"), TEXT)
-    return _number_rows(_build_frame(rows, time=TIME, reason=TEXT, count="int64", **columns), "rank")
+    columns = dict.fromkeys(("component", "template", "text", "evidence"), TEXT_DTYPE)
+    return _number_rows(
+        _build_frame(rows, time=TIME_DTYPE, reason=TEXT_DTYPE, count="int64", **columns), "rank"
+    )
 
 
 def tabulate_changes(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per change just before the selected episode."""
     rows = [
-        (_parse_time(change["at"]), *_select_fields(change, "text"))
+        (_parse_time(change["at"]), *_get_fields_and_evidence(change, "text"))
         for change in selected(summary).get("changes", ())
     ]
-    return _build_frame(rows, time=TIME, description=TEXT, evidence=TEXT)
+    return _build_frame(rows, time=TIME_DTYPE, description=TEXT_DTYPE, evidence=TEXT_DTYPE)
 
 
 def sort_causes(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the causes by probability, with one entry for an unknown cause and one for no fault."""
     empty_fields = {"components": (), "at": None, "for": (), "alike": ()}
     fallback_causes = [
-        {**empty_fields, "name": "unknown cause", "kind": UNKNOWN, "probability": ranking["none_of_these"]},
+        {
+            **empty_fields,
+            "name": "unknown cause",
+            "kind": UNKNOWN_CAUSE,
+            "probability": ranking["none_of_these"],
+        },
         {**empty_fields, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
     ]
     if any(cause.get("confidence") for cause in ranking["causes"]):
@@ -140,15 +154,21 @@ def tabulate_causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
         )
         for cause in sort_causes(ranking)
     ]
-    columns = {"kind": TEXT, "components": TEXT, "time": TIME, "evidence": TEXT, "tied_with": TEXT}
+    columns = {
+        "kind": TEXT_DTYPE,
+        "components": TEXT_DTYPE,
+        "time": TIME_DTYPE,
+        "evidence": TEXT_DTYPE,
+        "tied_with": TEXT_DTYPE,
+    }
     columns |= {
-        "role": TEXT,
-        "confidence": TEXT,
-        "confidence_evidence": TEXT,
-        "quote": TEXT,
+        "role": TEXT_DTYPE,
+        "confidence": TEXT_DTYPE,
+        "confidence_evidence": TEXT_DTYPE,
+        "quote": TEXT_DTYPE,
         "resolved": "boolean",
     }
-    return _number_rows(_build_frame(rows, cause=TEXT, probability=NUMBER, **columns), "rank")
+    return _number_rows(_build_frame(rows, cause=TEXT_DTYPE, probability=FLOAT_DTYPE, **columns), "rank")
 
 
 def tabulate_files(summary: Mapping[str, Any]) -> pd.DataFrame:
@@ -168,7 +188,12 @@ def tabulate_files(summary: Mapping[str, Any]) -> pd.DataFrame:
     ]
     rows += [(name, "", 0, 0, "; ".join(reasons)) for name, reasons in problems.items()]
     frame = _build_frame(
-        rows, file=TEXT, formats=TEXT, parsed_lines="int64", unparsed_lines="int64", problem=TEXT
+        rows,
+        file=TEXT_DTYPE,
+        formats=TEXT_DTYPE,
+        parsed_lines="int64",
+        unparsed_lines="int64",
+        problem=TEXT_DTYPE,
     )
     return frame.set_index("file")
 
@@ -182,9 +207,14 @@ def tabulate_recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
         )
         for outage in outages
     ]
-    observed_columns = dict.fromkeys(("observed_s", "observed_min_s", "observed_max_s"), NUMBER)
+    observed_columns = dict.fromkeys(("observed_s", "observed_min_s", "observed_max_s"), FLOAT_DTYPE)
     frame = _build_frame(
-        rows, service=TEXT, **observed_columns, ongoing="boolean", **_PREDICTED, as_predicted="boolean"
+        rows,
+        service=TEXT_DTYPE,
+        **observed_columns,
+        ongoing="boolean",
+        **_PREDICTION_COLUMNS,
+        as_predicted="boolean",
     )
     return frame.set_index("service")
 
@@ -203,7 +233,12 @@ def tabulate_logged_outages(
         for impact in impacts
     ]
     frame = _build_frame(
-        rows, service=TEXT, observed_at_least_s=NUMBER, ongoing="boolean", **_PREDICTED, logged=TEXT
+        rows,
+        service=TEXT_DTYPE,
+        observed_at_least_s=FLOAT_DTYPE,
+        ongoing="boolean",
+        **_PREDICTION_COLUMNS,
+        logged=TEXT_DTYPE,
     )
     return frame.set_index("service")
 
@@ -214,14 +249,19 @@ def tabulate_counterfactuals(results: Iterable[Counterfactual]) -> pd.DataFrame:
     rows = [
         (result.change, result.service, result.was, result.would, *result.saved) for result in sorted_results
     ]
-    columns = dict.fromkeys(("without_s", "with_s", "saved_p05_s", "saved_p50_s", "saved_p95_s"), NUMBER)
-    return _build_frame(rows, change=TEXT, service=TEXT, **columns).set_index(["change", "service"])
+    columns = dict.fromkeys(("without_s", "with_s", "saved_p05_s", "saved_p50_s", "saved_p95_s"), FLOAT_DTYPE)
+    return _build_frame(rows, change=TEXT_DTYPE, service=TEXT_DTYPE, **columns).set_index(
+        ["change", "service"]
+    )
 
 
 def tabulate_actions(steps: Iterable[Step]) -> pd.DataFrame:
     """Return one row per recommended action."""
     rows = [(step.kind, step.text, step.reason, "\n".join(step.commands)) for step in steps]
-    return _number_rows(_build_frame(rows, kind=TEXT, action=TEXT, reason=TEXT, commands=TEXT), "priority")
+    return _number_rows(
+        _build_frame(rows, kind=TEXT_DTYPE, action=TEXT_DTYPE, reason=TEXT_DTYPE, commands=TEXT_DTYPE),
+        "priority",
+    )
 
 
 def _build_frame(rows: Sequence[Sequence[Any]], **dtypes: Any) -> pd.DataFrame:
@@ -247,6 +287,6 @@ def _parse_span(start: str | None, end: str | None) -> tuple[datetime | None, da
     )
 
 
-def _select_fields(item: Mapping[str, Any], *keys: str) -> tuple[Any, ...]:
+def _get_fields_and_evidence(item: Mapping[str, Any], *keys: str) -> tuple[Any, ...]:
     """Return some values of an item, followed by its evidence."""
     return *(item.get(key) for key in keys), ", ".join(item["proof"])

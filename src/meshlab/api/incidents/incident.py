@@ -27,7 +27,7 @@ from meshlab.api.incidents.inputs import (
 )
 from meshlab.api.incidents.logs import LogTable
 from meshlab.api.incidents.notes import describe_caveats, describe_coverage
-from meshlab.api.incidents.outputs import check_output_file, write
+from meshlab.api.incidents.outputs import check_output_file, write_output_file
 from meshlab.api.result import Result, Table, finish_plot
 from meshlab.incident import record
 from meshlab.incident.episodes.selection import select
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
 
-_ARGUMENTS = {
+_ARGUMENT_BY_OPTION = {
     "--since, --until": "since, until",
     "--zone": "timezone",
     "--year": "year",
@@ -156,7 +156,7 @@ def load_incident(
             )
         except InputError as error:
             raise InputError(
-                replace(problem, file=_ARGUMENTS.get(problem.file, problem.file))
+                replace(problem, file=_ARGUMENT_BY_OPTION.get(problem.file, problem.file))
                 for problem in error.problems
             ) from None
         incident = Incident(stored_incident, summary, temporary_dir, seed)
@@ -174,18 +174,18 @@ class Incident(Result):
 
     def __init__(self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int) -> None:
         assert stored.folder is not None
-        self._stored = stored
+        self._stored_incident = stored
         self._summary = summary
         self._folder = stored.folder
         self._seed = seed
-        self._scratch = scratch
+        self._temporary_dir = scratch
         self._parent: Incident | None = None
         self._simulations: dict[int | None, Simulated | NotSimulated] = {}
 
     @property
     def recorded(self) -> bool:
         """Whether the cluster was probed during the incident, by ``meshlab observe`` or a drill."""
-        return bool(self._stored.samples)
+        return bool(self._stored_incident.samples)
 
     @property
     def ongoing(self) -> bool | None:
@@ -195,7 +195,7 @@ class Incident(Result):
     @property
     def topology(self) -> Topology | None:
         """The given or derived cluster; None if the nodes are unknown. `meshlab.load` makes it a `Cluster`."""
-        return self._stored.topology if self.recorded or modelled(self._stored) else None
+        return self._stored_incident.topology if self.recorded or modelled(self._stored_incident) else None
 
     @property
     def title(self) -> str:
@@ -208,7 +208,7 @@ class Incident(Result):
             return "No fault observed in the recording"
         top_cause = self.causes().iloc[0]
         conclusion_by_kind = {
-            frames.UNKNOWN: "Cause not identified",
+            frames.UNKNOWN_CAUSE: "Cause not identified",
             frames.NO_FAULT: "Most likely nothing failed",
         }
         conclusion = conclusion_by_kind.get(top_cause["kind"], f"Most likely cause: {top_cause['cause']}")
@@ -222,7 +222,7 @@ class Incident(Result):
         summary = self._summary
         return (
             describe_coverage(summary),
-            *describe_caveats(self._stored, summary, recording, parsed=self._anything_parsed),
+            *describe_caveats(self._stored_incident, summary, recording, parsed=self._anything_parsed),
         )
 
     def state(self) -> pd.DataFrame:
@@ -268,7 +268,7 @@ class Incident(Result):
             )
         index = None if episode is None else check_integer("episode", episode, 1, episode_count) - 1
         summary = select(self._summary, index=index, at=None if at is None else parse_timestamp("at", at))
-        incident = Incident(self._stored, summary, self._scratch, self._seed)
+        incident = Incident(self._stored_incident, summary, self._temporary_dir, self._seed)
         incident._parent = self  # The temporary folder is deleted with the first incident.
         return incident
 
@@ -337,10 +337,10 @@ class Incident(Result):
             return self._log_table.select(
                 {"component": component, "program": program, "file": file},
                 level=level,
-                within=parse_time_range(since, until),
+                time_range=parse_time_range(since, until),
                 parsed=parsed,
                 contains=contains,
-                cited=None if cause is None else self._get_citations(cause),
+                citations=None if cause is None else self._get_citations(cause),
                 progress=bar.update,
             )
 
@@ -398,7 +398,7 @@ class Incident(Result):
                 frames.tabulate_recorded_outages(result.replay.outages),
                 notes,
             )
-        logged_impacts = impacts(episode_of(self._stored, self._summary))
+        logged_impacts = impacts(episode_of(self._stored_incident, self._summary))
         resolved = selected(self._summary).get("resolved")
         note = "Logs give a lower bound on downtime. A missing service or value means unknown, not zero."
         frame = frames.tabulate_logged_outages(logged_impacts, self._simulation.to_dict(), bool(resolved))
@@ -460,7 +460,9 @@ class Incident(Result):
             for cause in self._ranking["causes"][:1]
             for index in cause.get("findings", ())
         ]
-        starts, ends = zip(get_requested_period(self._stored), period(self._summary, 300.0), strict=True)
+        starts, ends = zip(
+            get_requested_period(self._stored_incident), period(self._summary, 300.0), strict=True
+        )
         time_range = max(starts), min(ends)
         figure = plot_findings(
             findings, lines(self._folder), within=time_range, highlight=top_cause_findings, ax=ax
@@ -511,7 +513,7 @@ class Incident(Result):
         """
         file = check_output_file(path, ".html", ".md")
         with NotebookProgressBar("Writing the report"):
-            return write(
+            return write_output_file(
                 file,
                 self._render_markdown(file.parent) if file.suffix.lower() == ".md" else self._render_html(),
             )
@@ -530,7 +532,9 @@ class Incident(Result):
         with NotebookProgressBar("Writing the replay"):
             panel = self._build_replay_panel()
             notes = () if self.recorded else self._simulation.notes
-            return write(file, render_incident_page(panel, "What happened?", " ".join([self.title, *notes])))
+            return write_output_file(
+                file, render_incident_page(panel, "What happened?", " ".join([self.title, *notes]))
+            )
 
     @cached_property
     def _log_table(self) -> LogTable:
@@ -541,7 +545,7 @@ class Incident(Result):
         from meshlab.incident.post_mortem import post_mortem
 
         with NotebookProgressBar("Simulating candidate faults") as bar:
-            return post_mortem(self._stored, seed=self._seed, progress=bar.update)
+            return post_mortem(self._stored_incident, seed=self._seed, progress=bar.update)
 
     @property
     def _simulation(self) -> Simulated | NotSimulated:
@@ -550,7 +554,7 @@ class Incident(Result):
         summary = self._summary
         if summary["episode"] not in self._simulations:
             with NotebookProgressBar("Simulating the most likely cause"):
-                self._simulations[summary["episode"]] = simulated(self._stored, summary, self._seed)
+                self._simulations[summary["episode"]] = simulated(self._stored_incident, summary, self._seed)
         return self._simulations[summary["episode"]]
 
     @cached_property
@@ -589,9 +593,11 @@ class Incident(Result):
             if self.topology is None or not selected(self._summary).get("from"):
                 reason = NO_DESIGN if self.topology is None else "the logs have no dated episode"
                 raise MeshlabError(f"cannot replay this incident: {reason}")
-            return IncidentPanel(self.topology, *replay(self._stored, self._summary, self._simulation))
+            return IncidentPanel(
+                self.topology, *replay(self._stored_incident, self._summary, self._simulation)
+            )
         result = self._post_mortem
-        return IncidentPanel(self._stored.topology, result.report.observed, result.replay.predicted)
+        return IncidentPanel(self._stored_incident.topology, result.report.observed, result.replay.predicted)
 
     def _render_html(self) -> str:
         from meshlab.views.plots.log_report import render_log_report
@@ -610,9 +616,9 @@ class Incident(Result):
         page = (
             self._post_mortem.report
             if self.recorded
-            else log_report(self._stored, self._summary, self._simulation)
+            else log_report(self._stored_incident, self._summary, self._simulation)
         )
-        return markdown(page, at=folder, links=not self._folder.is_relative_to(self._scratch))
+        return markdown(page, at=folder, links=not self._folder.is_relative_to(self._temporary_dir))
 
     def _repr_html_(self) -> str:
         from meshlab.views.diagnosis import render_diagnosis

@@ -18,7 +18,7 @@ from meshlab.model.suggestions import suggest_names
 
 PathArgument = str | os.PathLike[str]
 TimeArgument = str | datetime | None
-_HINT = "pass the path of a file or folder, or a list of them"
+_PATH_HINT = "pass the path of a file or folder, or a list of them"
 
 
 def resolve_source_paths(
@@ -28,17 +28,17 @@ def resolve_source_paths(
     is_collection = isinstance(source, Iterable) and not isinstance(source, str | bytes | io.IOBase)
     items = list(cast("Iterable[object]", source)) if is_collection else [source]
     if not items:
-        raise InputError.single(argument, "the list of paths is empty", _HINT)
-    return [path for item in items for path in _resolve(item, argument)]
+        raise InputError.single(argument, "the list of paths is empty", _PATH_HINT)
+    return [path for item in items for path in _expand_source(item, argument)]
 
 
-def _resolve(item: object, argument: str) -> Iterator[Path]:
+def _expand_source(item: object, argument: str) -> Iterator[Path]:
     if not isinstance(item, str | os.PathLike):
-        raise InputError.single(argument, f"expected a path, got {type(item).__name__}", _HINT)
+        raise InputError.single(argument, f"expected a path, got {type(item).__name__}", _PATH_HINT)
     text = os.path.expanduser(item)  # noqa: PTH111 - Path would turn an empty string into "."
     # Pasted log text may hold secrets, so it is not repeated in the error.
     if not text.strip() or "\n" in text:
-        raise InputError.single(argument, "expected a path, got empty or multi-line text", _HINT)
+        raise InputError.single(argument, "expected a path, got empty or multi-line text", _PATH_HINT)
     examples = {path.name: path for path in data_file("examples").iterdir()}
     if os.path.exists(text):  # noqa: PTH110 - Path.exists raises on an overlong name
         yield Path(text)

@@ -52,7 +52,7 @@ class LogTable:
         # Stores of earlier releases hold only the parsed lines.
         unparsed_lines = list(_read_unparsed_lines(folder, summary)) if index["parsed"].all() else []
         unparsed_rows = pd.DataFrame(unparsed_lines, columns=["file", "line", "text"])
-        self._unparsed = dict(enumerate(unparsed_rows.pop("text"), len(index)))
+        self._unparsed_text_by_position = dict(enumerate(unparsed_rows.pop("text"), len(index)))
         if len(unparsed_rows):
             origins = [_infer_origin(file, index) for file in unparsed_rows["file"].unique()]
             unparsed_rows = unparsed_rows.merge(pd.DataFrame(origins), on="file", how="left").assign(
@@ -69,10 +69,10 @@ class LogTable:
         patterns: Mapping[str, str | Iterable[str] | None],
         *,
         level: str | None,
-        within: tuple[float, float],
+        time_range: tuple[float, float],
         parsed: bool | None,
         contains: str | None,
-        cited: Iterable[Mapping[str, Any]] | None,
+        citations: Iterable[Mapping[str, Any]] | None,
         progress: Callable[[int, int], None],
     ) -> pd.DataFrame:
         """Return the matching records. `patterns` maps a column to names or glob patterns."""
@@ -84,10 +84,10 @@ class LogTable:
             if str(level).lower() not in LEVELS:
                 raise UnknownComponent(str(level), LEVELS, "log level")
             rows = rows[rows["level"].isin(LEVELS[LEVELS.index(level.lower()) :])]
-        if within != UNBOUNDED_WINDOW:
-            rows = rows[rows["seconds"].between(*within)]
-        if cited is not None:
-            locations = [(line["file"], line["line"]) for line in cited]
+        if time_range != UNBOUNDED_WINDOW:
+            rows = rows[rows["seconds"].between(*time_range)]
+        if citations is not None:
+            locations = [(line["file"], line["line"]) for line in citations]
             rows = rows[pd.MultiIndex.from_frame(rows[["file", "line"]]).isin(locations)]
         if parsed is not None:
             rows = rows[rows["parsed"] == parsed]
@@ -107,7 +107,9 @@ class LogTable:
     def _load_text(
         self, rows: pd.DataFrame, contains: str, progress: Callable[[int, int], None]
     ) -> pd.DataFrame:
-        records = iter_events_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
+        records = iter_events_at(
+            self._folder, rows.index[~rows.index.isin(list(self._unparsed_text_by_position))].to_numpy()
+        )
         search_text = contains.lower()
         matching_rows = []
         messages = []
@@ -115,8 +117,8 @@ class LogTable:
         with closing(records):
             for number, position in enumerate(rows.index):
                 progress(number, len(rows))
-                if position in self._unparsed:
-                    message = text = self._unparsed[position]
+                if position in self._unparsed_text_by_position:
+                    message = text = self._unparsed_text_by_position[position]
                 else:
                     record = next(records)
                     message = record["text"]
@@ -147,9 +149,9 @@ def _read_index(folder: Path) -> pd.DataFrame:
     )
 
 
-def _infer_origin(file: str, parsed: pd.DataFrame) -> dict[str, str]:
+def _infer_origin(file: str, parsed_rows: pd.DataFrame) -> dict[str, str]:
     """Attribute a file's unparsed lines to the only component of its other records, or to the machine in its path."""
-    components = parsed.loc[parsed["file"] == file, "component"].unique()
+    components = parsed_rows.loc[parsed_rows["file"] == file, "component"].unique()
     component = components[0] if len(components) == 1 else infer_origin(file)[0].get("machine", "")
     return {"file": file, "component": component, "program": infer_program(file)}
 

@@ -35,7 +35,7 @@ def check_output_file(path: PathArgument, *suffixes: str) -> Path:
     return file
 
 
-def write(file: Path, text: str) -> Path:
+def write_output_file(file: Path, text: str) -> Path:
     """Write a file, creating missing folders, and return a path that a notebook shows as a link."""
     try:
         file.parent.mkdir(parents=True, exist_ok=True)

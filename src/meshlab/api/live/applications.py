@@ -26,11 +26,11 @@ class ApplicationMatcher:
 
     def __init__(self, topology: Topology, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
-        self.running = [pod_set for pod_set in pod_sets(Index(snapshot)) if not self._is_deleted(pod_set)]
-        self._by_name: dict[str, list[PodSet]] = {}
-        for pod_set in self.running:
+        self.pod_sets = [pod_set for pod_set in pod_sets(Index(snapshot)) if not self._is_deleted(pod_set)]
+        self._pod_sets_by_name: dict[str, list[PodSet]] = {}
+        for pod_set in self.pod_sets:
             for name in {normalize_name(pod_set.name), normalize_name(f"{pod_set.namespace}-{pod_set.name}")}:
-                self._by_name.setdefault(name, []).append(pod_set)
+                self._pod_sets_by_name.setdefault(name, []).append(pod_set)
         self.matches: dict[str, PodSet] = {}
         """The pod set of each workload, by workload name.
 
@@ -38,24 +38,24 @@ class ApplicationMatcher:
         """
         workloads = (*topology.workloads, *topology.applications)
         for workload in workloads:
-            self._match(workload, self._by_name.get(workload.name, ()))
+            self._match(workload, self._pod_sets_by_name.get(workload.name, ()))
         matched_ids = {id(pod_set) for pod_set in self.matches.values()}
         for workload in workloads:
             if workload.name not in self.matches:
                 is_variant = any(gap.startswith("variants") for gap in workload.gaps)
-                candidates = self._by_name.get(_IMPORT_SUFFIX.sub("", workload.name), ())
+                candidates = self._pod_sets_by_name.get(_IMPORT_SUFFIX.sub("", workload.name), ())
                 self._match(
                     workload,
                     (candidate for candidate in candidates if is_variant or id(candidate) not in matched_ids),
                 )
 
-    def _is_deleted(self, group: PodSet) -> bool:
+    def _is_deleted(self, pod_set: PodSet) -> bool:
         """Return whether the pods have outlived their controller."""
-        if group.kind not in CONTROLLER_KINDS.values() or not self._snapshot.covers(
-            group.kind, group.namespace
+        if pod_set.kind not in CONTROLLER_KINDS.values() or not self._snapshot.covers(
+            pod_set.kind, pod_set.namespace
         ):
             return False
-        return all(pod.get("metadata", "deletionTimestamp") for pod in group.pods) and not group.owner
+        return all(pod.get("metadata", "deletionTimestamp") for pod in pod_set.pods) and not pod_set.owner
 
     def _match(self, workload: Workload, candidates: Iterable[PodSet]) -> None:
         name_matches = list(candidates)
@@ -71,18 +71,18 @@ class ApplicationMatcher:
     def explain_unobserved(self, workload: Workload) -> str:
         """Return why a workload without a pod set may exist nevertheless; empty if it is known to be missing."""
         scope = get_namespace_scope(workload)
-        if not scope and workload.name in self._by_name:
+        if not scope and workload.name in self._pod_sets_by_name:
             return "several namespaces have a workload of this name: set `namespace` in the spec"
         return self._snapshot.why_unread("Pod", scope)
 
-    def explain_unknown_count(self, group: PodSet) -> str:
+    def explain_unknown_count(self, pod_set: PodSet) -> str:
         """Return why the desired number of pods of a pod set is unknown; empty if it is known."""
-        if group.owner and group.kind in CONTROLLER_KINDS.values():
+        if pod_set.owner and pod_set.kind in CONTROLLER_KINDS.values():
             return ""
-        if group.kind in CONTROLLER_KINDS.values():
-            read_failure = self._snapshot.why_unread(group.kind, group.namespace)
-            return read_failure or f"the {group.kind} does not exist"
-        return self._snapshot.why_unread("Pod", group.namespace)
+        if pod_set.kind in CONTROLLER_KINDS.values():
+            read_failure = self._snapshot.why_unread(pod_set.kind, pod_set.namespace)
+            return read_failure or f"the {pod_set.kind} does not exist"
+        return self._snapshot.why_unread("Pod", pod_set.namespace)
 
 
 def get_namespace_scope(workload: Workload) -> str:
@@ -90,10 +90,10 @@ def get_namespace_scope(workload: Workload) -> str:
     return "" if workload.namespace == "default" and not workload.labels else workload.namespace
 
 
-def count_desired_pods(group: PodSet) -> int:
+def count_desired_pods(pod_set: PodSet) -> int:
     """Return how many pods the controller wants, or without one how many pods exist."""
-    if group.owner is None or group.controller == "job" or group.owner.kind != group.kind:
-        return len(group.pods)
-    if group.kind == "DaemonSet":
-        return max(len(group.pods), replica_counts(group.kind, group.owner.data)[1])
-    return replica_counts(group.kind, {"spec": group.spec})[1]
+    if pod_set.owner is None or pod_set.controller == "job" or pod_set.owner.kind != pod_set.kind:
+        return len(pod_set.pods)
+    if pod_set.kind == "DaemonSet":
+        return max(len(pod_set.pods), replica_counts(pod_set.kind, pod_set.owner.data)[1])
+    return replica_counts(pod_set.kind, {"spec": pod_set.spec})[1]

@@ -47,7 +47,7 @@ class Assessment:
         self._snapshot = snapshot
         self.inventory = Inventory(topology, snapshot)
         self.notes = describe_coverage_gaps(
-            snapshot, STATUS_KINDS, find_used_systems(topology) | self.inventory.contacted
+            snapshot, STATUS_KINDS, find_used_systems(topology) | self.inventory.contacted_systems
         )
         self.machines = {
             machine.name: assess_machine(self.inventory, machine) for machine in topology.machines
@@ -175,25 +175,29 @@ class Assessment:
             desired_count = max(desired_count, application.replicas)
         return self._assess_pod_set(pod_set, desired_count, application.min_ready)
 
-    def _assess_pod_set(self, group: PodSet, desired: int, min_ready: int = 1) -> HealthReading:
-        if reason := self.inventory.explain_unread("Pod", group.namespace):
+    def _assess_pod_set(self, pod_set: PodSet, desired_count: int, min_ready: int = 1) -> HealthReading:
+        if reason := self.inventory.explain_unread("Pod", pod_set.namespace):
             return HealthReading(UNKNOWN, "kubernetes", reason)
-        reading = self._assess_replicas(group.pods, desired, min_ready)
-        if reading.state == "up" and (reason := self.inventory.applications.explain_unknown_count(group)):
+        reading = self._assess_replicas(pod_set.pods, desired_count, min_ready)
+        if reading.state == "up" and (reason := self.inventory.applications.explain_unknown_count(pod_set)):
             return HealthReading(UNKNOWN, "kubernetes", join_distinct([reading.detail, reason]))
         return reading
 
-    def _assess_replicas(self, pods: Sequence[Record], desired: int, min_ready: int = 1) -> HealthReading:
+    def _assess_replicas(
+        self, pods: Sequence[Record], desired_count: int, min_ready: int = 1
+    ) -> HealthReading:
         states = [self.assess_pod(pod) for pod in pods]
         counts = Counter(state for state, _ in states)
         max_ready_count = counts["up"] + counts[UNKNOWN]
-        if counts["up"] >= desired:
+        if counts["up"] >= desired_count:
             state = "up"
-        elif max_ready_count >= desired:
+        elif max_ready_count >= desired_count:
             state = UNKNOWN
         else:
             state = "degraded" if max_ready_count >= max(1, min_ready) else "down"
         reasons = sorted({reason for pod_state, reason in states if pod_state != "up"})
         return HealthReading(
-            state, "kubernetes", join_distinct([f"{counts['up']} of {desired} pods Ready", *reasons[:3]])
+            state,
+            "kubernetes",
+            join_distinct([f"{counts['up']} of {desired_count} pods Ready", *reasons[:3]]),
         )

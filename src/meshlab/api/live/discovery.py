@@ -32,7 +32,7 @@ class DiscoveredCluster:
     usage: Usage
 
 
-def bind_running(kubeconfig: object, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
+def bind_running_cluster(kubeconfig: object, context: str | None, **clients: Any) -> tuple[Topology, Binding]:
     """Return an empty topology with the cluster's name, and a binding to only the given systems. Makes no call."""
     client = arguments.resolve_kubernetes_client(
         kubeconfig if kubeconfig is not None and context is None else (kubeconfig, context)
@@ -46,7 +46,11 @@ def bind_running(kubeconfig: object, context: str | None, **clients: Any) -> tup
 
 
 def discover(
-    empty: Topology, binding: Binding, prometheus: Any, timeout_s: float, progress: Progress | None = None
+    empty_topology: Topology,
+    binding: Binding,
+    prometheus: Any,
+    timeout_s: float,
+    progress: Progress | None = None,
 ) -> DiscoveredCluster:
     """Read the machines, workloads and usage of a cluster, given the result of `bind_running_cluster`.
 
@@ -57,16 +61,18 @@ def discover(
     """
     from meshlab.api.live.usage import read_usage
 
-    with open_connections(binding.target, empty.name, timeout_s) as connections:
-        snapshot = take_snapshot(empty, connections, timeout_s, systems=("kubernetes",), progress=progress)
+    with open_connections(binding.target, empty_topology.name, timeout_s) as connections:
+        snapshot = take_snapshot(
+            empty_topology, connections, timeout_s, systems=("kubernetes",), progress=progress
+        )
         require_nodes(snapshot, binding)
         topology = topology_of(snapshot)
         usage = read_usage(snapshot, connections.kubernetes, prometheus, progress=progress)
     return DiscoveredCluster(topology, snapshot, usage)
 
 
-def snapshot_running(
-    empty: Topology, binding: Binding, timeout_s: float, progress: Progress | None
+def snapshot_running_cluster(
+    empty_topology: Topology, binding: Binding, timeout_s: float, progress: Progress | None
 ) -> Snapshot:
     """Read every system of a cluster, given the result of `bind_running_cluster`.
 
@@ -77,9 +83,11 @@ def snapshot_running(
     LiveError
         The Nodes are needed but cannot be listed, or no object could be read at all.
     """
-    topology = empty
+    topology = empty_topology
     if binding.systems != ("kubernetes",):
-        node_snapshot = binding.snapshot(empty, timeout=timeout_s, kinds=("Node",), systems=("kubernetes",))
+        node_snapshot = binding.snapshot(
+            empty_topology, timeout=timeout_s, kinds=("Node",), systems=("kubernetes",)
+        )
         require_nodes(node_snapshot, binding)
         topology = topology_of(node_snapshot)
     snapshot = binding.snapshot(topology, timeout=timeout_s, progress=progress)

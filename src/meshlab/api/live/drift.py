@@ -212,26 +212,29 @@ def compare_applications(inventory: Inventory) -> Iterator[FieldComparison]:
 
 
 def _compare_application(
-    inventory: Inventory, variants: list[Workload], group: PodSet
+    inventory: Inventory, variants: list[Workload], pod_set: PodSet
 ) -> Iterator[FieldComparison]:
     application = variants[0]
-    if inventory.applications.explain_unknown_count(group):
+    if inventory.applications.explain_unknown_count(pod_set):
         is_deleted = (
-            inventory.snapshot.covers(group.kind, group.namespace) and group.kind in CONTROLLER_KINDS.values()
+            inventory.snapshot.covers(pod_set.kind, pod_set.namespace)
+            and pod_set.kind in CONTROLLER_KINDS.values()
         )
         yield FieldComparison(
             application.name, "application", "present", "missing" if is_deleted else None, "kubernetes"
         )
         return
     autoscaled = any(_is_autoscaled(variant) for variant in variants)
-    desired_count = count_desired_pods(group)
-    if group.controller != "daemonset" and not (autoscaled and desired_count):
+    desired_count = count_desired_pods(pod_set)
+    if pod_set.controller != "daemonset" and not (autoscaled and desired_count):
         expected = sum(variant.replicas for variant in variants)
         # During a rollout the spec may have been imported with the surge pods.
-        actual = expected if desired_count and desired_count < expected == len(group.pods) else desired_count
+        actual = (
+            expected if desired_count and desired_count < expected == len(pod_set.pods) else desired_count
+        )
         yield FieldComparison(application.name, "replicas", str(expected), str(actual), "kubernetes")
     if application.image:
-        images = _list_images(group) if inventory.snapshot.covers("Pod", group.namespace) else []
+        images = _list_images(pod_set) if inventory.snapshot.covers("Pod", pod_set.namespace) else []
         image = (
             application.image if application.image.partition("@")[0] in images else next(iter(images), None)
         )
@@ -243,9 +246,11 @@ def _is_autoscaled(application: Workload) -> bool:
     return bool(application.max_replicas) or any(gap.startswith("autoscaling") for gap in application.gaps)
 
 
-def _list_images(group: PodSet) -> list[str]:
+def _list_images(pod_set: PodSet) -> list[str]:
     """Return the images of the pods, or without pods those of the template. Digests are removed, as on import."""
-    specs = [pod.get("spec") for pod in group.pods] or [as_mapping(group.spec.get("template")).get("spec")]
+    specs = [pod.get("spec") for pod in pod_set.pods] or [
+        as_mapping(pod_set.spec.get("template")).get("spec")
+    ]
     containers = (
         container for spec in specs for container in as_mappings(as_mapping(spec).get("containers"))
     )
@@ -290,7 +295,7 @@ def _compare_resources(topology: Topology, target: Target) -> list[FieldComparis
     create it.
     """
     with Connections.read_only(target, topology.name) as connections:
-        if KUBECONFIG not in connections.secret_store or connections.foreign:
+        if KUBECONFIG not in connections.secret_store or connections.is_foreign_cluster:
             return None
     from meshlab.provision import bringup
 
@@ -303,6 +308,6 @@ def _compare_resources(topology: Topology, target: Target) -> list[FieldComparis
             difference.text if difference in result.differences else None,
             "plan",
         )
-        for difference in (*result.differences, *result.unseen, *result.below)
+        for difference in (*result.differences, *result.unreachable, *result.missing_prerequisites)
         if difference.action != "extra"  # the inventory has reported these
     ]

@@ -174,35 +174,39 @@ def _classify_vault_pods(
 
 def _combine_members(
     group: RaftGroup,
-    base: HealthReading,
+    group_reading: HealthReading,
     leader: str,
-    observed: Mapping[str, HealthReading],
+    observed_members: Mapping[str, HealthReading],
     voters: tuple[str, ...] | None,
     machines: Mapping[str, HealthReading],
 ) -> GroupState:
     """Fill in the members that were not seen, and lower the group's state for those that have failed."""
     members = {}
     for name in group.voters:
-        if name in observed:
-            members[name] = observed[name]
+        if name in observed_members:
+            members[name] = observed_members[name]
         elif machines[name].failed:
             members[name] = machines[name]._replace(detail=f"the machine is {machines[name].state}")
         elif voters and name not in voters and set(voters) <= machines.keys():
-            members[name] = HealthReading("down", base.source, "not a member")
+            members[name] = HealthReading("down", group_reading.source, "not a member")
         else:
-            members[name] = HealthReading(UNKNOWN, base.source, "not observed")
-    if base.state == UNKNOWN and not any(reading.source == base.source for reading in observed.values()):
-        return GroupState(base, "", members, voters)
+            members[name] = HealthReading(UNKNOWN, group_reading.source, "not observed")
+    if group_reading.state == UNKNOWN and not any(
+        reading.source == group_reading.source for reading in observed_members.values()
+    ):
+        return GroupState(group_reading, "", members, voters)
     failed_states = {
-        name: reading.state for name, reading in {**observed, **members}.items() if name and reading.failed
+        name: reading.state
+        for name, reading in {**observed_members, **members}.items()
+        if name and reading.failed
     }
     lost_voter_count = sum(reading.failed and reading.state != "no-leader" for reading in members.values())
-    state = base.state
+    state = group_reading.state
     if state == "up" and failed_states:
         state = "no-quorum" if lost_voter_count > group.tolerance and group.engine == "etcd" else "degraded"
     elif state in (UNKNOWN, "no-leader") and lost_voter_count > group.tolerance:
         state = "no-quorum"
-    healthy_count = sum(reading.state == "up" for reading in observed.values())
+    healthy_count = sum(reading.state == "up" for reading in observed_members.values())
     unconfirmed = state == "up" and healthy_count < len(voters or group.voters)
     if unconfirmed:
         state = UNKNOWN
@@ -211,10 +215,10 @@ def _combine_members(
         f"leader {leader}" if leader else "",
         *(f"{name} {member_state}" for name, member_state in failed_states.items()),
         f"{healthy_count} of {len(voters or group.voters)} voters confirmed healthy" if healthy_count else "",
-        base.detail,
+        group_reading.detail,
     ]
     return GroupState(
-        HealthReading(state, base.source, join_distinct(details)),
+        HealthReading(state, group_reading.source, join_distinct(details)),
         leader if leader in members else "",
         members,
         voters,

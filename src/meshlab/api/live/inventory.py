@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from meshlab.api.live.addresses import get_addresses, get_aws_regions
 from meshlab.api.live.applications import ApplicationMatcher
 from meshlab.importers.configs.kubernetes.controllers import PodSet
-from meshlab.importers.configs.kubernetes.software import profile_of
+from meshlab.importers.configs.kubernetes.software import detect_profile
 from meshlab.live.clients import SYSTEMS
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings
@@ -29,24 +29,24 @@ class Inventory:
         self.snapshot = snapshot
         self.topology = topology
         self.regions = get_aws_regions(topology)
-        self.contacted = {read.system for read in snapshot.reads if read.outcome != Outcome.ABSENT}
+        self.contacted_systems = {read.system for read in snapshot.reads if read.outcome != Outcome.ABSENT}
         """The systems that were read, or that failed to answer."""
         self.nodes = _match_nodes(topology, snapshot)
         """The Node of each machine that has one."""
         machine_by_node = {node.name: name for name, node in self.nodes.items()}
         self.extra_nodes = [node for node in snapshot.get_records("Node") if node.name not in machine_by_node]
-        self._aliases = {
+        self._machine_by_alias = {
             address: name for name, node in self.nodes.items() for address in get_node_addresses(node)
         }
         for machine in topology.machines:
-            self._aliases |= dict.fromkeys((machine.name, *get_addresses(machine)), machine.name)
-        self._aliases |= machine_by_node
+            self._machine_by_alias |= dict.fromkeys((machine.name, *get_addresses(machine)), machine.name)
+        self._machine_by_alias |= machine_by_node
         self.applications = ApplicationMatcher(topology, snapshot)
         self._profile_pods = {workload.name: self._find_pods(workload) for workload in topology.workloads}
         for pods in self._profile_pods.values():
             for pod in pods:
                 for alias in filter(None, (pod.name, as_string(pod.status.get("podIP")))):
-                    self._aliases.setdefault(alias, self.find_pod_host(pod))
+                    self._machine_by_alias.setdefault(alias, self.find_pod_host(pod))
         self.talos = {
             self.find_machine(record.name): record for record in snapshot.get_records("TalosMachine")
         }
@@ -68,15 +68,15 @@ class Inventory:
     def find_machine(self, *names: str) -> str:
         """Return the machine for the first known machine, Node or pod name, address or URL; else an empty string."""
         for name in names:
-            if self._aliases.get(name):
-                return self._aliases[name]
+            if self._machine_by_alias.get(name):
+                return self._machine_by_alias[name]
             try:
                 host = urlsplit(name if "//" in name else f"//{name}").hostname or ""
             except ValueError:
                 host = ""
             for alias in (host, host.partition(".")[0]):
-                if self._aliases.get(alias):
-                    return self._aliases[alias]
+                if self._machine_by_alias.get(alias):
+                    return self._machine_by_alias[alias]
         return ""
 
     def find_pod_host(self, pod: Record) -> str:
@@ -96,7 +96,7 @@ class Inventory:
         profile_pods = {pod for pods in self._profile_pods.values() for pod in pods}
         unmatched_pod_sets = [
             pod_set
-            for pod_set in self.applications.running
+            for pod_set in self.applications.pod_sets
             if id(pod_set) not in matched_ids
             and pod_set.controller != "job"
             and profile_pods.isdisjoint(pod_set.pods)
@@ -107,7 +107,7 @@ class Inventory:
         """Find the pods of a workload with a profile by their label, their controller's name, or their image."""
         pods = [
             pod
-            for pod_set in self.applications.running
+            for pod_set in self.applications.pod_sets
             if pod_set.controller != "job"
             for pod in pod_set.pods
         ]
@@ -120,7 +120,7 @@ class Inventory:
             return labelled_pods
         if pod_set := self.applications.matches.get(workload.name):
             return pod_set.pods
-        return [pod for pod in pods if profile_of(as_mapping(pod.get("spec")))[0] == workload.role]
+        return [pod for pod in pods if detect_profile(as_mapping(pod.get("spec")))[0] == workload.role]
 
     def find_instances(self, machine: Machine) -> list[Record] | None:
         """Return the EC2 instances that could be this machine; None if they could not be looked up.

@@ -10,7 +10,7 @@ from meshlab.model import Machine
 from meshlab.model.parsing.coercion import as_string, as_strings
 
 UNKNOWN = "unknown"
-SERVING = ("up", "degraded")
+SERVING_STATES = ("up", "degraded")
 
 
 class HealthReading(NamedTuple):
@@ -23,7 +23,7 @@ class HealthReading(NamedTuple):
     @property
     def failed(self) -> bool:
         """Whether it is known not to be serving."""
-        return self.state not in (*SERVING, UNKNOWN)
+        return self.state not in (*SERVING_STATES, UNKNOWN)
 
 
 def join_distinct(parts: Iterable[str], separator: str = "; ") -> str:
@@ -38,7 +38,7 @@ def collect_machine_readings(inventory: Inventory, machine: Machine) -> dict[str
         "talos": _assess_talos(inventory, machine),
         "kubernetes": _assess_node(inventory, machine),
     }
-    if inventory.topology.orchestrator is not None or "omni" in inventory.contacted:
+    if inventory.topology.orchestrator is not None or "omni" in inventory.contacted_systems:
         state_by_system["omni"] = _assess_omni(inventory, machine)
     return {
         system: HealthReading(state, system, detail) for system, (state, detail) in state_by_system.items()
@@ -57,16 +57,18 @@ def assess_machine(inventory: Inventory, machine: Machine) -> HealthReading:
     talos_state = known_states.get("talos")
     node_state = known_states.get("kubernetes")
     if talos_state and talos_state != "unreachable":
-        state = "down" if talos_state in SERVING and node_state == "down" else talos_state
+        state = "down" if talos_state in SERVING_STATES and node_state == "down" else talos_state
     elif ec2_state and ec2_state != "up":
         state = ec2_state
     elif talos_state and node_state == "up":
         state = "degraded"
-    elif node_state or talos_state or "kubernetes" in inventory.contacted:
+    elif node_state or talos_state or "kubernetes" in inventory.contacted_systems:
         state = node_state or talos_state or UNKNOWN
     else:
         state = known_states.get("omni") or ec2_state or UNKNOWN
-    contacted_readings = [reading for system, reading in readings.items() if system in inventory.contacted]
+    contacted_readings = [
+        reading for system, reading in readings.items() if system in inventory.contacted_systems
+    ]
     relevant_readings = [
         reading
         for reading in contacted_readings

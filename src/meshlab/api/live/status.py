@@ -57,11 +57,18 @@ class Status(Table):
         axes = figure.add_subplot() if ax is None else ax
         for row, reading in enumerate(self._readings.values()):
             appearance = style.get_state_style(None if reading.state == UNKNOWN else State(reading.state))
-            axes.barh(row, 1, color=appearance.colour, edgecolor=style.FAINT)
+            axes.barh(row, 1, color=appearance.colour, edgecolor=style.GRID_COLOUR)
             axes.text(0.5, row, reading.state, color=appearance.text, ha="center", va="center", size=9)
             detail = shorten(reading.detail, 105)
             axes.text(
-                1.1, row, detail, color=style.MUTED, va="center", size=9, clip_on=True, parse_math=False
+                1.1,
+                row,
+                detail,
+                color=style.MUTED_COLOUR,
+                va="center",
+                size=9,
+                clip_on=True,
+                parse_math=False,
             )
         axes.set_yticks(range(len(self._readings)), list(self._readings))
         axes.set(xlim=(-0.02, 8), ylim=(len(self._readings) - 0.5, -0.5), xticks=[], frame_on=False)

@@ -22,7 +22,7 @@ from meshlab.planning.usage.current import current_usage
 from meshlab.planning.usage.prometheus import query_usage
 from meshlab.planning.usage.series import Usage, write_series
 from meshlab.prometheus.client import Prometheus
-from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, mixed_clusters
+from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, detect_mixed_clusters
 from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.services import find_services
 from meshlab.prometheus.transport import PrometheusError, read_body
@@ -96,14 +96,14 @@ def save_usage(usage: Usage, folder: str | Path) -> Path | None:
 def _read_history(
     snapshot: Snapshot,
     api: KubernetesApi | None,
-    requested: Prometheus,
+    requested_server: Prometheus,
     end: float,
     deadline: float,
     progress: Progress | None,
 ) -> Usage:
     """Return the history from the first server that has this cluster's metrics."""
     try:
-        candidates = _find_candidate_servers(snapshot, api, requested)
+        candidates = _find_candidate_servers(snapshot, api, requested_server)
     except LiveError as error:
         return Usage(notes=(f"no usage history: {error}",))
     step_hours = _choose_step_hours(snapshot)
@@ -111,7 +111,9 @@ def _read_history(
     denials: list[str] = []
     for candidate in candidates:
         try:
-            client = _scope_to_cluster(candidate, snapshot, end, deadline, discovered=not requested.address)
+            client = _scope_to_cluster(
+                candidate, snapshot, end, deadline, discovered=not requested_server.address
+            )
             usage = query_usage(
                 client, end, DEFAULT_HISTORY_S, progress, min_step_hours=step_hours, deadline=deadline
             )
@@ -128,21 +130,23 @@ def _read_history(
 
 
 def _find_candidate_servers(
-    snapshot: Snapshot, api: KubernetesApi | None, requested: Prometheus
+    snapshot: Snapshot, api: KubernetesApi | None, requested_server: Prometheus
 ) -> list[Prometheus]:
-    if requested.url:
-        return [requested]
+    if requested_server.url:
+        return [requested_server]
     if api is None:
         raise LiveError("without a cluster connection, the prometheus option needs a URL")
     services = (
-        [requested.service]
-        if requested.service
+        [requested_server.service]
+        if requested_server.service
         else find_services(record.data for record in snapshot.get_records("Service"))
     )
     if not services:
         reason = snapshot.why_unread("Service") or "no Prometheus Service was found"
         raise LiveError(f"{reason}; the prometheus option takes a URL or namespace/service:port")
-    return [requested.with_proxy(service, partial(_proxy_get, api)) for service in services[:_MAX_SERVICES]]
+    return [
+        requested_server.with_proxy(service, partial(_proxy_get, api)) for service in services[:_MAX_SERVICES]
+    ]
 
 
 def _proxy_get(
@@ -174,7 +178,7 @@ def _scope_to_cluster(
     result = client.query_range(_NODES_QUERY, at, at, 60, timeout_s=timeout_s)
     targets = [series["metric"] for series in result.series]
     cluster_nodes = _collect_node_identifiers(snapshot)
-    cluster_conflict = mixed_clusters(
+    cluster_conflict = detect_mixed_clusters(
         [SampledSeries(labels.get("__name__", ""), labels, [at]) for labels in targets]
     )
     if cluster_conflict is None:

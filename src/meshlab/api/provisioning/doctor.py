@@ -17,7 +17,7 @@ from meshlab.provision.state.workspace import Workspace
 if TYPE_CHECKING:
     import pandas as pd
 
-_LABELS = {"fail": "✖\N{NO-BREAK SPACE}fail", "unknown": "?\N{NO-BREAK SPACE}unknown"}
+_STATUS_LABELS = {"fail": "✖\N{NO-BREAK SPACE}fail", "unknown": "?\N{NO-BREAK SPACE}unknown"}
 
 
 class DoctorReport(Result):
@@ -60,7 +60,9 @@ class DoctorReport(Result):
         other_checks = frame[frame["status"] != "pass"]
         html = f"<p><strong>{escape(self.title)}</strong></p>"
         if len(other_checks):
-            html += Sheet(other_checks.assign(status=other_checks["status"].map(_LABELS)))._repr_html_()
+            html += Sheet(
+                other_checks.assign(status=other_checks["status"].map(_STATUS_LABELS))
+            )._repr_html_()
         if len(passed_checks):
             table = Sheet(passed_checks[["detail"]])._repr_html_()
             html += f"<details><summary>✔ {len(passed_checks)} passed</summary>{table}</details>"

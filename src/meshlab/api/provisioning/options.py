@@ -13,8 +13,10 @@ from meshlab.model import InputError, Topology
 from meshlab.model.suggestions import suggest_names
 from meshlab.provision.request import OPTION_NAMES, PlanRequest
 
-_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}
-_FIELDS = {option: field for field, option in OPTION_NAMES.items() if option not in _DEFAULTS}
+_REQUEST_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}
+_FIELD_BY_OPTION = {
+    option: field for field, option in OPTION_NAMES.items() if option not in _REQUEST_DEFAULTS
+}
 _CHOICES = {
     "mode": ("omni", "direct"),
     "upgrade": ("talos", "kubernetes"),
@@ -26,11 +28,11 @@ _CHOICES = {
 
 def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest:
     """Return the request for these options. Errors name Python arguments, not command-line flags."""
-    known_options = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _DEFAULTS)]
+    known_options = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _REQUEST_DEFAULTS)]
     for name in options:
-        if name in _FIELDS and _FIELDS[name] in options:
-            raise InputError.single(name, f"cannot be combined with its former name {_FIELDS[name]}")
-        if name not in (*known_options, *_DEFAULTS):
+        if name in _FIELD_BY_OPTION and _FIELD_BY_OPTION[name] in options:
+            raise InputError.single(name, f"cannot be combined with its former name {_FIELD_BY_OPTION[name]}")
+        if name not in (*known_options, *_REQUEST_DEFAULTS):
             suggestions = suggest_names(name, known_options)
             hint = (
                 f"did you mean {suggestions[0]!r}?"
@@ -43,7 +45,7 @@ def build_request(topology: Topology, options: Mapping[str, Any]) -> PlanRequest
     }
     values.pop("mode", None)
     try:
-        return PlanRequest(**{_FIELDS.get(name, name): value for name, value in values.items()})
+        return PlanRequest(**{_FIELD_BY_OPTION.get(name, name): value for name, value in values.items()})
     except InputError as error:
         raise InputError(
             replace(
@@ -68,7 +70,7 @@ def flags_to_keywords(text: str) -> str:
     def to_keyword(match: re.Match[str]) -> str:
         return f"{match[1].replace('-', '_')}={repr(match[2]) if match[2] else ''}"
 
-    flags = "|".join(name.replace("_", "-") for name in ("mode", *_DEFAULTS, *_FIELDS))
+    flags = "|".join(name.replace("_", "-") for name in ("mode", *_REQUEST_DEFAULTS, *_FIELD_BY_OPTION))
     return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", to_keyword, text)
 
 
@@ -79,7 +81,7 @@ def _check_option(topology: Topology, name: str, value: Any) -> Any:
             message = f"must be {' or '.join(map(repr, _CHOICES[name]))}, got {value!r}"
             raise InputError.single(name, message, hint if name == "upgrade" else "")
         return value
-    if _DEFAULTS[_FIELDS.get(name, name)] is False:
+    if _REQUEST_DEFAULTS[_FIELD_BY_OPTION.get(name, name)] is False:
         if not isinstance(value, bool):
             raise InputError.single(name, f"must be True or False, got {value!r}")
         return value

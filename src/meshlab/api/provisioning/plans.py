@@ -289,7 +289,7 @@ class ClusterPlan(Result):
                 pause_options,
                 override=override_phrase,
                 replace_paused=replace,
-                offered=given_phrase,
+                offered_phrase=given_phrase,
             ):
                 handle.reattach(until, pause_before_irreversible, step=step)
 

@@ -19,7 +19,7 @@ from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.interactive import watch
 from meshlab.provision.run.progress import format_step_status, is_check
 from meshlab.provision.run.status import COMPLETED_STATES, compute_step_states
-from meshlab.provision.state.records import SETTLED, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems import verify
 
 if TYPE_CHECKING:
@@ -206,7 +206,11 @@ class Run(Result):
             step_records = [record for record in records if record.step == step.id]
             started_s = step_records[0].time - records[0].time if step_records else math.nan
             duration_s = next(
-                (record.time - step_records[0].time for record in step_records if record.kind in SETTLED),
+                (
+                    record.time - step_records[0].time
+                    for record in step_records
+                    if record.kind in COMPLETION_KINDS
+                ),
                 math.nan,
             )
             attempts = sum(record.kind is RecordKind.INTENT for record in step_records)

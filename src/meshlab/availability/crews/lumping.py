@@ -49,23 +49,27 @@ class LumpedCircuit:
     circuit: Circuit
     groups: tuple[ComponentGroup, ...]
 
-    def evaluate(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
+    def evaluate(self, failed_counts: NDArray[np.int64]) -> NDArray[np.bool_]:
         """Evaluate the top event for each row of failure counts (one column per group)."""
-        if not down.shape[1]:
-            return self._evaluate_block(down)
-        _, unique_row_indices, inverse = np.unique(pack_rows(down), return_index=True, return_inverse=True)
+        if not failed_counts.shape[1]:
+            return self._evaluate_block(failed_counts)
+        _, unique_row_indices, inverse = np.unique(
+            pack_rows(failed_counts), return_index=True, return_inverse=True
+        )
         blocks = [
             unique_row_indices[i : i + _BLOCK_ROWS] for i in range(0, unique_row_indices.size, _BLOCK_ROWS)
         ]
-        return np.concatenate([self._evaluate_block(down[block]) for block in blocks])[inverse]
+        return np.concatenate([self._evaluate_block(failed_counts[block]) for block in blocks])[inverse]
 
-    def _evaluate_block(self, down: NDArray[np.int64]) -> NDArray[np.bool_]:
+    def _evaluate_block(self, failed_counts: NDArray[np.int64]) -> NDArray[np.bool_]:
         circuit = self.circuit
         # Each event takes the failed fraction of its group as its value. All members of a group feed the same
         # gates, so the fractions sum to the failure count.
-        values: list[NDArray[np.float64]] = [np.zeros(len(down)), np.ones(len(down))]
+        values: list[NDArray[np.float64]] = [np.zeros(len(failed_counts)), np.ones(len(failed_counts))]
         failed_fraction = {
-            member: down[:, i] / group.size for i, group in enumerate(self.groups) for member in group.members
+            member: failed_counts[:, i] / group.size
+            for i, group in enumerate(self.groups)
+            for member in group.members
         }
         values += [failed_fraction.get(name, values[0]) for name in circuit.events]
 
@@ -73,7 +77,7 @@ class LumpedCircuit:
             return values[literal] if literal > 0 else 1 - values[-literal]
 
         for gate in circuit.gates:
-            true_count = np.rint(sum(map(evaluate_literal, gate.args), np.zeros(len(down))))
+            true_count = np.rint(sum(map(evaluate_literal, gate.args), np.zeros(len(failed_counts))))
             match gate.op:
                 case "and":
                     values.append((true_count == len(gate.args)).astype(float))
@@ -90,7 +94,9 @@ def pack_rows(rows: NDArray[np.integer[Any]]) -> NDArray[np.bytes_]:
     return contiguous.view(f"S{contiguous.dtype.itemsize * contiguous.shape[1]}").ravel()
 
 
-def lump_components(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -> LumpedCircuit:
+def lump_components(
+    circuit: Circuit, reliabilities: Mapping[str, Reliability], crews: Crews
+) -> LumpedCircuit:
     """Group the components that have the same rates and feed the same gates.
 
     Gates are symmetric in their arguments. Two events are therefore interchangeable if they appear in the same
@@ -108,7 +114,7 @@ def lump_components(circuit: Circuit, parts: Mapping[str, Reliability], crews: C
     gate_uses[abs(simple_circuit.top)].append((len(simple_circuit.gates), 1))
     members_by_signature: dict[object, list[str]] = defaultdict(list)
     for i, name in enumerate(simple_circuit.events):
-        reliability = parts.get(name)
+        reliability = reliabilities.get(name)
         if (
             name in repairable_events
             and reliability is not None
@@ -127,7 +133,7 @@ def lump_components(circuit: Circuit, parts: Mapping[str, Reliability], crews: C
             ].append(name)
     groups = []
     for members in members_by_signature.values():
-        reliability = parts[members[0]]
+        reliability = reliabilities[members[0]]
         name = members[0]
         repair = fit_phase_type(reliability.repair)
         if crews.inspection and crews.order is not RepairOrder.SEARCH:

@@ -23,7 +23,7 @@ _MIN_PROBABILITY = 1e-290
 
 def accumulate_rewards(
     rates: csr_array,
-    exits: NDArray[np.float64],
+    exit_rates: NDArray[np.float64],
     rewards: NDArray[np.float64],
     seconds: float,
     progress: Callable[[float], None] | None = None,
@@ -43,11 +43,11 @@ def accumulate_rewards(
     from scipy.sparse import csr_array, diags_array
     from scipy.special import pdtrc
 
-    uniform_rate = _UNIFORMISATION_FACTOR * float(exits.max())
+    uniform_rate = _UNIFORMISATION_FACTOR * float(exit_rates.max())
     mean_steps = uniform_rate * seconds
     max_steps = int(mean_steps + 12 * np.sqrt(mean_steps) + 40)
-    transition_matrix = csr_array((diags_array(1 - exits / uniform_rate) + rates / uniform_rate).T)
-    distribution = np.zeros(exits.size)
+    transition_matrix = csr_array((diags_array(1 - exit_rates / uniform_rate) + rates / uniform_rate).T)
+    distribution = np.zeros(exit_rates.size)
     distribution[0] = 1.0
     total = np.zeros(rewards.shape[1])
     for k in range(max_steps):

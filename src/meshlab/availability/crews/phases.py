@@ -107,8 +107,8 @@ def fit_phase_type(repair: Distribution) -> PhaseType:
     )
 
 
-def _link_in_series(k: int, first: int = 0) -> tuple[tuple[tuple[int, float], ...], ...]:
-    return (*(((first + i, 1.0),) for i in range(1, k)), ())
+def _link_in_series(stage_count: int, first_stage: int = 0) -> tuple[tuple[tuple[int, float], ...], ...]:
+    return (*(((first_stage + i, 1.0),) for i in range(1, stage_count)), ())
 
 
 def compute_normalized_moments(repair: Distribution) -> tuple[float, float]:

@@ -111,7 +111,9 @@ def solve_crew_chain(
                 raise
             break
         recovery_s = max(bound_recovery_time(lumped.groups, crews, depth + 1), end or 0.0)
-        service_chain = _ServiceChain(chain, lumped.evaluate(chain.down), recovery_s, total_failure_rate)
+        service_chain = _ServiceChain(
+            chain, lumped.evaluate(chain.failed_counts), recovery_s, total_failure_rate
+        )
         solution = ChainSolution(
             chain.states, depth, depth == component_count, *service_chain.solve_steady_state()
         )
@@ -156,8 +158,8 @@ def _solve_without_failures(lumped: LumpedCircuit, end: float | None) -> ChainSo
     )
 
 
-def _iter_depths(first: int, component_count: int) -> Iterator[int]:
-    depth = min(first, component_count)
+def _iter_depths(first_depth: int, component_count: int) -> Iterator[int]:
+    depth = min(first_depth, component_count)
     while depth < component_count:
         yield depth
         depth += max(1, depth // 4)
@@ -173,20 +175,20 @@ class _ServiceChain:
     """
 
     chain: MarkovChain
-    down: NDArray[np.bool_]
+    is_down: NDArray[np.bool_]
     recovery_s: float
     total_failure_rate: float
 
     @property
     def outage_rates(self) -> NDArray[np.float64]:
         """The rate at which an outage starts in each state."""
-        return np.where(self.down, 0.0, self.chain.rates @ self.down.astype(float))
+        return np.where(self.is_down, 0.0, self.chain.rates @ self.is_down.astype(float))
 
     def solve_steady_state(self) -> tuple[BoundedValue, BoundedValue]:
         """Return the unavailability and the number of outages per second."""
         ones = np.ones(self.chain.states)
         rewards = np.stack(
-            [self.down.astype(float), self.outage_rates, ones, self.chain.truncation_rates], axis=1
+            [self.is_down.astype(float), self.outage_rates, ones, self.chain.truncation_rates], axis=1
         )
         total, error = compute_cycle_rewards(self.chain, rewards)
         lower = np.maximum(total - error, 0.0)
@@ -205,20 +207,20 @@ class _ServiceChain:
     ) -> tuple[BoundedValue, BoundedValue, BoundedValue]:
         """Return the mean unavailability, expected outages and unreliability over the first `end` seconds."""
 
-        def report_progress(done: float) -> None:
+        def report_progress(fraction_done: float) -> None:
             if progress:
-                progress(f"computing outage risk over the period: {done:.0%}")
+                progress(f"computing outage risk over the period: {fraction_done:.0%}")
 
         chain = self.chain
-        is_up = ~self.down
-        rewards = np.stack([self.down.astype(float), self.outage_rates, chain.truncation_rates], axis=1)
+        is_up = ~self.is_down
+        rewards = np.stack([self.is_down.astype(float), self.outage_rates, chain.truncation_rates], axis=1)
         downtime_s, outages, p_truncated = accumulate_rewards(
-            chain.rates, chain.exits, rewards, end, report_progress
+            chain.rates, chain.exit_rates, rewards, end, report_progress
         )
         unreliability = 1.0
         if is_up[0]:
             until_first_outage = accumulate_rewards(
-                chain.rates[is_up][:, is_up], chain.exits[is_up], rewards[is_up], end, report_progress
+                chain.rates[is_up][:, is_up], chain.exit_rates[is_up], rewards[is_up], end, report_progress
             )
             unreliability = float(until_first_outage[1])
         return (

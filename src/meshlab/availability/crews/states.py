@@ -40,14 +40,14 @@ class MarkovChain:
 
     rates: csr_array
     truncation_rates: NDArray[np.float64]
-    down: NDArray[np.int64]
+    failed_counts: NDArray[np.int64]
 
     @property
     def states(self) -> int:
         return int(self.truncation_rates.size)
 
     @property
-    def exits(self) -> NDArray[np.float64]:
+    def exit_rates(self) -> NDArray[np.float64]:
         """The total exit rate of each state."""
         return np.asarray(self.rates.sum(axis=1)).ravel() + self.truncation_rates
 
@@ -125,17 +125,17 @@ class RepairShop:
             ), truncation_rates
         return self._dispatch_crews(failures_and_repairs), truncation_rates
 
-    def _complete_stages(self, rows: NDArray[np.uint16], k: int) -> list[TransitionBatch]:
+    def _complete_stages(self, rows: NDArray[np.uint16], group_index: int) -> list[TransitionBatch]:
         """Return the transitions that complete a repair stage of one group."""
         batches = []
-        repair = self.groups[k].repair
+        repair = self.groups[group_index].repair
         for i, rate in enumerate(repair.rates):
-            stage = self.stage_offsets[k] + i
+            stage = self.stage_offsets[group_index] + i
             for next_stage, probability in repair.successors[i] or ((None, 1.0),):
                 transitions = _select_enabled(rows, rows[:, stage].astype(np.float64) * (rate * probability))
                 transitions.rows[:, stage] -= 1
                 if next_stage is not None:
-                    transitions.rows[:, self.stage_offsets[k] + next_stage] += 1
+                    transitions.rows[:, self.stage_offsets[group_index] + next_stage] += 1
                 batches.append(transitions)
         return batches
 
@@ -242,17 +242,17 @@ class _ExploredBlock(NamedTuple):
     sources: NDArray[np.int64]
     targets: NDArray[np.int64]
     rates: NDArray[np.float64]
-    leaving: NDArray[np.float64]
-    down: NDArray[np.int64]
-    steps: NDArray[np.int64]
+    truncation_rates: NDArray[np.float64]
+    failed_counts: NDArray[np.int64]
+    steps_to_recovery: NDArray[np.int64]
 
 
 def _assemble_chain(blocks: list[_ExploredBlock]) -> MarkovChain:
     """Order states by distance from the all-up state, so that one Gauss-Seidel sweep propagates through them all."""
     from scipy.sparse import coo_array
 
-    offsets = np.cumsum([0, *(block.leaving.size for block in blocks)])
-    order = np.argsort(np.concatenate([block.steps for block in blocks]), kind="stable")
+    offsets = np.cumsum([0, *(block.truncation_rates.size for block in blocks)])
+    order = np.argsort(np.concatenate([block.steps_to_recovery for block in blocks]), kind="stable")
     new_index = np.empty(order.size, np.int64)
     new_index[order] = np.arange(order.size)
     sources = np.concatenate([block.sources + offset for block, offset in zip(blocks, offsets, strict=False)])

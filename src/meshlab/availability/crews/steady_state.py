@@ -80,7 +80,7 @@ def _iter_solvers(chain: MarkovChain) -> Iterator[tuple[int, Solver]]:
 
 def _bound_residual(chain: MarkovChain, rewards: Columns, solution: Columns) -> Columns:
     """Return an upper bound on the residual of each state's equation."""
-    exit_rates = chain.exits[:, None]
+    exit_rates = chain.exit_rates[:, None]
     entries_per_row = np.diff(chain.rates.indptr)[:, None]
     rounding = 2 * (entries_per_row + 4) * _MACHINE_EPSILON * exit_rates * solution
     return np.asarray(np.abs(rewards + chain.rates @ solution - exit_rates * solution) + rounding)
@@ -89,7 +89,7 @@ def _bound_residual(chain: MarkovChain, rewards: Columns, solution: Columns) -> 
 def _is_valid_error_bound(
     chain: MarkovChain, regeneration_state: int, error: Columns, residual: Columns
 ) -> bool:
-    exit_rates = chain.exits[:, None]
+    exit_rates = chain.exit_rates[:, None]
     entries_per_row = np.diff(chain.rates.indptr)[:, None]
     product = exit_rates * error * (1 - 2 * (entries_per_row + 4) * _MACHINE_EPSILON) - chain.rates @ error
     product[regeneration_state] = residual[regeneration_state]
@@ -101,7 +101,7 @@ def _make_gauss_seidel_solver(chain: MarkovChain) -> Solver:
     from meshlab.availability.crews.kernels.sweeps import sweep
 
     rates = chain.rates
-    exit_rates = chain.exits
+    exit_rates = chain.exit_rates
 
     def solve(rewards: Columns, tolerance: float) -> Columns | None:
         solution = np.zeros_like(rewards)
@@ -124,7 +124,7 @@ def _make_lu_solver(chain: MarkovChain) -> tuple[int, Solver]:
     regeneration_state = 0 if chain.truncation_rates.any() else _find_frequent_state(chain)
     other_states = np.delete(np.arange(chain.states), regeneration_state)
     factors = splu(
-        csc_array(diags_array(chain.exits) - chain.rates)[other_states][:, other_states],
+        csc_array(diags_array(chain.exit_rates) - chain.rates)[other_states][:, other_states],
         permc_spec="MMD_AT_PLUS_A",
         diag_pivot_thresh=0.0,
         options={"SymmetricMode": True},
@@ -143,7 +143,7 @@ def _find_frequent_state(chain: MarkovChain) -> int:
     row_starts = chain.rates.indptr.tolist()
     targets = chain.rates.indices.tolist()
     cumulative_rates = np.cumsum(chain.rates.data)
-    exit_rates = chain.exits.tolist()
+    exit_rates = chain.exit_rates.tolist()
     time_in_state = np.zeros(chain.states)
     state = 0
     for draw in np.random.default_rng(0).random(_RANDOM_WALK_STEPS).tolist():

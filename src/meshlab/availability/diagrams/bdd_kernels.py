@@ -179,10 +179,10 @@ def conjoin(
 
 
 @compiled
-def rehash(table: Array, levels: Array, lows: Array, highs: Array, first: Int, count: Int) -> None:
+def rehash(table: Array, levels: Array, lows: Array, highs: Array, first_node: Int, count: Int) -> None:
     """Insert the existing nodes into an empty unique table."""
     mask = table.size - 1
-    for node in range(first, count):
+    for node in range(first_node, count):
         slot = _hash_slot(np.int64(levels[node]), np.int64(lows[node]), np.int64(highs[node]), mask)
         while table[slot] != 0:
             slot = (slot + 1) & mask

@@ -67,13 +67,13 @@ class CompiledCircuit:
     """A circuit's compiled modules, innermost first. The top event is the last one, complemented if `negated`."""
 
     events: tuple[str, ...]
-    parts: tuple[CompiledModule, ...]
+    modules: tuple[CompiledModule, ...]
     negated: bool
     coherent: bool
 
     @property
     def nodes(self) -> int:
-        return sum(module.diagram.nodes for module in self.parts)
+        return sum(module.diagram.nodes for module in self.modules)
 
 
 @dataclass
@@ -384,7 +384,7 @@ class DeadlineWatchdog:
         self._manager = manager
         self._limits = limits
         can_stop = limits.deadline != float("inf") or limits.stop is not None
-        self._needed = can_stop and manager.variables > _SMALL_MODULE_EVENTS
+        self._needs_thread = can_stop and manager.variables > _SMALL_MODULE_EVENTS
         self._thread = threading.Thread(target=self._watch, daemon=True)
 
     def _watch(self) -> None:
@@ -395,10 +395,10 @@ class DeadlineWatchdog:
                 return
 
     def __enter__(self) -> None:
-        if self._needed:
+        if self._needs_thread:
             self._thread.start()
 
     def __exit__(self, *_: object) -> None:
         self._done.set()
-        if self._needed:
+        if self._needs_thread:
             self._thread.join()

@@ -55,7 +55,7 @@ class CutSets:
     def count(self) -> int:
         """Return the exact number of cut sets without enumerating them."""
         counts: list[int] = [1] * len(self.compiled.events)
-        for module, family in zip(self.compiled.parts, self.families, strict=True):
+        for module, family in zip(self.compiled.modules, self.families, strict=True):
             weights = [counts[v] for v in module.variables]
             estimate = _compute_weighted_sum(family, np.array(weights, np.float64))
             if estimate < _INT64_SAFE_LIMIT:
@@ -67,7 +67,7 @@ class CutSets:
     def rare_event_sum(self, down: Mapping[str, float]) -> float:
         """Return the sum of the cut set probabilities, an upper bound on the top event of a coherent circuit."""
         values = [down.get(name, 0.0) for name in self.compiled.events]
-        for module, family in zip(self.compiled.parts, self.families, strict=True):
+        for module, family in zip(self.compiled.modules, self.families, strict=True):
             values.append(
                 float(_compute_weighted_sum(family, np.array([values[v] for v in module.variables])))
             )
@@ -84,7 +84,7 @@ class CutSets:
         events = self.compiled.events
         probabilities = [down.get(name, 0.0) for name in events]
         best_products: list[NDArray[np.float64]] = []
-        for module, family in zip(self.compiled.parts, self.families, strict=True):
+        for module, family in zip(self.compiled.modules, self.families, strict=True):
             products = np.empty(max(family.levels.size, 2))
             sweep_max_product(
                 family.levels,
@@ -110,7 +110,7 @@ class CutSets:
                     continue
                 family = self.families[module_index]
                 low = int(family.lows[node])
-                variable = self.compiled.parts[module_index].variables[family.levels[node]]
+                variable = self.compiled.modules[module_index].variables[family.levels[node]]
                 best_with = probabilities[variable] * best_products[module_index][family.highs[node]]
                 other_factors = probability
                 for pending_module, pending_node in pending:
@@ -164,9 +164,9 @@ def minimal_cut_sets(compiled: CompiledCircuit, limits: SolverLimits | None = No
     """
     limits = limits or SolverLimits()
     families = []
-    for i, module in enumerate(compiled.parts):
+    for i, module in enumerate(compiled.modules):
         limits.check()
-        is_top_module = i == len(compiled.parts) - 1
+        is_top_module = i == len(compiled.modules) - 1
         diagram = module.diagram
         if is_top_module and compiled.negated:
             diagram = Diagram(

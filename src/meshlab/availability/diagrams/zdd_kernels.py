@@ -112,8 +112,8 @@ def _find_or_add_zdd_node(
 
 @inlined
 def _remove_subsumed(
-    z: Int,
-    f: Int,
+    zdd_root: Int,
+    bdd_root: Int,
     zdd_levels: Array,
     zdd_lows: Array,
     zdd_highs: Array,
@@ -128,8 +128,8 @@ def _remove_subsumed(
     """Return the sets of a ZDD that do not satisfy a monotone BDD."""
     mask = cache.shape[0] - 1
     depth = 0
-    stack[0, 0] = z
-    stack[0, 1] = f
+    stack[0, 0] = zdd_root
+    stack[0, 1] = bdd_root
     stack[0, 2] = 0
     result = np.int64(0)
     cache_misses = 0

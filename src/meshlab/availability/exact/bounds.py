@@ -48,7 +48,7 @@ class ProbabilityBounds:
     size: int
 
 
-def compute_bounds(circuit: Circuit, down: Mapping[str, float], limits: SolverLimits) -> ProbabilityBounds:
+def compute_bounds(circuit: Circuit, p_down: Mapping[str, float], limits: SolverLimits) -> ProbabilityBounds:
     """Return the tightest bounds found before the deadline, at worst 0 and 1.
 
     Notes
@@ -62,7 +62,7 @@ def compute_bounds(circuit: Circuit, down: Mapping[str, float], limits: SolverLi
     the top module may be approximated.
     """
     best = ProbabilityBounds(0.0, 1.0, 0)
-    probabilities = np.array([[down.get(name, 0.0)] for name in circuit.events])
+    probabilities = np.array([[p_down.get(name, 0.0)] for name in circuit.events])
     bounder = _ModuleBounder(probabilities[:, 0], limits)
     for size, order_index in _iter_attempts(limits.max_nodes):
         if order_index >= bounder.order_count:
@@ -76,7 +76,7 @@ def compute_bounds(circuit: Circuit, down: Mapping[str, float], limits: SolverLi
         except TooManyNodes:
             continue
         inner_approximated = any(
-            a.diagram is not b.diagram for a, b in zip(lower.parts[:-1], upper.parts[:-1], strict=True)
+            a.diagram is not b.diagram for a, b in zip(lower.modules[:-1], upper.modules[:-1], strict=True)
         )
         if inner_approximated and not lower.coherent:
             continue
@@ -103,7 +103,7 @@ def _iter_attempts(max_nodes: int) -> Iterator[tuple[int, int]]:
 class _ModuleBounder:
     """Bounds modules from the inside out. Each module's estimated probability guides the pruning of its parent."""
 
-    down: NDArray[np.float64]
+    p_down: NDArray[np.float64]
     limits: SolverLimits
     size: int = _FIRST_SIZE
     order_index: int = 0
@@ -125,7 +125,7 @@ class _ModuleBounder:
         order = self._orders[root][self.order_index % len(self._orders[root])]
         leaves = (int(module.events[node - 2]) for node in order)
         probabilities = np.array(
-            [[self._probabilities[n] if n in self._probabilities else self.down[n - 2]] for n in leaves]
+            [[self._probabilities[n] if n in self._probabilities else self.p_down[n - 2]] for n in leaves]
         )
         diagrams = _build_bounding_diagrams(module, order, probabilities, self.size, self.limits)
         self._probabilities[root] = sum(
@@ -135,7 +135,11 @@ class _ModuleBounder:
 
 
 def _build_bounding_diagrams(
-    module: Circuit, order: tuple[int, ...], q: NDArray[np.float64], size: int, limits: SolverLimits
+    module: Circuit,
+    order: tuple[int, ...],
+    probabilities: NDArray[np.float64],
+    size: int,
+    limits: SolverLimits,
 ) -> tuple[Diagram, Diagram]:
     manager = BddManager(len(order), min(limits.max_nodes, _BUDGET_PER_RETAINED_NODE * size))
     level = {node: i for i, node in enumerate(order)}
@@ -146,8 +150,8 @@ def _build_bounding_diagrams(
     remaining_uses[abs(module.top)] += 1
     gc_threshold = 40 * size
 
-    def get_edge(literal: int, side: dict[int, int], other: dict[int, int]) -> int:
-        return side[literal] if literal > 0 else other[-literal] ^ 1
+    def get_edge(literal: int, bound_edges: dict[int, int], opposite_edges: dict[int, int]) -> int:
+        return bound_edges[literal] if literal > 0 else opposite_edges[-literal] ^ 1
 
     with DeadlineWatchdog(manager, limits):
         for i, gate in enumerate(module.gates):
@@ -168,8 +172,8 @@ def _build_bounding_diagrams(
                         for a in args
                     ],
                 )
-            lower_edges[node] = manager.approximate(low, size, False, monotone, q)
-            upper_edges[node] = manager.approximate(high, size, True, monotone, q)
+            lower_edges[node] = manager.approximate(low, size, False, monotone, probabilities)
+            upper_edges[node] = manager.approximate(high, size, True, monotone, probabilities)
             for arg in gate.args:
                 remaining_uses[abs(arg)] -= 1
                 if not remaining_uses[abs(arg)] and module.is_gate(abs(arg)):

@@ -48,7 +48,7 @@ def is_counter_installed() -> bool:
     return importlib.util.find_spec("pyganak") is not None
 
 
-def solve_by_counting(circuit: Circuit, down: Mapping[str, float], limits: SolverLimits) -> float:
+def solve_by_counting(circuit: Circuit, p_down: Mapping[str, float], limits: SolverLimits) -> float:
     """Return the top-event probability, using BDDs for small modules and model counting for the rest.
 
     Raises
@@ -67,7 +67,7 @@ def solve_by_counting(circuit: Circuit, down: Mapping[str, float], limits: Solve
         module = decomposition.extract_module(root)
         leaves = [int(name) for name in module.events]
         probabilities = [
-            p_module[n] if n in p_module else down.get(circuit.events[n - 2], 0.0) for n in leaves
+            p_module[n] if n in p_module else p_down.get(circuit.events[n - 2], 0.0) for n in leaves
         ]
         try:
             diagram, order = compile_module(module, bdd_limits)
@@ -152,13 +152,13 @@ def encode_cnf(module: Circuit) -> CnfFormula:
     return cnf
 
 
-def _run_counter(module: Circuit, q: list[float], limits: SolverLimits) -> float:
+def _run_counter(module: Circuit, probabilities: list[float], limits: SolverLimits) -> float:
     cnf = encode_cnf(module)
     start = time.monotonic()
     command = [sys.executable, "-P", "-m", WORKER]
     # Use a file: input that does not fit into a pipe before `communicate` times out would be lost.
     with tempfile.TemporaryFile("w+") as request_file:
-        json.dump({"variables": cnf.variables, "clauses": cnf.clauses, "q": q}, request_file)
+        json.dump({"variables": cnf.variables, "clauses": cnf.clauses, "q": probabilities}, request_file)
         request_file.seek(0)
         with subprocess.Popen(
             command, stdin=request_file, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True

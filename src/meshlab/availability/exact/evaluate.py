@@ -21,28 +21,28 @@ _MAX_CELLS = 20_000_000  # limit on nodes x columns in memory
 _TARGET_CELLS = 50_000  # larger blocks are no faster
 
 
-def evaluate_probabilities(compiled: CompiledCircuit, q: NDArray[np.float64]) -> NDArray[np.float64]:
+def evaluate_probabilities(compiled: CompiledCircuit, p_down: NDArray[np.float64]) -> NDArray[np.float64]:
     """Return the top-event probability for each column of `p_down`.
 
     Events are independent. A common cause must be modelled as a separate event.
     """
     return np.concatenate(
-        [_run_forward_pass(compiled, block)[0] for block in _split_into_blocks(compiled, q)]
+        [_run_forward_pass(compiled, block)[0] for block in _split_into_blocks(compiled, p_down)]
     )
 
 
-def evaluate_diagram(diagram: Diagram, q: NDArray[np.float64]) -> float:
+def evaluate_diagram(diagram: Diagram, p_down: NDArray[np.float64]) -> float:
     """Return the probability of one BDD. ``p_down[i, 0]`` is the probability of variable i."""
     from meshlab.availability.diagrams.bdd_kernels import sweep_probabilities
 
     p_true = np.empty((diagram.nodes, 1))
     p_false = np.empty((diagram.nodes, 1))
-    sweep_probabilities(diagram.levels, diagram.lows, diagram.highs, q, p_true, p_false)
+    sweep_probabilities(diagram.levels, diagram.lows, diagram.highs, p_down, p_true, p_false)
     return float((p_false if diagram.root & 1 else p_true)[diagram.root >> 1, 0])
 
 
 def evaluate_gradient(
-    compiled: CompiledCircuit, q: NDArray[np.float64]
+    compiled: CompiledCircuit, p_down: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return the top-event probability per column, and its gradient with respect to `p_down`.
 
@@ -52,12 +52,12 @@ def evaluate_gradient(
 
     p_top_blocks = []
     gradient_blocks = []
-    for block in _split_into_blocks(compiled, q):
+    for block in _split_into_blocks(compiled, p_down):
         p_top, values, sweeps = _run_forward_pass(compiled, block)
         gradient = np.zeros_like(values)
         gradient[-1] = -1.0 if compiled.negated else 1.0
-        for i in range(len(compiled.parts) - 1, -1, -1):
-            module = compiled.parts[i]
+        for i in range(len(compiled.modules) - 1, -1, -1):
+            module = compiled.modules[i]
             if module.variables:
                 diagram = module.diagram
                 p_true, p_false = sweeps[i]
@@ -80,27 +80,27 @@ def evaluate_gradient(
     return np.concatenate(p_top_blocks), np.concatenate(gradient_blocks, axis=1)
 
 
-def _split_into_blocks(compiled: CompiledCircuit, q: NDArray[np.float64]) -> list[NDArray[np.float64]]:
-    max_nodes = max(module.diagram.nodes for module in compiled.parts)
+def _split_into_blocks(compiled: CompiledCircuit, p_down: NDArray[np.float64]) -> list[NDArray[np.float64]]:
+    max_nodes = max(module.diagram.nodes for module in compiled.modules)
     width = max(1, min(_MAX_CELLS // max_nodes, max(_TARGET_CELLS // max_nodes, 16)))
-    return [np.ascontiguousarray(q[:, i : i + width]) for i in range(0, q.shape[1], width)]
+    return [np.ascontiguousarray(p_down[:, i : i + width]) for i in range(0, p_down.shape[1], width)]
 
 
 def _run_forward_pass(
-    compiled: CompiledCircuit, q: NDArray[np.float64]
+    compiled: CompiledCircuit, p_down: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], list[tuple[NDArray[np.float64], NDArray[np.float64]]]]:
     from meshlab.availability.diagrams.bdd_kernels import sweep_probabilities
 
     event_count = len(compiled.events)
-    values = np.zeros((event_count + len(compiled.parts), q.shape[1]))
-    values[:event_count] = q
+    values = np.zeros((event_count + len(compiled.modules), p_down.shape[1]))
+    values[:event_count] = p_down
     sweeps = []
-    p_top = np.zeros(q.shape[1])
-    for i, module in enumerate(compiled.parts):
+    p_top = np.zeros(p_down.shape[1])
+    for i, module in enumerate(compiled.modules):
         diagram = module.diagram
-        p_true = np.empty((diagram.nodes, q.shape[1]))
-        p_false = np.empty((diagram.nodes, q.shape[1]))
-        inputs = values[list(module.variables)] if module.variables else np.zeros((0, q.shape[1]))
+        p_true = np.empty((diagram.nodes, p_down.shape[1]))
+        p_false = np.empty((diagram.nodes, p_down.shape[1]))
+        inputs = values[list(module.variables)] if module.variables else np.zeros((0, p_down.shape[1]))
         sweep_probabilities(diagram.levels, diagram.lows, diagram.highs, inputs, p_true, p_false)
         root_true, root_false = (p_false, p_true) if diagram.root & 1 else (p_true, p_false)
         values[event_count + i] = root_true[diagram.root >> 1]

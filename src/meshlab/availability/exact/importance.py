@@ -111,11 +111,11 @@ def compute_importance(
 
 
 def _compute_u0(
-    compiled: CompiledCircuit, q: NDArray[np.float64], total: float, birnbaum: NDArray[np.float64]
+    compiled: CompiledCircuit, q: NDArray[np.float64], p_top: float, birnbaum: NDArray[np.float64]
 ) -> NDArray[np.float64]:
     """Return U0 for every event. Re-evaluate the BDD where U - q x birnbaum suffers catastrophic cancellation."""
-    u0 = np.clip(total - q * birnbaum, 0.0, 1.0)
-    imprecise_indices = np.nonzero((u0 < _CANCELLATION_THRESHOLD * total) & (q > 0))[0]
+    u0 = np.clip(p_top - q * birnbaum, 0.0, 1.0)
+    imprecise_indices = np.nonzero((u0 < _CANCELLATION_THRESHOLD * p_top) & (q > 0))[0]
     if imprecise_indices.size:
         columns = np.repeat(q[:, None], imprecise_indices.size, axis=1)
         columns[imprecise_indices, np.arange(imprecise_indices.size)] = 0.0

@@ -41,14 +41,14 @@ class Rescheduling:
         self._topology = conditions.topology
         self._domains = domains
         self._failover = Failover(conditions.topology)
-        self._state = self._failover.initial.scheduler()
+        self._scheduler_state = self._failover.initial.scheduler()
         self._control_plane = control_plane_available(conditions)
-        self._critical = set(list_events(self._control_plane))
-        self._competition: dict[Failure, float | None] = {}
-        self._members: dict[Failure, frozenset[str]] = {}
+        self._control_plane_events = set(list_events(self._control_plane))
+        self._contended_node_counts: dict[Failure, float | None] = {}
+        self._machines_by_failure: dict[Failure, frozenset[str]] = {}
         self._outcomes: dict[frozenset[str], _FailoverOutcome] = {}
-        self._ready: dict[str, Formula] = {}
-        self._elapsed: dict[tuple[str, int], Formula] = {}
+        self._node_ready_conditions: dict[str, Formula] = {}
+        self._delay_conditions: dict[tuple[str, int], Formula] = {}
         self.nodes = self._failover.initial.nodes
 
     def pods_ready(self, workload: Workload) -> Formula:
@@ -77,35 +77,35 @@ class Rescheduling:
         return sorted(machines, key=lambda name: self._domains[name][::-1])
 
     def _build_delay_condition(self, machine: str, seconds: int) -> Formula:
-        if (machine, seconds) not in self._elapsed:
+        if (machine, seconds) not in self._delay_conditions:
             fallible_domains = (name for name in self._domains[machine] if self._topology[name].reliability)
-            self._elapsed[machine, seconds] = all_of(
+            self._delay_conditions[machine, seconds] = all_of(
                 any_of([Works(name), Works(delay_event(name, seconds))]) for name in fallible_domains
             )
-        return self._elapsed[machine, seconds]
+        return self._delay_conditions[machine, seconds]
 
     def _build_capacity_conditions(
-        self, workload: Workload, pod_nodes: Sequence[str], needed: int
+        self, workload: Workload, pod_nodes: Sequence[str], required_count: int
     ) -> list[Formula]:
         """Return the conditions under which the replacement pods fit on the surviving nodes."""
-        slots, feasible_count = self._count_slots(workload, pod_nodes, needed)
+        slots, feasible_count = self._count_slots(workload, pod_nodes, required_count)
         single_failures = dict.fromkeys((name,) for pod_node in pod_nodes for name in self._domains[pod_node])
         current_nodes = tuple(dict.fromkeys(pod_nodes))
         fatal_failures: list[Failure] = []
         for failure in (
             *single_failures,
-            *self._pairs,
+            *self._domain_pairs,
             *([current_nodes] if len(current_nodes) == 2 else []),
         ):
             lost_machines = self._get_affected_machines(failure)
             survivors = [pod_node for pod_node in pod_nodes if pod_node not in lost_machines]
-            if len(survivors) >= needed or any(
+            if len(survivors) >= required_count or any(
                 self._get_affected_machines(fatal_failure) <= lost_machines
                 for fatal_failure in fatal_failures
             ):
                 continue
             has_enough_slots = (
-                sum(count for name, count in slots.items() if name not in lost_machines) >= needed
+                sum(count for name, count in slots.items() if name not in lost_machines) >= required_count
             )
             contended_count = self._count_contended_nodes(failure)
             if contended_count is None or (has_enough_slots and feasible_count > contended_count):
@@ -114,30 +114,31 @@ class Rescheduling:
             if workload.name in outcome.unavailable:
                 fatal_failures.append(failure)
             elif not has_enough_slots:
-                slots |= Counter([*survivors, *outcome.targets[workload.name]][:needed])
-        for name in slots.keys() - self._ready.keys():
-            self._ready[name] = node_ready(self._conditions, name)
+                slots |= Counter([*survivors, *outcome.targets[workload.name]][:required_count])
+        for name in slots.keys() - self._node_ready_conditions.keys():
+            self._node_ready_conditions[name] = node_ready(self._conditions, name)
         spare_nodes_ready = at_least(
-            needed, (self._ready[name] for name in self._sort_by_domain(slots.elements()))
+            required_count,
+            (self._node_ready_conditions[name] for name in self._sort_by_domain(slots.elements())),
         )
         return [spare_nodes_ready, *map(self._build_no_failure_condition, fatal_failures)]
 
     def _count_contended_nodes(self, failure: Failure) -> float | None:
         """Return an upper bound on the nodes that a failure removes or fills, or None if it stops the control plane."""
-        if failure not in self._competition:
+        if failure not in self._contended_node_counts:
             lost_machines = self._get_affected_machines(failure)
-            state = self._state
+            state = self._scheduler_state
             nodes = sum(1 + len(state.pods[state.cluster.node_index[name]]) for name in lost_machines)
-            control_plane_works = self._critical.isdisjoint(failure) or holds(
+            control_plane_works = self._control_plane_events.isdisjoint(failure) or holds(
                 self._control_plane, dict.fromkeys(failure, False)
             )
             if not control_plane_works:
-                self._competition[failure] = None
+                self._contended_node_counts[failure] = None
             elif self._failover.find_eviction_suspended_nodes(lost_machines):
-                self._competition[failure] = np.inf
+                self._contended_node_counts[failure] = np.inf
             else:
-                self._competition[failure] = nodes
-        return self._competition[failure]
+                self._contended_node_counts[failure] = nodes
+        return self._contended_node_counts[failure]
 
     def _build_no_failure_condition(self, failure: Failure) -> Formula:
         """Return the condition that one of these domains works, along with everything that contains it."""
@@ -152,15 +153,15 @@ class Rescheduling:
         return any_of(options)
 
     def _count_slots(
-        self, workload: Workload, pod_nodes: Sequence[str], needed: int
+        self, workload: Workload, pod_nodes: Sequence[str], required_count: int
     ) -> tuple[Counter[str], int]:
         """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its
         current nodes.
 
         The second value counts all nodes with room. It is 0 if a pod on one node can rule out another node.
         """
-        state = self._state
-        cluster = self._state.cluster
+        state = self._scheduler_state
+        cluster = self._scheduler_state.cluster
         workload_index = cluster.workload_index[workload.name]
         node_by_pod = {
             (workload_index, replica): node
@@ -174,12 +175,12 @@ class Rescheduling:
         feasible = state.feasible(pods[0])
         feasible[current_nodes] = False
         spares = self._interleaved_nodes[feasible[self._interleaved_nodes]][
-            : _SPARE_NODES + needed - 1
+            : _SPARE_NODES + required_count - 1
         ].tolist()
         slots = Counter(cluster.names[node] for node in spares)
-        for node in (*current_nodes, *spares) if needed > 1 else ():
+        for node in (*current_nodes, *spares) if required_count > 1 else ():
             count = 0
-            while count < needed and state.feasible(pods[count])[node]:
+            while count < required_count and state.feasible(pods[count])[node]:
                 state.bind(pods[count], node)
                 count += 1
             for pod in pods[:count]:
@@ -209,7 +210,7 @@ class Rescheduling:
         return np.array(order, np.intp)
 
     @cached_property
-    def _pairs(self) -> list[Failure]:
+    def _domain_pairs(self) -> list[Failure]:
         """All pairs of failure domains in a small cluster; in a larger one, of hosts or zones if there are few."""
         topology = self._topology
         nodes = topology.machines if topology.settings.allow_scheduling else topology.workers
@@ -223,9 +224,9 @@ class Rescheduling:
     def _preempting_failures(self) -> dict[str, list[Failure]]:
         """The failures that take each workload down because its pods are preempted by rescheduled ones."""
         failures: dict[str, list[Failure]] = {}
-        if len(self._state.cluster.priorities) > 1:
+        if len(self._scheduler_state.cluster.priorities) > 1:
             single_failures = dict.fromkeys((name,) for names in self._domains.values() for name in names)
-            for failure in (*single_failures, *self._pairs):
+            for failure in (*single_failures, *self._domain_pairs):
                 if self._count_contended_nodes(failure) is None:
                     continue
                 lost_machines = self._get_affected_machines(failure)
@@ -238,28 +239,32 @@ class Rescheduling:
         return failures
 
     def _get_affected_machines(self, failure: Failure) -> frozenset[str]:
-        if failure not in self._members:
-            self._members[failure] = frozenset(m.name for d in failure for m in self._topology.machines_in(d))
-        return self._members[failure]
+        if failure not in self._machines_by_failure:
+            self._machines_by_failure[failure] = frozenset(
+                m.name for d in failure for m in self._topology.machines_in(d)
+            )
+        return self._machines_by_failure[failure]
 
-    def _count_surviving_pods(self, workload: str, lost: frozenset[str]) -> int:
-        return sum(1 for node in self.nodes[workload] if node and node not in lost)
+    def _count_surviving_pods(self, workload: str, lost_machines: frozenset[str]) -> int:
+        return sum(1 for node in self.nodes[workload] if node and node not in lost_machines)
 
-    def _simulate_failover(self, lost: frozenset[str]) -> _FailoverOutcome:
-        if lost not in self._outcomes:
-            eviction_suspended_nodes = self._failover.find_eviction_suspended_nodes(lost)
+    def _simulate_failover(self, lost_machines: frozenset[str]) -> _FailoverOutcome:
+        if lost_machines not in self._outcomes:
+            eviction_suspended_nodes = self._failover.find_eviction_suspended_nodes(lost_machines)
             targets: dict[str, list[str]] = {
                 w: [] for m in eviction_suspended_nodes for w in self._failover.initial.pods_on(m)
             }
             preempted_counts: Counter[str] = Counter()
-            for move in self._failover.reschedule(lost).moves:
+            for move in self._failover.reschedule(lost_machines).moves:
                 targets.setdefault(move.workload, []).extend([move.target] if move.target else [])
-                preempted_counts[move.workload] += move.source not in lost
+                preempted_counts[move.workload] += move.source not in lost_machines
             unavailable = {
                 name
                 for name, target_nodes in targets.items()
-                if self._count_surviving_pods(name, lost) - preempted_counts[name] + len(target_nodes)
+                if self._count_surviving_pods(name, lost_machines)
+                - preempted_counts[name]
+                + len(target_nodes)
                 < self._topology.workload(name).min_ready
             }
-            self._outcomes[lost] = _FailoverOutcome(unavailable, targets)
-        return self._outcomes[lost]
+            self._outcomes[lost_machines] = _FailoverOutcome(unavailable, targets)
+        return self._outcomes[lost_machines]

@@ -208,12 +208,12 @@ class _ServiceSolver:
 
     def __init__(self, topology: Topology, top: int, seconds: float | None, samples: int, seed: int) -> None:
         self._topology = topology
-        self._top = top
-        self._seconds = seconds
+        self._max_listed = top
+        self._mission_s = seconds
         self._rates = collect_rates(topology)
         self._draws = sample_unavailabilities(topology, samples, seed)
         self._zero_draws = np.zeros(samples)
-        self._down = to_unavailabilities(self._rates)
+        self._unavailabilities = to_unavailabilities(self._rates)
         self._applications = {workload.name for workload in topology.applications}
         self._unrated = {component.name for component in topology if component.reliability is None}
         classes: dict[object, int] = {}
@@ -225,7 +225,7 @@ class _ServiceSolver:
             name: classes.setdefault(parameters, len(classes)) for name, parameters in rate_parameters.items()
         }
         self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
-        self._solved: dict[
+        self._solutions: dict[
             tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
         ] = {}
 
@@ -248,8 +248,8 @@ class _ServiceSolver:
     def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
         shape, names = self._shapes.canonicalize(formula) if service in self._applications else (formula, {})
         key = shape, tuple(map(self._rate_class.get, names.values()))
-        if (solved := self._solved.get(key)) is None:
-            solved = self._solved[key] = self._evaluate(service, shape, names), list_events(shape)
+        if (solved := self._solutions.get(key)) is None:
+            solved = self._solutions[key] = self._evaluate(service, shape, names), list_events(shape)
         result, used_events = solved
 
         def restore_names(numbered: Iterable[str]) -> list[str]:
@@ -261,7 +261,7 @@ class _ServiceSolver:
             else measure
             for measure in result.importance
         )
-        importance_limit = self._top if service in self._applications and not detailed else None
+        importance_limit = self._max_listed if service in self._applications and not detailed else None
         single_points = restore_names(result.single_points_of_failure)
         return replace(
             result,
@@ -276,7 +276,9 @@ class _ServiceSolver:
                 )
             ),
             unrated=tuple(name for name in restore_names(used_events) if name in self._unrated),
-            single_points_of_failure=tuple(sorted(single_points, key=lambda e: (-self._down.get(e, 0.0), e))),
+            single_points_of_failure=tuple(
+                sorted(single_points, key=lambda e: (-self._unavailabilities.get(e, 0.0), e))
+            ),
         )
 
     def _evaluate(self, service: str, shape: Formula, names: Mapping[str, str]) -> ServiceAvailability:
@@ -297,10 +299,12 @@ class _ServiceSolver:
             unavailability=unavailability,
             interval=_compute_interval(diagrams, draws.reshape(-1, self._zero_draws.size), unavailability),
             cut_set_count=count,
-            cut_sets=tuple(islice(cut_sets.most_probable_first(p_down), self._top)),
+            cut_sets=tuple(islice(cut_sets.most_probable_first(p_down), self._max_listed)),
             importance=importance,
             outages_per_year=outages_per_second(diagrams, event_rates) * _SECONDS_PER_YEAR,
-            mission=None if self._seconds is None else analyse_mission(diagrams, event_rates, self._seconds),
+            mission=None
+            if self._mission_s is None
+            else analyse_mission(diagrams, event_rates, self._mission_s),
             single_points_of_failure=single_points,
         )
 
@@ -357,10 +361,10 @@ def _order_by_location(topology: Topology, names: Iterable[str]) -> list[str]:
 
 
 def _compute_interval(
-    diagrams: CompiledCircuit, draws: NDArray[np.float64], total: float
+    diagrams: CompiledCircuit, draws: NDArray[np.float64], unavailability: float
 ) -> tuple[float, float]:
     has_no_uncertainty = (draws == draws[:, :1]).all()
     low, high = np.quantile(
         evaluate_probabilities(diagrams, draws[:, :1] if has_no_uncertainty else draws), [0.05, 0.95]
     )
-    return min(float(low), total), max(float(high), total)
+    return min(float(low), unavailability), max(float(high), unavailability)

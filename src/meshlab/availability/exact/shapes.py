@@ -29,11 +29,20 @@ class ShapeCompiler:
     """
 
     def __init__(
-        self, first: Sequence[str], last: Sequence[str], count: int, suffixes: Sequence[str]
+        self,
+        leading_names: Sequence[str],
+        trailing_names: Sequence[str],
+        max_numbered: int,
+        suffixes: Sequence[str],
     ) -> None:
-        self._shared = frozenset((*first, *last))
+        self._shared = frozenset((*leading_names, *trailing_names))
         self._unchanged: set[Formula] = set()
-        self._rank = {name: i for i, name in enumerate((*first, *(f"#{n}" for n in range(count)), *last))}
+        self._rank = {
+            name: i
+            for i, name in enumerate(
+                (*leading_names, *(f"#{n}" for n in range(max_numbered)), *trailing_names)
+            )
+        }
         self._suffixes = ["", *suffixes]
         self._manager: BddManager | None = None
         self._edges: dict[Formula, int] = {}

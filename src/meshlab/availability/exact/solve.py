@@ -125,7 +125,7 @@ def solve(
     )
 
 
-def _solve_large_tree(circuit: Circuit, down: Mapping[str, float], limits: SolverLimits) -> FaultTreeResult:
+def _solve_large_tree(circuit: Circuit, p_down: Mapping[str, float], limits: SolverLimits) -> FaultTreeResult:
     """Return the exact probability if the model counter finishes in time, and bounds otherwise."""
     counter_succeeded = threading.Event()
     cancel = threading.Event()
@@ -136,13 +136,13 @@ def _solve_large_tree(circuit: Circuit, down: Mapping[str, float], limits: Solve
 
     if not is_counter_installed():
         return _to_bounds_result(
-            compute_bounds(circuit, down, limits), f"{INSTALL_HINT}: {install_command('counting')}"
+            compute_bounds(circuit, p_down, limits), f"{INSTALL_HINT}: {install_command('counting')}"
         )
     with ThreadPoolExecutor(1, "counter") as pool:
-        probability_future = pool.submit(solve_by_counting, circuit, down, replace(limits, stop=cancel))
+        probability_future = pool.submit(solve_by_counting, circuit, p_down, replace(limits, stop=cancel))
         probability_future.add_done_callback(on_counter_done)
         try:
-            bounds = compute_bounds(circuit, down, replace(limits, progress=None, stop=counter_succeeded))
+            bounds = compute_bounds(circuit, p_down, replace(limits, progress=None, stop=counter_succeeded))
             probability = probability_future.result()
         except SolverStopped:
             return _to_bounds_result(bounds, "a longer timeout may give the exact probability")

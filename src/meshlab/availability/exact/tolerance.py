@@ -94,13 +94,13 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     }
 
 
-def _restrict(formula: Formula, works: Mapping[str, bool]) -> Formula:
+def _restrict(formula: Formula, known_states: Mapping[str, bool]) -> Formula:
     """Substitute known component states and simplify."""
     if isinstance(formula, Works):
-        if formula.name not in works:
+        if formula.name not in known_states:
             return formula
-        return _ALWAYS if works[formula.name] else _NEVER
-    operands = [_restrict(operand, works) for operand in formula.parts]
+        return _ALWAYS if known_states[formula.name] else _NEVER
+    operands = [_restrict(operand, known_states) for operand in formula.parts]
     undecided = [operand for operand in operands if operand not in (_ALWAYS, _NEVER)]
     return at_least(get_threshold(formula) - operands.count(_ALWAYS), undecided)
 

@@ -182,5 +182,5 @@ def _run_importance_sampling(
                 break
     method = "importance sampling, normal interval"
     return UnavailabilityEstimate(
-        totals.total / totals.samples, interval, totals.samples, totals.failed, method
+        totals.total / totals.samples, interval, totals.samples, totals.failure_count, method
     )

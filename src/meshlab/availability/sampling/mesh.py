@@ -157,14 +157,14 @@ class MeshArrays:
     """
 
     causes: tuple[str, ...]
-    down: NDArray[np.float64]
+    cause_probabilities: NDArray[np.float64]
     machine_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
     adjacency: tuple[NDArray[np.int64], NDArray[np.int64]]
     adjacent_links: NDArray[np.int64]
     link_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
     roots: NDArray[np.int64]
-    trees: NDArray[np.int64]
-    needs: NDArray[np.int64]
+    spanning_trees: NDArray[np.int64]
+    quorum_sizes: NDArray[np.int64]
     members: tuple[NDArray[np.int64], NDArray[np.int64]]
 
     @classmethod
@@ -197,16 +197,16 @@ class MeshArrays:
 
         return cls(
             causes=tuple(causes),
-            down=np.array([mesh.down[cause] for cause in causes], float),
+            cause_probabilities=np.array([mesh.down[cause] for cause in causes], float),
             machine_causes=flatten_causes(list(mesh.machines.values())),
             adjacency=_flatten([[machine for machine, _ in entries] for entries in neighbours]),
             adjacent_links=np.array([link for entries in neighbours for _, link in entries], np.int64),
             link_causes=flatten_causes(list(mesh.links.values())),
             roots=np.array(roots, np.int64),
-            trees=np.array([_build_bfs_tree(neighbours, root) for root in roots], np.int64).reshape(
+            spanning_trees=np.array([_build_bfs_tree(neighbours, root) for root in roots], np.int64).reshape(
                 len(roots), len(machine_index) - 1, 3
             ),
-            needs=np.array(thresholds, np.int64),
+            quorum_sizes=np.array(thresholds, np.int64),
             members=_flatten(groups),
         )
 
@@ -257,7 +257,7 @@ class MeshTask:
         failure_count = count_mesh_failures(
             (
                 seed_streams(self.seed, "worlds", number, arrays.causes),
-                compute_skip_scales(arrays.down),
+                compute_skip_scales(arrays.cause_probabilities),
                 cause_bits,
                 np.full(causes, -1),
             ),
@@ -266,8 +266,8 @@ class MeshTask:
             arrays.adjacent_links,
             arrays.link_causes,
             arrays.roots,
-            arrays.trees,
-            arrays.needs,
+            arrays.spanning_trees,
+            arrays.quorum_sizes,
             arrays.members,
             up_bits,
             reached_bits,

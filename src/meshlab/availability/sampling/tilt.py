@@ -129,5 +129,5 @@ def _select_cut_sets(
     ), posteriors
 
 
-def _apply_bias(q: NDArray[np.float64], bias: float | NDArray[np.float64]) -> NDArray[np.float64]:
-    return np.where(q > 0, np.maximum(q, bias), 0.0)
+def _apply_bias(p_down: NDArray[np.float64], bias: float | NDArray[np.float64]) -> NDArray[np.float64]:
+    return np.where(p_down > 0, np.maximum(p_down, bias), 0.0)

@@ -32,26 +32,26 @@ class WeightTotals:
     """
 
     samples: int = 0
-    failed: int = 0
+    failure_count: int = 0
     total: float = 0.0
-    squares: float = 0.0
+    sum_of_squares: float = 0.0
     variance: float = 0.0
-    largest: float = 0.0
+    max_weight: float = 0.0
 
     def __add__(self, other: WeightTotals) -> WeightTotals:
         return WeightTotals(
             self.samples + other.samples,
-            self.failed + other.failed,
+            self.failure_count + other.failure_count,
             self.total + other.total,
-            self.squares + other.squares,
+            self.sum_of_squares + other.sum_of_squares,
             self.variance + other.variance,
-            max(self.largest, other.largest),
+            max(self.max_weight, other.max_weight),
         )
 
     @property
     def effective_size(self) -> float:
         """Kish's effective sample size."""
-        return self.total**2 / self.squares if self.squares else 0.0
+        return self.total**2 / self.sum_of_squares if self.sum_of_squares else 0.0
 
 
 @dataclass(frozen=True, eq=False)
@@ -123,7 +123,7 @@ class ImportanceSamplingTask:
         )
         return totals, component_weights / totals.total if totals.total else component_weights
 
-    def _sample_chunk(self, number: int, shares: NDArray[np.float64]) -> WeightTotals:
+    def _sample_chunk(self, number: int, component_weights: NDArray[np.float64]) -> WeightTotals:
         from meshlab.availability.sampling.kernels.circuits import accumulate_weights
 
         program = self.program
@@ -158,7 +158,7 @@ class ImportanceSamplingTask:
             TILES_PER_CHUNK,
             sums,
             totals,
-            shares,
+            component_weights,
         )
         stratum_sizes = np.diff(bounds, prepend=0) * 64 * TILES_PER_CHUNK
         variance = float(sums[2] - (totals**2 / stratum_sizes).sum())
@@ -168,13 +168,13 @@ class ImportanceSamplingTask:
 
 
 def _compute_log_ratios(
-    q: NDArray[np.float64], tilts: NDArray[np.float64]
+    p_down: NDArray[np.float64], tilts: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return log(g/p) of the all-up sample per tilt, and the increment for each failure (components x tilts)."""
     with np.errstate(divide="ignore", invalid="ignore"):
-        log_ratio_up = np.log1p(-tilts) - np.log1p(-q)
-        log_ratio_down = np.log(tilts) - np.log(q)
-    is_deterministic = (q <= 0) | (q >= 1)
+        log_ratio_up = np.log1p(-tilts) - np.log1p(-p_down)
+        log_ratio_down = np.log(tilts) - np.log(p_down)
+    is_deterministic = (p_down <= 0) | (p_down >= 1)
     log_ratio_up = np.where(is_deterministic, 0.0, log_ratio_up)
     log_ratio_down = np.where(is_deterministic, 0.0, log_ratio_down)
     return log_ratio_up.sum(axis=1), np.ascontiguousarray((log_ratio_down - log_ratio_up).T)

@@ -78,12 +78,12 @@ class CircuitBuilder:
 
     def __init__(self, events: Sequence[str]) -> None:
         self.events = tuple(events)
-        self._literal = {name: i + 2 for i, name in enumerate(self.events)}
+        self._literal_by_event = {name: i + 2 for i, name in enumerate(self.events)}
         self._gates: list[Gate] = []
         self._node_by_gate: dict[Gate, int] = {}
 
     def event(self, name: str) -> int:
-        return self._literal[name]
+        return self._literal_by_event[name]
 
     def all_of(self, literals: Iterable[int]) -> int:
         args = dict.fromkeys(literal for literal in literals if literal != TRUE)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 SAMPLES = 2000
 SEED = 0
-_NORMAL_95 = 1.6448536269514722
+_NORMAL_95TH_PERCENTILE = 1.6448536269514722
 
 
 @dataclass(frozen=True)
@@ -105,8 +105,8 @@ def _draw_failure_rates(
     rate, low, high, _ = estimate
     stream = RandomStreams(seed, 0).get(repr(estimate))
     z = ndtri((stream.permutation(samples) + stream.random(samples)) / samples)
-    sigma_low = math.log(rate / low) / _NORMAL_95 if 0 < low < rate else 0.0
-    sigma_high = math.log(high / rate) / _NORMAL_95 if high > rate else 0.0
+    sigma_low = math.log(rate / low) / _NORMAL_95TH_PERCENTILE if 0 < low < rate else 0.0
+    sigma_high = math.log(high / rate) / _NORMAL_95TH_PERCENTILE if high > rate else 0.0
     draws: NDArray[np.float64] = rate * np.exp(np.where(z < 0, sigma_low, sigma_high) * z)
     draws.flags.writeable = False
     return draws

@@ -223,12 +223,12 @@ def _point_kubeconfig_at(kubeconfig: Secret[bytes], target: Target, cluster: str
     return yaml_text.dump(document)
 
 
-def _require_confirmation(phrase: str, typed: str | None, reason: str) -> None:
+def _require_confirmation(phrase: str, entered_phrase: str | None, reason: str) -> None:
     """Raise `InputError` unless the user passed `phrase` or types it at the prompt."""
-    if typed is None and sys.stdin.isatty():
+    if entered_phrase is None and sys.stdin.isatty():
         print_notice(f"{reason}; to confirm, type: {phrase}")
-        typed = input("> ")
-    if " ".join((typed or "").split()) != phrase:
+        entered_phrase = input("> ")
+    if " ".join((entered_phrase or "").split()) != phrase:
         raise InputError.single("--approve", reason, f'confirm with --approve "{phrase}"')
 
 

@@ -72,11 +72,14 @@ def drift(
             for entry in result.differences
         ],
         "unseen": [
-            {"step": entry.step, "title": entry.title, "reason": entry.text} for entry in result.unseen
+            {"step": entry.step, "title": entry.title, "reason": entry.text} for entry in result.unreachable
         ],
-        "below": [{"step": entry.step, "title": entry.title, "reason": entry.text} for entry in result.below],
+        "below": [
+            {"step": entry.step, "title": entry.title, "reason": entry.text}
+            for entry in result.missing_prerequisites
+        ],
     }
-    print_result(document, as_json, _describe(result))
+    print_result(document, as_json, _format_drift(result))
     if result:
         raise typer.Exit(CheckFailed.exit_code if result.differences else LiveError.exit_code)
 
@@ -86,7 +89,7 @@ def _add_comparisons(result: Drift, comparisons: Iterable[FieldComparison]) -> D
     from meshlab.provision.bringup import DriftEntry
 
     differences = list(result.differences)
-    unchecked_entries = list(result.unseen)
+    unchecked_entries = list(result.unreachable)
     for comparison in comparisons:
         if comparison.actual is None:
             unchecked_entries.append(
@@ -95,10 +98,10 @@ def _add_comparisons(result: Drift, comparisons: Iterable[FieldComparison]) -> D
         elif comparison.actual != comparison.expected:
             text = f"{comparison.actual}; expected {comparison.expected}"
             differences.append(DriftEntry(comparison.component, comparison.field, "change", text))
-    return replace(result, differences=tuple(differences), unseen=tuple(unchecked_entries))
+    return replace(result, differences=tuple(differences), unreachable=tuple(unchecked_entries))
 
 
-def _describe(result: Drift) -> str:
+def _format_drift(result: Drift) -> str:
     if not result:
         return "no drift"
     rows = [[entry.step, entry.title, entry.text] for entry in result.differences]
@@ -106,10 +109,12 @@ def _describe(result: Drift) -> str:
     lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
     if rows:
         lines = [table(lines[0], ["step", "description", "difference"], rows)]
-    if result.below:
-        names = ", ".join(entry.step for entry in result.below[:4]) + (" …" if len(result.below) > 4 else "")
-        lines.append(f"{len(result.below)} dependent steps could not be checked: {names}")
-    if result.unseen:
-        rows = [[entry.step, entry.title, entry.text] for entry in result.unseen]
+    if result.missing_prerequisites:
+        names = ", ".join(entry.step for entry in result.missing_prerequisites[:4]) + (
+            " …" if len(result.missing_prerequisites) > 4 else ""
+        )
+        lines.append(f"{len(result.missing_prerequisites)} dependent steps could not be checked: {names}")
+    if result.unreachable:
+        rows = [[entry.step, entry.title, entry.text] for entry in result.unreachable]
         lines.append(table("not checked", ["step", "description", "reason"], rows))
     return "\n".join(lines)

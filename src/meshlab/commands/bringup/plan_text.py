@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.status import RunStatus
 
-UNTOUCHED = "untouched"
+QUORUM_UNAFFECTED = "untouched"
 COMPLETED_STATES = ("done", "adopted")
 MAX_DIFF_LINES = 12
 
@@ -101,8 +101,8 @@ def _format_cost_change(row: dict[str, Any]) -> str:
 def _format_risks(row: dict[str, Any]) -> str:
     from meshlab.provision.guard.rule import format_ruling
 
-    ruling = format_ruling(row.get("guard", {}).get("ruling", UNTOUCHED))
-    risks = {"irreversible": row["irreversible"], f"guard: {ruling}": ruling != UNTOUCHED}
+    ruling = format_ruling(row.get("guard", {}).get("ruling", QUORUM_UNAFFECTED))
+    risks = {"irreversible": row["irreversible"], f"guard: {ruling}": ruling != QUORUM_UNAFFECTED}
     return ", ".join(risk for risk, applies in risks.items() if applies)
 
 
@@ -111,7 +111,7 @@ def _format_legend(rows: Sequence[dict[str, Any]]) -> list[str]:
     from meshlab.provision.guard.rule import format_ruling
     from meshlab.provision.run.approval_summary import RULING_DESCRIPTIONS
 
-    rulings = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
+    rulings = {row.get("guard", {}).get("ruling", QUORUM_UNAFFECTED) for row in rows}
     lines = [
         f"quorum guard: {format_ruling(ruling)} - the step {RULING_DESCRIPTIONS[ruling]}"
         for ruling in RULING_DESCRIPTIONS

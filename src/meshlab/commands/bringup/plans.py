@@ -349,7 +349,7 @@ def _execute_plan(
     given_phrase: str | None,
     yes: bool,
     override: str | None = None,
-    pace: PauseOptions | None = None,
+    pause_options: PauseOptions | None = None,
     verbose: bool = False,
     preflight_result: Preflight | None = None,
 ) -> RunHandle:
@@ -375,9 +375,9 @@ def _execute_plan(
         print_notice,
         override=override,
         show_verdicts=lambda verdicts: print_notice(format_approval_summary(run_plan, verdicts)),
-        pace=pace,
-        status=None if verbose else update_status_line,
-        offered=given_phrase,
+        pause_options=pause_options,
+        draw_status=None if verbose else update_status_line,
+        offered_phrase=given_phrase,
     )
 
 

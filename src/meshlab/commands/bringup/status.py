@@ -79,7 +79,7 @@ def status(
         assessment = Assessment(topology, _read_target_state(topology, live_target))
         machine_states = _summarize_machines(assessment)
         alarms = _find_etcd_alarms(assessment)
-        blockchain_sync = _read_chain_lag(topology, live_target)
+        blockchain_sync = _read_blockchain_lag(topology, live_target)
         remote_run = remote_runs.describe_remote_run(topology, live_target)
         node_health = _read_node_health(topology, live_target) if machine_states else {}
     ca_expiries = read_ca_expiry_dates(topology, live_target)
@@ -167,7 +167,9 @@ def _format_stop_options(run_status: RunStatus) -> str:
     return options + (" --pause-before-irreversible" if run_status.stops.before_irreversible else "")
 
 
-def _format_resume_hint(plan: Plan, spec: Path, live_target: Target, target: str, stops: str = "") -> str:
+def _format_resume_hint(
+    plan: Plan, spec: Path, live_target: Target, target: str, stop_options: str = ""
+) -> str:
     """Suggest the command that resumes exactly this run, with the current spec or the copy saved at its start."""
     from meshlab.model.spec import load
     from meshlab.provision.plan.builder import CannotPlan, Mode
@@ -180,7 +182,7 @@ def _format_resume_hint(plan: Plan, spec: Path, live_target: Target, target: str
             topology = load(file)
             request = PlanRequest.from_plan(plan, topology)
             if request.plan(topology, live_target, mode, compare_live=False).run == plan.run:
-                return f"to continue: {request.format_command(str(file), target)}{stops}"
+                return f"to continue: {request.format_command(str(file), target)}{stop_options}"
     return (
         "this run was started from Python or by another meshlab version and cannot be resumed here:"
         f" `{request.format_command(str(spec), target)}` makes a new plan"
@@ -209,7 +211,7 @@ def _read_node_health(topology: Topology, live_target: Target) -> dict[str, Node
             return {}
 
 
-def _read_chain_lag(topology: Topology, live_target: Target) -> dict[str, ChainSyncStatus]:
+def _read_blockchain_lag(topology: Topology, live_target: Target) -> dict[str, ChainSyncStatus]:
     """Return each blockchain pod's lag behind its network; empty without credentials or a Kubernetes API."""
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.provision.state.secret_store import SecretStoreError
@@ -250,7 +252,7 @@ def _read_target_state(topology: Topology, live_target: Target) -> Snapshot:
 def _summarize_machines(assessment: Assessment) -> dict[str, dict[str, str]] | None:
     """Return, by machine, the state of its Talos API and of its Raft members; None without Talos credentials."""
     inventory = assessment.inventory
-    if "talos" not in inventory.contacted:
+    if "talos" not in inventory.contacted_systems:
         return None
     states = {}
     for name in assessment.machines:

@@ -351,7 +351,12 @@ def _export_fault_tree(spec: Path, service: str | None, file: Path, as_json: boo
 
 
 def _solve_fault_trees(
-    files: list[Path], top: str | None, mission: str | None, cut_sets: bool, timeout: float, as_json: bool
+    files: list[Path],
+    top_gate: str | None,
+    mission: str | None,
+    count_cut_sets: bool,
+    timeout_s: float,
+    as_json: bool,
 ) -> None:
     from meshlab.availability.exact.solve import solve
     from meshlab.availability.trees.open_psa.read import HOURS_PER_YEAR, read_fault_trees
@@ -361,14 +366,16 @@ def _solve_fault_trees(
         if mission
         else HOURS_PER_YEAR
     )
-    trees = read_fault_trees(files, top, hours, timeout)
+    trees = read_fault_trees(files, top_gate, hours, timeout_s)
     if mission is None and any(tree.mission_hours for tree in trees):
         print_notice(f"system-mission-time defaults to one year ({hours:,.0f} hours); set it with --mission")
     results = []
     for tree in trees:
         if not as_json and len(trees) > 1:
             print_notice(f"{tree.file}: {tree.top} …")
-        results.append(solve(tree, tree.file, cut_sets, timeout, progress=make_progress_printer(tree.top)))
+        results.append(
+            solve(tree, tree.file, count_cut_sets, timeout_s, progress=make_progress_printer(tree.top))
+        )
     document: dict[str, Any] = {"models": [result.to_dict() for result in results]}
     columns = ["file", "top", "probability", "minimal cut sets", "most critical", "seconds", "status"]
     text = table("fault trees", columns, [_format_fault_tree_row(result) for result in results])

@@ -91,7 +91,9 @@ def solve_with_crews(
     return results
 
 
-def format_crew_table(exact: dict[str, ServiceAvailability], results: dict[str, CrewAvailability]) -> str:
+def format_crew_table(
+    unlimited_results: dict[str, ServiceAvailability], results: dict[str, CrewAvailability]
+) -> str:
     """Return a table that compares unavailability with limited and unlimited crews."""
     rows = []
     for name, result in results.items():
@@ -103,7 +105,7 @@ def format_crew_table(exact: dict[str, ServiceAvailability], results: dict[str, 
                 _format_estimate(steady_state.low, steady_state.mid, steady_state.high)
                 if steady_state
                 else "",
-                f"{exact[name].unavailability:.5g}",
+                f"{unlimited_results[name].unavailability:.5g}",
                 *(
                     [f"{mission.unavailability.mid:.4g}", f"{mission.unreliability.mid:.4g}"]
                     if mission

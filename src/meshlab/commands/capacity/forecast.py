@@ -206,17 +206,17 @@ def _format_usage_row(row: Document) -> list[str]:
     return [row["component"], row["resource"], *cells, history]
 
 
-def _format_requirement_row(node: Document) -> list[str]:
-    cores, *sizes = (node[resource]["least"] for resource in ("cores", "memory", "storage"))
+def _format_requirement_row(requirement: Document) -> list[str]:
+    cores, *sizes = (requirement[resource]["least"] for resource in ("cores", "memory", "storage"))
     amounts = [
         f"{cores:g}" if cores else "unknown",
         *(humanize_bytes(size_bytes) if size_bytes else "unknown" for size_bytes in sizes),
     ]
     return [
-        node["workload"],
-        node["runs"],
+        requirement["workload"],
+        requirement["runs"],
         *amounts,
-        "; ".join(dict.fromkeys(_format_citations(node["sources"]))),
+        "; ".join(dict.fromkeys(_format_citations(requirement["sources"]))),
     ]
 
 

@@ -119,17 +119,17 @@ def _show_progress(name: str, unit: str) -> Iterator[Callable[[int, float, tuple
 
 
 def format_comparison(
-    exact: dict[str, ServiceAvailability], results: dict[str, UnavailabilityEstimate]
+    exact_results: dict[str, ServiceAvailability], results: dict[str, UnavailabilityEstimate]
 ) -> str:
     """Return a table that compares exact and sampled unavailability."""
     rows = []
     for name, result in results.items():
         low, high = result.interval
-        contains_exact = low <= exact[name].unavailability <= high
+        contains_exact = low <= exact_results[name].unavailability <= high
         rows.append(
             [
                 name,
-                f"{exact[name].unavailability:.4g}",
+                f"{exact_results[name].unavailability:.4g}",
                 f"{result.unavailability:.4g}",
                 f"{low:.4g} to {high:.4g}",
                 "inside" if contains_exact else "outside",

@@ -54,16 +54,20 @@ def parse_horizon(horizon: str) -> float:
     return parse_duration_option("--horizon", horizon, "for example 24mo, 3y, 90d")
 
 
-def attach_inputs(topology: Topology, on: str, **inputs: Any) -> Topology:
+def attach_inputs(topology: Topology, reference_date: str, **inputs: Any) -> Topology:
     """Attach the tables and measurements that the command line names."""
     from meshlab.planning.inputs import with_inputs
     from meshlab.planning.reference_date import parse_date_option
 
     with progress_bar("reading inputs") as progress:
-        return with_inputs(topology, day=parse_date_option("--on", on), progress=progress, **inputs)
+        return with_inputs(
+            topology, day=parse_date_option("--on", reference_date), progress=progress, **inputs
+        )
 
 
-def run_search(topology: Topology, vary: Sequence[str] | None, on: str, **options: Any) -> Exploration:
+def run_search(
+    topology: Topology, vary: Sequence[str] | None, reference_date: str, **options: Any
+) -> Exploration:
     """Call `search_designs` with `options`, reporting progress on stderr at most once per second."""
     import time
 
@@ -82,5 +86,9 @@ def run_search(topology: Topology, vary: Sequence[str] | None, on: str, **option
     dimension_values = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
     with errors_as_options():
         return search_designs(
-            topology, dimension_values, day=parse_date_option("--on", on), progress=progress, **options
+            topology,
+            dimension_values,
+            day=parse_date_option("--on", reference_date),
+            progress=progress,
+            **options,
         ).exploration

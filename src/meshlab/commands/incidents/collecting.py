@@ -74,7 +74,7 @@ def collect(
     ensure_writable(output, folder=True)
     with (
         open_live_sources(
-            topology, live_target, start, prometheus=client or "", given=tuple(given or ())
+            topology, live_target, start, prometheus=client or "", local_files=tuple(given or ())
         ) as sources,
         show_activity("collecting"),
     ):
@@ -88,15 +88,15 @@ def collect(
     )
 
 
-def _summarize_collection(collected: CollectedEvidence, spec: Path) -> str:
+def _summarize_collection(evidence: CollectedEvidence, spec: Path) -> str:
     """Summarize the manifest, with one row per source, outcome and reason."""
     from meshlab.incident.collect.collection import FetchOutcome
 
-    sources = list(dict.fromkeys(result.holder for result in collected.results))
+    sources = list(dict.fromkeys(result.holder for result in evidence.results))
     outcomes = list(FetchOutcome)
     groups: dict[tuple[str, str, str], list[int]] = defaultdict(list)
     for result in sorted(
-        collected.results, key=lambda result: (sources.index(result.holder), outcomes.index(result.outcome))
+        evidence.results, key=lambda result: (sources.index(result.holder), outcomes.index(result.outcome))
     ):
         groups[result.holder, result.outcome.value, result.why].append(result.size)
     rows = [
@@ -106,7 +106,7 @@ def _summarize_collection(collected: CollectedEvidence, spec: Path) -> str:
     return "\n".join(
         [
             table("collected", ["source", "outcome", "items", "size", "reason"], rows),
-            f"the evidence is in {collected.folder}: "
-            f"{shlex.join(['meshlab', 'incident', 'ingest', str(collected.folder), '--spec', str(spec)])}",
+            f"the evidence is in {evidence.folder}: "
+            f"{shlex.join(['meshlab', 'incident', 'ingest', str(evidence.folder), '--spec', str(spec)])}",
         ]
     )

@@ -98,7 +98,7 @@ def parse_selection_time(at: str, episode: int | None = None) -> float | None:
     """Return the Unix time of ``--at``, if it was given."""
     if at and episode:
         raise InputError.single("--episode", "cannot be combined with --at", "use only one of them")
-    return parse_time_option("--at", at, logged=True) if at else None
+    return parse_time_option("--at", at, from_logs=True) if at else None
 
 
 def select_episode(summary: Summary, time: float | None, number: int | None = None) -> Summary:

@@ -8,7 +8,7 @@ import time
 from meshlab.model import InputError
 
 
-def parse_time_option(option: str, text: str, *, logged: bool = False) -> float:
+def parse_time_option(option: str, text: str, *, from_logs: bool = False) -> float:
     """Return the Unix time of a timestamp, or of a duration before now.
 
     Set `from_logs` for a time that the user copies from meshlab's output. It may then omit the zone, which
@@ -28,9 +28,9 @@ def parse_time_option(option: str, text: str, *, logged: bool = False) -> float:
         timestamp = parse_go_timestamp(text)
     if timestamp is None:
         raise InputError.single(option, f"{text!r} is not a duration or timestamp", hint)
-    if timestamp.lacks and not logged:
+    if timestamp.lacks and not from_logs:
         raise InputError.single(option, f"{text!r} has no time zone", hint)
-    if timestamp.seconds > now and not logged:
+    if timestamp.seconds > now and not from_logs:
         raise InputError.single(option, f"{text} is in the future", hint)
     return timestamp.seconds
 

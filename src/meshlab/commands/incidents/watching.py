@@ -79,7 +79,7 @@ def watch(
 
 def _record_cluster(
     spec: Path,
-    seconds: str | None,
+    duration: str | None,
     output: Path,
     interval: str,
     target: str,
@@ -91,7 +91,9 @@ def _record_cluster(
     from meshlab.incident.watch import watch as watch_live
     from meshlab.live.omni.accounts import create_omni_probe
 
-    duration_s = inf if seconds is None else parse_duration_option("--for", seconds, "for example 90s, 10min")
+    duration_s = (
+        inf if duration is None else parse_duration_option("--for", duration, "for example 90s, 10min")
+    )
     interval_s = parse_duration_option("--interval", interval, "for example 500ms")
     topology = load_topology(spec)
     live_target = resolve_target(target, topology)

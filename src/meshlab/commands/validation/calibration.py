@@ -57,7 +57,7 @@ def calibrate(
         raise InputError.single(output, "the output must be a .json or .yaml file", "name it measured.yaml")
     ensure_writable(output)
     evidence = load_measurements(sources or (), topology)
-    base_parameters = Parameters.embedded() if evidence.embedded else Parameters.defaults()
+    base_parameters = Parameters.embedded() if evidence.embedded_sources else Parameters.defaults()
     calibration = fit_parameters(
         topology,
         histories=evidence.histories,
@@ -65,9 +65,9 @@ def calibrate(
         steps=evidence.steps,
         parameters=base_parameters,
     )
-    if evidence.embedded:
+    if evidence.embedded_sources:
         print_notice(
-            f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones"
+            f"{evidence.embedded_sources[0]} comes from an emulated cluster: the results do not apply to real ones"
         )
     if output is not None:
         parameters_file = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
@@ -93,9 +93,9 @@ def calibrate(
             f" [{unfitted_parameter.place}]" if unfitted_parameter.place else ""
         )
     profile = ""
-    if evidence.embedded:
+    if evidence.embedded_sources:
         profile = "embedded"
-    elif evidence.live:
+    elif evidence.live_sources:
         profile = "live"
     print_result(calibration.to_dict() | {"read": evidence.files, "measured_on": profile}, as_json, text)
 

@@ -33,8 +33,8 @@ class CalibrationInputs:
     scrapes: list[Scrape] = field(default_factory=list)
     steps: list[StepRun] = field(default_factory=list)
     files: list[str] = field(default_factory=list)
-    embedded: list[str] = field(default_factory=list)
-    live: list[str] = field(default_factory=list)
+    embedded_sources: list[str] = field(default_factory=list)
+    live_sources: list[str] = field(default_factory=list)
 
 
 def load_measurements(sources: Iterable[str], topology: Topology) -> CalibrationInputs:
@@ -66,10 +66,11 @@ def load_measurements(sources: Iterable[str], topology: Topology) -> Calibration
         else:
             raise InputError.single(path, "no such file or directory", "check the path after --from")
     inputs.scrapes = list(_subtract_scrapes(inputs.scrapes))
-    if inputs.embedded and inputs.live:
+    if inputs.embedded_sources and inputs.live_sources:
         raise InputError.single(
-            inputs.embedded[0],
-            f"comes from an emulated cluster and {inputs.live[0]} from a real one; their timings are not comparable",
+            inputs.embedded_sources[0],
+            f"comes from an emulated cluster and {inputs.live_sources[0]}"
+            f" from a real one; their timings are not comparable",
             "calibrate them separately",
         )
     return inputs
@@ -117,9 +118,9 @@ def _read_incident_metadata(path: Path) -> dict[str, Any]:
 
 def _record_profile(profile: str, name: str, inputs: CalibrationInputs) -> None:
     if profile == "embedded":
-        inputs.embedded.append(name)
+        inputs.embedded_sources.append(name)
     elif profile == "live":
-        inputs.live.append(name)
+        inputs.live_sources.append(name)
 
 
 def _read_file(path: Path, topology: Topology, inputs: CalibrationInputs) -> None:

@@ -304,7 +304,7 @@ class AwsCloud:
         if (
             stale_result is not None
             and stale_result != current_result
-            and api_faults.should_inject("aws", ApiFault.OUTDATED)
+            and api_faults.should_inject("aws", ApiFault.STALE_READ)
         ):
             return wire.serialize_result(call, stale_result)
         if current_result is not None and self._visibility.is_settled():

@@ -60,40 +60,42 @@ class AwsFaultInjector:
     Operations are named as in the API; ``*`` and ``?`` are wildcards.
     """
 
-    _before: list[_ScheduledFault] = field(default_factory=list)
-    _after: list[_ScheduledFault] = field(default_factory=list)
-    _denied: set[str] = field(default_factory=set)
+    _faults_before_call: list[_ScheduledFault] = field(default_factory=list)
+    _faults_after_call: list[_ScheduledFault] = field(default_factory=list)
+    _denied_patterns: set[str] = field(default_factory=set)
     api_faults: ApiFaultInjector = field(default_factory=ApiFaultInjector)
     _response_faults: dict[str, ApiFault] = field(default_factory=dict)
     full_zones: set[str] = field(default_factory=set)
 
     def throttle(self, operation: str = "*", n: int = 1) -> None:
         """Throttle the next ``n`` calls, with RequestLimitExceeded for EC2 and Throttling for other services."""
-        self._before.append(_ScheduledFault(operation, n, AwsFault("", "Request limit exceeded.", 503)))
+        self._faults_before_call.append(
+            _ScheduledFault(operation, n, AwsFault("", "Request limit exceeded.", 503))
+        )
 
     def error_before_commit(self, operation: str, n: int = 1, code: str = "InternalError") -> None:
         """Fail the next ``n`` calls with HTTP 500 without executing them."""
-        self._before.append(
+        self._faults_before_call.append(
             _ScheduledFault(operation, n, AwsFault(code, "An internal error has occurred", 500))
         )
 
     def error_after_commit(self, operation: str, n: int = 1, code: str = "InternalError") -> None:
         """Execute the next ``n`` calls, but respond with HTTP 500."""
-        self._after.append(
+        self._faults_after_call.append(
             _ScheduledFault(operation, n, AwsFault(code, "An internal error has occurred", 500))
         )
 
     def lose_reply(self, operation: str, n: int = 1) -> None:
         """Execute the next ``n`` calls, but drop the connection before replying."""
-        self._after.append(_ScheduledFault(operation, n, None))
+        self._faults_after_call.append(_ScheduledFault(operation, n, None))
 
     def deny(self, operation: str) -> None:
         """Deny matching operations until :meth:`allow` is called."""
-        self._denied.add(operation)
+        self._denied_patterns.add(operation)
 
     def allow(self, operation: str) -> None:
         """Undo :meth:`deny`."""
-        self._denied.discard(operation)
+        self._denied_patterns.discard(operation)
 
     def exhaust_capacity(self, zone: str) -> None:
         """Fail launches and starts in a zone until :meth:`restore_capacity` is called."""
@@ -105,9 +107,9 @@ class AwsFaultInjector:
 
     def clear(self) -> None:
         """Remove all explicitly injected faults."""
-        self._before.clear()
-        self._after.clear()
-        self._denied.clear()
+        self._faults_before_call.clear()
+        self._faults_after_call.clear()
+        self._denied_patterns.clear()
         self.full_zones.clear()
 
     def inject_before_call(self, call: AwsRequest) -> None:
@@ -115,15 +117,15 @@ class AwsFaultInjector:
         random_fault = self.api_faults.draw_fault("aws")
         if random_fault is ApiFault.THROTTLED:
             raise _build_throttling_error(call)
-        if random_fault is ApiFault.FAILED:
+        if random_fault is ApiFault.ERROR_BEFORE_COMMIT:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
         if random_fault:
             self._response_faults[call.request_id] = random_fault
-        for scheduled_fault in self._before:
+        for scheduled_fault in self._faults_before_call:
             if scheduled_fault.consume_if_matching(call):
                 assert scheduled_fault.fault is not None
                 raise scheduled_fault.fault if scheduled_fault.fault.code else _build_throttling_error(call)
-        if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
+        if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied_patterns):
             resource_suffix = f" on resource: arn:aws:ec2:{call.region}:{ACCOUNT}:instance/*"
             raise build_access_denied_error(
                 call, call.operation + (resource_suffix if call.operation == "RunInstances" else "")
@@ -132,7 +134,7 @@ class AwsFaultInjector:
     def inject_after_call(self, call: AwsRequest) -> None:
         """Raise any fault that replaces the reply to an executed call."""
         self.inject_random_response_fault(call)
-        for scheduled_fault in self._after:
+        for scheduled_fault in self._faults_after_call:
             if scheduled_fault.consume_if_matching(call):
                 if scheduled_fault.fault is None:
                     raise LostReply(call.operation)
@@ -141,7 +143,7 @@ class AwsFaultInjector:
     def inject_random_response_fault(self, call: AwsRequest) -> None:
         """Raise the random fault drawn for this call's response, if any. It also replaces error responses."""
         random_fault = self._response_faults.pop(call.request_id, None)
-        if random_fault is ApiFault.DONE_AND_FAILED:
+        if random_fault is ApiFault.ERROR_AFTER_COMMIT:
             raise AwsFault("InternalError", "An internal error has occurred", 500)
-        if random_fault is ApiFault.UNANSWERED:
+        if random_fault is ApiFault.LOST_REPLY:
             raise LostReply(call.operation)

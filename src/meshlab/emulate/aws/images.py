@@ -54,7 +54,7 @@ def build_catalog_json(region: str, versions: Sequence[str]) -> str:
 
 
 def _build_image_record(
-    name: str, owner: str, root: str, architecture: str, description: str
+    name: str, owner: str, root_device: str, architecture: str, description: str
 ) -> dict[str, object]:
     return {
         "ami_id": image_id(name),
@@ -68,7 +68,7 @@ def _build_image_record(
         "platform": None,
         "image_type": "machine",
         "hypervisor": "xen",
-        "root_device_name": root,
+        "root_device_name": root_device,
         "root_device_type": "ebs",
         "sriov": "simple",
         "boot_mode": "uefi-preferred",

@@ -72,11 +72,11 @@ class PowerHooks:
 class _InstanceRecord:
     instance: EmulatedInstance
     state: str
-    since: float
+    state_changed_at: float
     reason_code: str = ""
     reason: str = ""
     impaired: bool = False
-    halted: bool = False
+    stopped_in_moto: bool = False
     events: list[dict[str, Any]] = field(default_factory=list)
     task: asyncio.Task[None] | None = None
 
@@ -260,7 +260,7 @@ class InstanceManager:
             status = "not-applicable"
         elif record.impaired or record.instance.zone in self.impaired_zones:
             status = "impaired"
-        elif self._now() - record.since < self._timings.status_s:
+        elif self._now() - record.state_changed_at < self._timings.status_s:
             status = "initializing"
         else:
             status = "ok"
@@ -319,7 +319,7 @@ class InstanceManager:
         }
 
     def _set_state(self, record: _InstanceRecord, state: str) -> None:
-        record.state, record.since = state, self._now()
+        record.state, record.state_changed_at = state, self._now()
         self._on_change()
 
     def _schedule_transition(
@@ -340,9 +340,9 @@ class InstanceManager:
         if code := await self._find_launch_error(record.instance):
             await self._fail(record, code)
             return
-        if record.halted:
+        if record.stopped_in_moto:
             await self._backend.call("ec2", "StartInstances", InstanceIds=[record.instance.id])
-            record.halted = False
+            record.stopped_in_moto = False
         self._set_state(record, "running")
         await self._run_callback(self._hooks.on_running, record.instance)
 
@@ -350,7 +350,7 @@ class InstanceManager:
         """Terminate the instance after a failed launch, even if protected. A failed start leaves it stopped."""
         record.reason_code = code
         record.reason = f"{code}: Client error on launch"
-        if record.halted:
+        if record.stopped_in_moto:
             self._set_state(record, "stopped")
             return
         unprotect_params = {"InstanceId": record.instance.id, "DisableApiTermination": {"Value": False}}
@@ -359,7 +359,7 @@ class InstanceManager:
 
     async def _become_stopped(self, record: _InstanceRecord) -> None:
         await self._backend.call("ec2", "StopInstances", InstanceIds=[record.instance.id])
-        record.halted = True
+        record.stopped_in_moto = True
         self._set_state(record, "stopped")
         await self._run_callback(self._hooks.on_stopped, record.instance)
 

@@ -28,9 +28,9 @@ PAGINATED_SERVICES = ("ec2", "resourcegroupstaggingapi")
 class _PaginationConfig:
     """The names of an operation's result list, page size parameter and token parameter."""
 
-    rows: str
-    size: str
-    token: str
+    result_key: str
+    limit_key: str
+    token_key: str
 
 
 def remove_pagination(call: AwsRequest) -> AwsRequest:
@@ -38,8 +38,8 @@ def remove_pagination(call: AwsRequest) -> AwsRequest:
     config = _find_config(call)
     if config is None or call.service != "ec2":
         return call
-    params = {key: value for key, value in call.params.items() if key != config.token}
-    return replace(call, params={**params, config.size: _UNLIMITED_PAGE_SIZE}, amended=True)
+    params = {key: value for key, value in call.params.items() if key != config.token_key}
+    return replace(call, params={**params, config.limit_key: _UNLIMITED_PAGE_SIZE}, amended=True)
 
 
 class Paginator:
@@ -61,20 +61,20 @@ class Paginator:
         config = _find_config(call)
         if config is None:
             return None
-        size = int(call.params.get(config.size) or self._default_page_size)
-        token = str(call.params.get(config.token) or "")
-        if call.service == "ec2" and size < MIN_EC2_PAGE_SIZE and config.size in call.params:
+        size = int(call.params.get(config.limit_key) or self._default_page_size)
+        token = str(call.params.get(config.token_key) or "")
+        if call.service == "ec2" and size < MIN_EC2_PAGE_SIZE and config.limit_key in call.params:
             raise AwsFault("InvalidParameterValue", f"Value ( {size} ) for parameter maxResults is invalid.")
         if token and token not in self._remaining_rows:
             error_code = "InvalidNextToken" if call.service == "ec2" else "PaginationTokenExpiredException"
             raise AwsFault(error_code, "The token is not valid.")
-        rows = self._remaining_rows[token] if token else result.get(config.rows) or []
+        rows = self._remaining_rows[token] if token else result.get(config.result_key) or []
         if not token and len(rows) <= size:
             return None
-        page = {**result, config.rows: rows[:size]}
+        page = {**result, config.result_key: rows[:size]}
         if len(rows) > size:
-            page[config.token] = f"meshlab-page-{next(self._token_counter)}"
-            self._remaining_rows[page[config.token]] = rows[size:]
+            page[config.token_key] = f"meshlab-page-{next(self._token_counter)}"
+            self._remaining_rows[page[config.token_key]] = rows[size:]
             if len(self._remaining_rows) > _MAX_TOKENS:
                 del self._remaining_rows[next(iter(self._remaining_rows))]
         return page

@@ -14,7 +14,7 @@ from meshlab.emulate.aws import launch, wire
 from meshlab.emulate.aws.log import ACCOUNT
 from meshlab.emulate.aws.rules.context import RuleContext
 from meshlab.emulate.aws.wire import AwsFault, AwsRequest, AwsResponse
-from meshlab.live.aws.scaling import GROUP_TAG, SUSPENDED
+from meshlab.live.aws.scaling import GROUP_TAG, SUSPENDED_PROCESSES
 
 OPERATIONS = (
     "AttachInstances",
@@ -51,7 +51,7 @@ def _require(condition: object, message: str) -> None:
 class _ScalingGroup:
     settings: dict[str, Any] = field(default_factory=dict)
     members: list[str] = field(default_factory=list)
-    suspended: set[str] = field(default_factory=set)
+    suspended_processes: set[str] = field(default_factory=set)
     in_service_at: dict[str, float] = field(default_factory=dict)
     deleted_at: float | None = None
 
@@ -98,13 +98,13 @@ class ScalingGroups:
         for name, group in self._groups.items():
             desired_capacity = group.settings["DesiredCapacity"]
             retained_members = group.members
-            if group.suspended.isdisjoint({"HealthCheck", "ReplaceUnhealthy", "Terminate"}):
+            if group.suspended_processes.isdisjoint({"HealthCheck", "ReplaceUnhealthy", "Terminate"}):
                 retained_members = [
                     instance_id
                     for instance_id in retained_members
                     if instances.state(instance_id) in ("pending", "running")
                 ]
-            if "Terminate" not in group.suspended and not group.settings.get(
+            if "Terminate" not in group.suspended_processes and not group.settings.get(
                 "NewInstancesProtectedFromScaleIn"
             ):
                 retained_members = retained_members[:desired_capacity]
@@ -118,11 +118,13 @@ class ScalingGroups:
                 [instance_id for instance_id in group.members if instance_id not in retained_members]
             )
             group.members = retained_members
-            for _ in range(0 if "Launch" in group.suspended else desired_capacity - len(retained_members)):
+            for _ in range(
+                0 if "Launch" in group.suspended_processes else desired_capacity - len(retained_members)
+            ):
                 call = build_launch_call(group.settings, self._context.settings.region)
                 await launch.merge_template(call, self._context)
                 result = wire.parse_reply(call, await launch.launch(call, self._context))
-                await self._add(name, [row["InstanceId"] for row in result["Instances"]])
+                await self._add_members(name, [row["InstanceId"] for row in result["Instances"]])
 
     def _get_lifecycle_state(self, group: _ScalingGroup, member: str) -> str:
         return "Pending" if self._context.clock() < group.in_service_at[member] else "InService"
@@ -140,7 +142,7 @@ class ScalingGroups:
     async def _change(self, operation: str, name: str, params: dict[str, Any]) -> None:
         group = self._groups[name]
         ids = params.get("InstanceIds", [])
-        processes = set(params.get("ScalingProcesses") or (*SUSPENDED, "AddToLoadBalancer"))
+        processes = set(params.get("ScalingProcesses") or (*SUSPENDED_PROCESSES, "AddToLoadBalancer"))
         error_prefix = (
             "Processes may not be suspended" if operation == "SuspendProcesses" else "No change is allowed"
         )
@@ -149,12 +151,13 @@ class ScalingGroups:
             case "UpdateAutoScalingGroup":
                 group.configure(params)
             case "SuspendProcesses":
-                group.suspended |= processes
+                group.suspended_processes |= processes
             case "ResumeProcesses":
-                group.suspended -= processes
+                group.suspended_processes -= processes
             case "AttachInstances":
                 _require(
-                    "Launch" not in group.suspended, "Cannot attach instances while Launch is suspended."
+                    "Launch" not in group.suspended_processes,
+                    "Cannot attach instances while Launch is suspended.",
                 )
                 for instance_id in ids:
                     _require(
@@ -164,7 +167,7 @@ class ScalingGroups:
                     is_attached = any(instance_id in other.members for other in self._groups.values())
                     _require(not is_attached, f"The instance {instance_id} is already part of a group.")
                 group.resize(len(ids))
-                await self._add(name, ids)
+                await self._add_members(name, ids)
             case "DetachInstances":
                 _require(set(ids) <= set(group.members), f"The instance is not part of the group {name}.")
                 for instance_id in ids:
@@ -185,7 +188,7 @@ class ScalingGroups:
                 group.deleted_at = self._context.clock() + self._context.settings.timings.shutting_down_s
                 await self._terminate(members)
 
-    async def _add(self, name: str, ids: list[str]) -> None:
+    async def _add_members(self, name: str, ids: list[str]) -> None:
         self._groups[name].members += ids
         in_service_at = self._context.clock() + self._context.settings.timings.pending_s
         self._groups[name].in_service_at |= dict.fromkeys(ids, in_service_at)
@@ -216,7 +219,9 @@ class ScalingGroups:
                     }
                     for instance_id in group.members
                 ]
-                suspended_processes = [{"ProcessName": process} for process in sorted(group.suspended)]
+                suspended_processes = [
+                    {"ProcessName": process} for process in sorted(group.suspended_processes)
+                ]
                 rows.append(
                     group.settings | {"Instances": members, "SuspendedProcesses": suspended_processes}
                 )

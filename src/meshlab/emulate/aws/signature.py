@@ -50,7 +50,7 @@ class AuthErrorSpec:
         return AwsFault(code, message if code == "AuthFailure" else self.message, status)
 
 
-UNSIGNED = AuthErrorSpec(
+UNSIGNED_REQUEST = AuthErrorSpec(
     ("MissingAuthenticationToken", 403),
     ("MissingAuthenticationToken", 403),
     ("MissingAuthenticationTokenException", 403),
@@ -69,7 +69,7 @@ WRONG_SIGNATURE = AuthErrorSpec(
     "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key "
     "and signing method. Consult the service documentation for details.",
 )
-EXPIRED = AuthErrorSpec(
+EXPIRED_SIGNATURE = AuthErrorSpec(
     ("RequestExpired", 400),
     ("SignatureDoesNotMatch", 403),
     ("InvalidSignatureException", 400),
@@ -94,7 +94,7 @@ def check(call: AwsRequest, query: str, credentials: AwsCredentials, now: dateti
     authorization = _AUTHORIZATION_PATTERN.fullmatch(headers.get("authorization", ""))
     timestamp = headers.get("x-amz-date", "")
     if authorization is None or not timestamp:
-        raise UNSIGNED.to_fault(call)
+        raise UNSIGNED_REQUEST.to_fault(call)
     if not hmac.compare_digest(authorization["key"].encode(), credentials.access_key.encode()):
         raise UNKNOWN_KEY.to_fault(call)
     signed_headers = authorization["headers"].split(";")
@@ -110,11 +110,11 @@ def check(call: AwsRequest, query: str, credentials: AwsCredentials, now: dateti
     if not hmac.compare_digest(expected, authorization["signature"]):
         raise WRONG_SIGNATURE.to_fault(call)
     if abs(now - _parse_timestamp(timestamp, call)) > _MAX_CLOCK_SKEW:
-        raise EXPIRED.to_fault(call)
+        raise EXPIRED_SIGNATURE.to_fault(call)
 
 
 def _build_canonical_request(
-    call: AwsRequest, query: str, headers: Mapping[str, str], signed: list[str]
+    call: AwsRequest, query: str, headers: Mapping[str, str], signed_headers: list[str]
 ) -> str:
     """Build the canonical request. The body hash is always computed, never taken from a header."""
     pairs = sorted(
@@ -126,19 +126,19 @@ def _build_canonical_request(
             call.method,
             quote(call.path.partition("?")[0], safe="/-_.~"),
             "&".join(f"{name}={value}" for name, value in pairs),
-            *(f"{name}:{headers.get(name, '')}" for name in signed),
+            *(f"{name}:{headers.get(name, '')}" for name in signed_headers),
             "",
-            ";".join(signed),
+            ";".join(signed_headers),
             hashlib.sha256(call.body).hexdigest(),
         ]
     )
 
 
-def _compute_signature(secret: Secret[str], timestamp: str, scope: str, canonical: str) -> str:
+def _compute_signature(secret: Secret[str], timestamp: str, scope: str, canonical_request: str) -> str:
     key = f"AWS4{secret.reveal()}".encode()
     for part in scope.split("/"):
         key = hmac.digest(key, part.encode(), "sha256")
-    digest = hashlib.sha256(canonical.encode()).hexdigest()
+    digest = hashlib.sha256(canonical_request.encode()).hexdigest()
     text = f"AWS4-HMAC-SHA256\n{timestamp}\n{scope}\n{digest}"
     return hmac.digest(key, text.encode(), "sha256").hex()
 

@@ -21,7 +21,7 @@ _MAX_TOKEN_LENGTH = 64
 class TokenBinding:
     """The parameter hash and the result of the first call with a token."""
 
-    digest: str
+    fingerprint: str
     result: dict[str, Any]
 
 
@@ -53,7 +53,7 @@ class ClientTokenStore:
                 "InvalidParameterValue", f"Client token must be at most {_MAX_TOKEN_LENGTH} ASCII characters."
             )
         binding = self._bindings.get((call.service, call.operation, scope, token))
-        if binding is not None and binding.digest != fingerprint:
+        if binding is not None and binding.fingerprint != fingerprint:
             raise AwsFault(
                 "IdempotentParameterMismatch",
                 "The client token you have provided is associated with a previous request with different "

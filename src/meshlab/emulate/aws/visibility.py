@@ -20,7 +20,7 @@ from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 _RESOURCE_ID_PATTERN = re.compile(r"^([a-z]+(?:-assoc)?)-[0-9a-f]{8,17}$")
 
-NOT_FOUND = {
+NOT_FOUND_ERRORS = {
     "vpc": ("InvalidVpcID.NotFound", "The vpc ID '{}' does not exist"),
     "subnet": ("InvalidSubnetID.NotFound", "The subnet ID '{}' does not exist"),
     "sg": ("InvalidGroup.NotFound", "The security group '{}' does not exist"),
@@ -62,16 +62,16 @@ class _LaggedResourceType:
     """A resource outside EC2: the calls that create it, the fields that name it and the error while it is hidden."""
 
     service: str
-    creates: tuple[str, ...]
-    fields: tuple[str, ...]
-    code: str
+    create_operations: tuple[str, ...]
+    name_fields: tuple[str, ...]
+    error_code: str
     status: int = 400
 
     def extract_names(self, value: dict[str, Any]) -> list[str]:
         """Return the resources of this kind that a request, a result or a row names, by id or ARN."""
-        identifiers = (str(value[field]) for field in self.fields if field in value)
+        identifiers = (str(value[field]) for field in self.name_fields if field in value)
         return [
-            f"{self.fields[0]} {re.sub(r'^(?:arn:.*:(?:key/)?|/hostedzone/)', '', name)}"
+            f"{self.name_fields[0]} {re.sub(r'^(?:arn:.*:(?:key/)?|/hostedzone/)', '', name)}"
             for name in identifiers
         ]
 
@@ -105,7 +105,9 @@ def iter_strings(value: Any) -> Iterator[str]:
 def extract_resource_ids(value: Any) -> list[str]:
     """Every EC2 object id inside a nested value, each once, in order."""
     resource_ids = (
-        text for text in iter_strings(value) if (m := _RESOURCE_ID_PATTERN.match(text)) and m[1] in NOT_FOUND
+        text
+        for text in iter_strings(value)
+        if (m := _RESOURCE_ID_PATTERN.match(text)) and m[1] in NOT_FOUND_ERRORS
     )
     return list(dict.fromkeys(resource_ids))
 
@@ -138,7 +140,7 @@ class VisibilityTracker:
                 if candidate not in referenced_ids and candidate not in self._visible_at
             ]
         for resource_type in _RESOURCE_TYPES:
-            if call.operation in resource_type.creates and not call.params.get("Overwrite"):
+            if call.operation in resource_type.create_operations and not call.params.get("Overwrite"):
                 new_resources = resource_type.extract_names(
                     result.get("KeyMetadata") or result.get("HostedZone") or call.params
                 )[-1:]
@@ -158,7 +160,7 @@ class VisibilityTracker:
         params = {key: value for key, value in call.params.items() if key != "Filters"}
         for object_id in extract_resource_ids(params):
             if self.is_hidden(object_id):
-                code, message = NOT_FOUND[object_id.partition("-")[0]]
+                code, message = NOT_FOUND_ERRORS[object_id.partition("-")[0]]
                 code = {"route53": "InvalidVPCId", "autoscaling": "ValidationError"}.get(call.service, code)
                 raise AwsFault(code, message.format(object_id))
         for resource_type in (
@@ -166,10 +168,10 @@ class VisibilityTracker:
         ):
             # A create is checked against the real state, so its own name (the last) is never "not found".
             for name in resource_type.extract_names(params)[
-                : -1 if call.operation in resource_type.creates else None
+                : -1 if call.operation in resource_type.create_operations else None
             ]:
                 if self.is_hidden(name):
-                    raise AwsFault(resource_type.code, f"{name} not found", resource_type.status)
+                    raise AwsFault(resource_type.error_code, f"{name} not found", resource_type.status)
 
     def is_list_operation(self, operation: str) -> bool:
         """Return whether the operation's results can include hidden resources."""
@@ -179,7 +181,9 @@ class VisibilityTracker:
         """Remove hidden resources from a result in place. Return whether any were removed."""
         key, id_key = _LIST_RESULT_KEYS[operation]
         rows = result.get(key, [])
-        resource_type = next((candidate for candidate in _RESOURCE_TYPES if id_key in candidate.fields), None)
+        resource_type = next(
+            (candidate for candidate in _RESOURCE_TYPES if id_key in candidate.name_fields), None
+        )
         visible_rows = [
             row
             for row in rows

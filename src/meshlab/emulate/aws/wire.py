@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import parse_qsl, unquote
 from xml.sax.saxutils import escape
 
-_BY_SIGNING_NAME = {
+_SERVICES_BY_SIGNING_NAME = {
     "ec2": "ec2",
     "iam": "iam",
     "sts": "sts",
@@ -29,7 +29,7 @@ _BY_SIGNING_NAME = {
     "route53": "route53",
     "ssm": "ssm",
 }
-_SIGNING_NAME = {service: name for name, service in _BY_SIGNING_NAME.items()}
+_SIGNING_NAMES_BY_SERVICE = {service: name for name, service in _SERVICES_BY_SIGNING_NAME.items()}
 _READ_ONLY_PREFIXES = ("Describe", "Get", "List", "Lookup", "Search", "Head", "Simulate")
 _CREDENTIAL_SCOPE_PATTERN = re.compile(r"Credential=([^/,\s]+)/\d+/([^/,\s]+)/([^/,\s]+)/aws4_request")
 _REQUEST_ID_PATTERN = re.compile(rb"<(requestId|RequestId|RequestID)>[^<]*</\1>")
@@ -136,9 +136,9 @@ def parse_envelope(method: str, path: str, headers: Mapping[str, str], body: byt
         The request is unsigned, or the service is not emulated.
     """
     access_key, region, signing_name = parse_credential_scope(headers.get("Authorization", ""))
-    service = _BY_SIGNING_NAME.get(signing_name)
+    service = _SERVICES_BY_SIGNING_NAME.get(signing_name)
     if service is None:
-        known_services = ", ".join(sorted(_BY_SIGNING_NAME))
+        known_services = ", ".join(sorted(_SERVICES_BY_SIGNING_NAME))
         raise AwsFault(
             "OptInRequired",
             f"You are not subscribed to the service {signing_name}. There are: {known_services}",
@@ -213,7 +213,7 @@ def build_request(service: str, operation: str, params: Mapping[str, Any], regio
     body_bytes = body_bytes.encode() if isinstance(body_bytes, str) else body_bytes
     headers = {key: str(value) for key, value in serialized_request["headers"].items()}
     headers["Authorization"] = (
-        f"AWS4-HMAC-SHA256 Credential=meshlab/20260101/{region}/{_SIGNING_NAME[service]}/aws4_request, "
+        f"AWS4-HMAC-SHA256 Credential=meshlab/20260101/{region}/{_SIGNING_NAMES_BY_SERVICE[service]}/aws4_request, "
         "SignedHeaders=host, Signature=0"
     )
     if protocol(service) != "rest-xml":

@@ -35,7 +35,7 @@ class EtcdPortRelay(Protocol):
 
     async def withdraw(self, machine: str, port: int, *, address: str | None = None) -> None: ...
 
-    def hang_up(self, machine: str, port: int) -> None: ...
+    def reset_connections(self, machine: str, port: int) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -97,7 +97,7 @@ class EtcdMember:
         self.log = log if log is not None else data_dir.with_name(data_dir.name + ".log")
         self.client_url = f"https://{self.host}:{CLIENT_PORT}"
         self.peer_url = f"https://{self.host}:{PEER_PORT}"
-        self._metrics = ("127.0.0.1", 0)
+        self._metrics_address = ("127.0.0.1", 0)
         self.client_tls = client_tls
         self._peer_tls = peer_tls
         self._processes = processes
@@ -155,7 +155,7 @@ class EtcdMember:
         """
         if initial_cluster.get(self.name) != self.peer_url:
             raise ValueError(f"initial cluster of etcd {self.name} must include {self.name}={self.peer_url}")
-        client_address, peer_address, self._metrics = self._allocate_listen_addresses()
+        client_address, peer_address, self._metrics_address = self._allocate_listen_addresses()
         self.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         argv = self._build_argv(initial_cluster, state, token, client_address, peer_address)
         self._child = await self._processes.spawn(
@@ -171,10 +171,10 @@ class EtcdMember:
         if self._fabric is None:
             return
         if exposed and self.running:
-            await self._fabric.expose(self.name, METRICS_PORT, self._metrics)
+            await self._fabric.expose(self.name, METRICS_PORT, self._metrics_address)
         else:
             await self._fabric.withdraw(self.name, METRICS_PORT)
-            self._fabric.hang_up(self.name, METRICS_PORT)  # Prometheus keeps its connection
+            self._fabric.reset_connections(self.name, METRICS_PORT)  # Prometheus keeps its connection
 
     def _allocate_listen_addresses(self) -> tuple[tuple[str, int], tuple[str, int], tuple[str, int]]:
         metrics = ("127.0.0.1", free_port())
@@ -187,8 +187,8 @@ class EtcdMember:
         initial_cluster: Mapping[str, str],
         state: str,
         token: str,
-        client: tuple[str, int],
-        peer: tuple[str, int],
+        client_address: tuple[str, int],
+        peer_address: tuple[str, int],
     ) -> list[str]:
         program = binaries.find("etcd")
         has_stable_flags = binaries.version(program) >= (3, 6, 0)  # experimental flags were renamed in 3.6
@@ -196,14 +196,14 @@ class EtcdMember:
         flags = {
             "name": self.name,
             "data-dir": str(self.data_dir),
-            "listen-client-urls": f"https://{client[0]}:{client[1]}",
+            "listen-client-urls": f"https://{client_address[0]}:{client_address[1]}",
             "advertise-client-urls": self.client_url,
-            "listen-peer-urls": f"https://{peer[0]}:{peer[1]}",
+            "listen-peer-urls": f"https://{peer_address[0]}:{peer_address[1]}",
             "initial-advertise-peer-urls": self.peer_url,
             "initial-cluster": ",".join(f"{name}={url}" for name, url in sorted(initial_cluster.items())),
             "initial-cluster-state": state,
             "initial-cluster-token": token,
-            "listen-metrics-urls": f"http://{self._metrics[0]}:{self._metrics[1]}",
+            "listen-metrics-urls": f"http://{self._metrics_address[0]}:{self._metrics_address[1]}",
             progress_flag if has_stable_flags else f"experimental-{progress_flag}": self.progress_interval,
             "client-cert-auth": "true",
             "trusted-ca-file": str(self.client_tls.ca),

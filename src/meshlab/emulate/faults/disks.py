@@ -23,7 +23,7 @@ from meshlab.live.talos import resources
 from meshlab.model import MeshlabError
 
 
-async def pull_data_disks(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
+async def remove_data_disks(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Remove a machine's data disks. Healing replaces them with empty ones."""
     name = require_name(request, "component")
     machine = require_powered_machine(cluster, name)

@@ -105,43 +105,43 @@ async def lose_acknowledged_writes(cluster: EmulatedCluster, request: FaultReque
 
 async def use_expired_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with an expired certificate."""
-    return await _inject_certificate_flaw(
-        cluster, request, CertificateDefect(ahead=-YEAR - timedelta(seconds=1)), "has expired"
+    return await _inject_certificate_defect(
+        cluster, request, CertificateDefect(issuer_clock_skew=-YEAR - timedelta(seconds=1)), "has expired"
     )
 
 
 async def use_future_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with a certificate that is not yet valid, as if the issuer's clock were ahead."""
-    return await _inject_certificate_flaw(
-        cluster, request, CertificateDefect(ahead=timedelta(days=1)), "is not valid yet"
+    return await _inject_certificate_defect(
+        cluster, request, CertificateDefect(issuer_clock_skew=timedelta(days=1)), "is not valid yet"
     )
 
 
 async def use_wrong_address_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with a certificate issued for another address."""
-    return await _inject_certificate_flaw(
-        cluster, request, CertificateDefect(misnamed=True), "was issued for another address"
+    return await _inject_certificate_defect(
+        cluster, request, CertificateDefect(wrong_address=True), "was issued for another address"
     )
 
 
 async def use_untrusted_certificate(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Restart a member with a certificate from an unknown CA."""
-    return await _inject_certificate_flaw(
-        cluster, request, CertificateDefect(foreign=True), "is signed by another CA"
+    return await _inject_certificate_defect(
+        cluster, request, CertificateDefect(untrusted_ca=True), "is signed by another CA"
     )
 
 
-async def _inject_certificate_flaw(
-    cluster: EmulatedCluster, request: FaultRequest, flaw: CertificateDefect, description: str
+async def _inject_certificate_defect(
+    cluster: EmulatedCluster, request: FaultRequest, defect: CertificateDefect, description: str
 ) -> InjectedFault:
     machine = _require_etcd_machine(cluster, request)
     service = machine.etcd
 
-    async def restart_with(flaw: CertificateDefect) -> None:
-        service.certificate_defect = flaw
+    async def restart_with(defect: CertificateDefect) -> None:
+        service.certificate_defect = defect
         await cluster.processes.kill(f"etcd-{machine.name}")
 
-    await restart_with(flaw)
+    await restart_with(defect)
     text = f"the certificate of etcd on {machine.name} {description}"
     return InjectedFault((machine.name,), text, partial(restart_with, CertificateDefect()))
 
@@ -182,9 +182,9 @@ async def bootstrap_separate_cluster(cluster: EmulatedCluster, request: FaultReq
 async def wipe_ephemeral(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Reboot a control-plane node with EPHEMERAL wiped, without leaving etcd first. It rejoins automatically."""
     machine = _require_etcd_machine(cluster, request)
-    await set_power(cluster, machine.name, on=False)
+    await set_power(cluster, machine.name, powered=False)
     machine.disk.wipe(frozenset({"EPHEMERAL"}))
-    await set_power(cluster, machine.name, on=True)
+    await set_power(cluster, machine.name, powered=True)
     return InjectedFault((machine.name,), f"{machine.name} reboots with EPHEMERAL wiped")
 
 

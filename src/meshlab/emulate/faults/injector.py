@@ -42,7 +42,7 @@ PROCESS_FAULTS: dict[str, FaultHandler] = {
 COMPONENT_FAULTS: dict[str, FaultHandler] = {
     "restart": machines.reboot_machine,
     "lose-disk": machines.wipe_data_disks,
-    "pull-disk": disks.pull_data_disks,
+    "pull-disk": disks.remove_data_disks,
     "skew": machines.skew_clock,
     "unlink": machines.cut_siderolink,
     "delete-node": machines.delete_node,
@@ -173,7 +173,7 @@ class ClusterFaultInjector:
             + (f": {', '.join(affected_machines)}" if affected_machines != [name] else ""),
         )
         for machine in affected_machines:
-            await machines.set_power(self.cluster, machine, on=False)
+            await machines.set_power(self.cluster, machine, powered=False)
         return description
 
     def _inject_link_fault(self, fault: str, request: FaultRequest) -> str:
@@ -203,18 +203,18 @@ class ClusterFaultInjector:
         self._log_ground_truth(entry)
         return entry.text
 
-    def _list_machine_pairs(self, a: str, b: str, direction: str) -> set[tuple[str, str]]:
+    def _list_machine_pairs(self, source: str, target: str, direction: str) -> set[tuple[str, str]]:
         forward_pairs = {
             (sender.name, receiver.name)
-            for sender in self.cluster.topology.machines_in(a)
-            for receiver in self.cluster.topology.machines_in(b)
+            for sender in self.cluster.topology.machines_in(source)
+            for receiver in self.cluster.topology.machines_in(target)
             if sender.name != receiver.name
         }
         return forward_pairs | (
             {(receiver, sender) for sender, receiver in forward_pairs} if direction == "both" else set()
         )
 
-    def _apply_links(self, active: list[ActiveFault]) -> None:
+    def _apply_links(self, active_faults: list[ActiveFault]) -> None:
         """Recompute every directed link's policy from the spec and the active faults."""
         policies: dict[tuple[str, str], LinkPolicy] = {}
         for sender in self.cluster.topology.machines:
@@ -223,7 +223,7 @@ class ClusterFaultInjector:
                     policies[sender.name, receiver.name] = self.cluster.base_policy(
                         sender.name, receiver.name
                     )
-        for entry in active:
+        for entry in active_faults:
             if entry.fault in LINK_FAULTS:
                 for pair in self._list_machine_pairs(
                     entry.components[0], entry.components[1], entry.direction
@@ -239,7 +239,7 @@ class ClusterFaultInjector:
                         loss=1 - (1 - policy.loss) * (1 - entry.loss),
                     )
         paused_machines = {
-            entry.components[0] for entry in active if entry.fault == "pause" and not entry.machine
+            entry.components[0] for entry in active_faults if entry.fault == "pause" and not entry.machine
         }
         for machine in self.cluster.topology.machines:
             policies[OUTSIDE, machine.name] = policies[machine.name, OUTSIDE] = LinkPolicy()
@@ -282,7 +282,7 @@ class ClusterFaultInjector:
         self._log_ground_truth(ActiveFault("heal", (name,) if name else (), description, time.time()))
         return description
 
-    async def _power_on_shut_down_machines(self, name: str | None, still_off: set[str]) -> list[str]:
+    async def _power_on_shut_down_machines(self, name: str | None, machines_still_off: set[str]) -> list[str]:
         """Power on machines that shut themselves down, for example after `talosctl shutdown`."""
         descriptions = []
         affected_machines = (
@@ -290,11 +290,11 @@ class ClusterFaultInjector:
         )
         for machine_spec in affected_machines:
             machine = self.cluster.site.machines.get(machine_spec.name)
-            if machine is None or machine.powered or machine_spec.name in still_off:
+            if machine is None or machine.powered or machine_spec.name in machines_still_off:
                 continue
             instance = machine.hardware.instance_id
             if not instance:
-                await machines.set_power(self.cluster, machine_spec.name, on=True)
+                await machines.set_power(self.cluster, machine_spec.name, powered=True)
             elif name == machine_spec.name and self.cluster.cloud.instances.state(instance) == "stopped":
                 self.cluster.cloud.instances.start([instance])
             else:
@@ -302,15 +302,15 @@ class ClusterFaultInjector:
             descriptions.append(f"{machine_spec.name} was powered off")
         return descriptions
 
-    async def _restore_component(self, name: str, still_off: set[str]) -> None:
+    async def _restore_component(self, name: str, machines_still_off: set[str]) -> None:
         component = self.cluster.topology[name]
         if isinstance(component, Orchestrator):
             await self.cluster.start_omni()
         elif isinstance(component, Discovery):
             self.cluster.discovery.start()
         for machine in self._list_affected_machines(name):
-            if machine.name not in still_off:
-                await machines.set_power(self.cluster, machine.name, on=True)
+            if machine.name not in machines_still_off:
+                await machines.set_power(self.cluster, machine.name, powered=True)
 
     def _list_affected_machines(self, name: str) -> tuple[Any, ...]:
         component = self.cluster.topology[name]

@@ -29,9 +29,9 @@ async def wipe_data_disks(cluster: EmulatedCluster, request: FaultRequest) -> In
     """Power-cycle a machine and erase its data disks."""
     name = require_name(request, "component")
     machine = require_powered_machine(cluster, name)
-    await set_power(cluster, name, on=False)
+    await set_power(cluster, name, powered=False)
     wipe_volumes(machine)
-    await set_power(cluster, name, on=True)
+    await set_power(cluster, name, powered=True)
     return InjectedFault((name,), f"{name} lost the data of its pods")
 
 
@@ -111,9 +111,9 @@ async def set_api_fault_seed(cluster: EmulatedCluster, request: FaultRequest) ->
     )
 
 
-async def set_power(cluster: EmulatedCluster, name: str, *, on: bool) -> None:
+async def set_power(cluster: EmulatedCluster, name: str, *, powered: bool) -> None:
     """Power a machine and its network links on or off."""
-    cluster.fabric.power(name, on)
+    cluster.fabric.power(name, powered)
     machine = cluster.site.machines.get(name)
     if machine is not None:
-        await (machine.power_on() if on else machine.power_off())
+        await (machine.power_on() if powered else machine.power_off())

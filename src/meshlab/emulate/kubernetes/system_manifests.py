@@ -45,7 +45,7 @@ _RETRY_INTERVAL_S = 1.0
 
 def get_cni_name(config: ConfigView) -> str:
     """Return the configured CNI: ``flannel``, ``custom`` or ``none``."""
-    return str(config.at("cluster.network.cni.name") or "flannel")
+    return str(config.get_value("cluster.network.cni.name") or "flannel")
 
 
 def build_static_pods(config: ConfigView) -> list[Object]:
@@ -66,7 +66,7 @@ def build_static_pods(config: ConfigView) -> list[Object]:
 def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
     """Build the objects that a control-plane node creates at startup if they are missing."""
     objects: list[Object] = []
-    if not config.at("cluster.proxy.disabled"):
+    if not config.get_value("cluster.proxy.disabled"):
         pod = _build_pod_spec(
             "kube-proxy", _resolve_image(config, "cluster.proxy.image", "kube-proxy"), **_DAEMON_POD_FIELDS
         )
@@ -75,12 +75,12 @@ def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
         pod = _build_pod_spec(
             "kube-flannel", _FLANNEL_IMAGE, **_DAEMON_POD_FIELDS, priorityClassName="system-node-critical"
         )
-        if config.at(NETWORK_POLICIES_KEY):
+        if config.get_value(NETWORK_POLICIES_KEY):
             pod["containers"] += _build_pod_spec("kube-network-policies", _NETWORK_POLICIES_IMAGE)[
                 "containers"
             ]
         objects += _build_workload("DaemonSet", "flannel", pod)
-    if not config.at("cluster.coreDNS.disabled"):
+    if not config.get_value("cluster.coreDNS.disabled"):
         control_plane_toleration = {
             "key": "node-role.kubernetes.io/control-plane",
             "operator": "Exists",
@@ -88,7 +88,7 @@ def build_bootstrap_manifests(config: ConfigView) -> list[Object]:
         }
         pod = _build_pod_spec(
             "coredns",
-            str(config.at("cluster.coreDNS.image") or _COREDNS_IMAGE),
+            str(config.get_value("cluster.coreDNS.image") or _COREDNS_IMAGE),
             tolerations=[control_plane_toleration],
         )
         objects += _build_workload("Deployment", "kube-dns", pod, replicas=2)
@@ -125,7 +125,7 @@ async def _try_create(client: KubeClient, manifest: Object) -> bool:
 
 
 def _resolve_image(config: ConfigView, config_path: str, name: str) -> str:
-    return str(config.at(config_path) or f"registry.k8s.io/{name}:{config.kubernetes_version}")
+    return str(config.get_value(config_path) or f"registry.k8s.io/{name}:{config.kubernetes_version}")
 
 
 def _build_pod_spec(name: str, image: str, **spec_fields: object) -> Object:

@@ -32,8 +32,8 @@ class PeerTunnel:
     last_used_endpoint: str = ""
     endpoint_changed_at: float | None = None
     handshake_at: float | None = None
-    received: int = 0
-    sent: int = 0
+    received_bytes: int = 0
+    sent_bytes: int = 0
 
 
 def recalculate_state(peer: PeerTunnel, now: float, timings: KubeSpanTimings) -> PeerTunnel:

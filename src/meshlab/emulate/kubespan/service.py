@@ -30,7 +30,7 @@ from meshlab.live.talos import resources as types
 cluster_pb: Any = talos_cluster_pb2
 kubespan_pb: Any = talos_kubespan_pb2
 
-STATES: Mapping[State, int] = {"unknown": 0, "up": 1, "down": 2}
+PEER_STATE_CODES: Mapping[State, int] = {"unknown": 0, "up": 1, "down": 2}
 MACHINE_TYPES = {"controlplane": 2, "worker": 3}
 HANDSHAKE_BYTES = (92, 148)
 
@@ -214,8 +214,8 @@ class MeshNode:
             peer,
             endpoint=endpoint,
             handshake_at=now,
-            received=peer.received + traffic[0],
-            sent=peer.sent + traffic[1],
+            received_bytes=peer.received_bytes + traffic[0],
+            sent_bytes=peer.sent_bytes + traffic[1],
         )
 
 
@@ -278,7 +278,10 @@ def build_peer_spec(affiliate: Affiliate) -> Any:
 def build_peer_status(peer: PeerTunnel, label: str, now: float) -> Any:
     """Build the ``PeerStatusSpec`` message, converting monotonic times to wall-clock times."""
     status = kubespan_pb.PeerStatusSpec(
-        label=label, state=STATES[peer.state], receive_bytes=peer.received, transmit_bytes=peer.sent
+        label=label,
+        state=PEER_STATE_CODES[peer.state],
+        receive_bytes=peer.received_bytes,
+        transmit_bytes=peer.sent_bytes,
     )
     if peer.endpoint:
         status.endpoint.CopyFrom(endpoint_message(peer.endpoint))

@@ -10,9 +10,9 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable
 
-RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10")
+PRIVATE_RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10")
 """The ranges that can be emulated: private (RFC 1918) and shared (RFC 6598) address space."""
-_NETWORKS = tuple(ipaddress.IPv4Network(cidr) for cidr in RANGES)
+_NETWORKS = tuple(ipaddress.IPv4Network(cidr) for cidr in PRIVATE_RANGES)
 
 
 def find_private_range(address: str) -> str | None:
@@ -38,7 +38,7 @@ def loopback(address: str) -> str:
     ('127.20.1.11', '127.168.1.10')
     """
     if find_private_range(address) is None:
-        raise ValueError(f"{address} is not a cluster address ({', '.join(RANGES)})")
+        raise ValueError(f"{address} is not a cluster address ({', '.join(PRIVATE_RANGES)})")
     return "127." + address.partition(".")[2]
 
 

@@ -20,28 +20,32 @@ class ApiFault(Enum):
 
     THROTTLED = "throttled"
     """Rejected by rate limiting, without being executed."""
-    FAILED = "failed"
+    ERROR_BEFORE_COMMIT = "failed"
     """A server error, without being executed."""
-    DONE_AND_FAILED = "done and failed"
+    ERROR_AFTER_COMMIT = "done and failed"
     """Executed, but answered with an error."""
-    UNANSWERED = "unanswered"
+    LOST_REPLY = "unanswered"
     """Executed, but the connection broke before the reply."""
-    OUTDATED = "outdated"
+    STALE_READ = "outdated"
     """A read returns the state from before the latest change."""
-    CUT = "cut"
+    STREAM_CLOSED = "cut"
     """A stream closes before its next event."""
-    FORGOTTEN = "forgotten"
+    WATCH_EXPIRED = "forgotten"
     """A watch closes and cannot be resumed, so the client must list again."""
 
 
 FAULT_PROBABILITIES = {
     ApiFault.THROTTLED: 0.03,
-    ApiFault.FAILED: 0.015,
-    ApiFault.DONE_AND_FAILED: 0.015,
-    ApiFault.UNANSWERED: 0.015,
+    ApiFault.ERROR_BEFORE_COMMIT: 0.015,
+    ApiFault.ERROR_AFTER_COMMIT: 0.015,
+    ApiFault.LOST_REPLY: 0.015,
 }
 """Probabilities of the faults that can affect any call."""
-CONDITIONAL_FAULT_PROBABILITIES = {ApiFault.OUTDATED: 0.5, ApiFault.CUT: 0.05, ApiFault.FORGOTTEN: 0.05}
+CONDITIONAL_FAULT_PROBABILITIES = {
+    ApiFault.STALE_READ: 0.5,
+    ApiFault.STREAM_CLOSED: 0.05,
+    ApiFault.WATCH_EXPIRED: 0.05,
+}
 """Probabilities of conditional faults, per eligible call."""
 
 

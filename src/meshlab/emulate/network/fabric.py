@@ -37,8 +37,8 @@ class Traffic:
     """Total connections and bytes from one machine to one port of another."""
 
     connections: int = 0
-    sent: int = 0
-    received: int = 0
+    sent_bytes: int = 0
+    received_bytes: int = 0
 
 
 @dataclass(frozen=True)
@@ -214,8 +214,10 @@ class Fabric:
         if entry.listener is not None or self._closed:
             return
 
-        def serve_connection(accepted: socket.socket, peer: tuple[str, int]) -> Coroutine[Any, Any, None]:
-            return self._create_relay(entry.machine, host, port).serve(accepted, peer)
+        def serve_connection(
+            client_socket: socket.socket, peer: tuple[str, int]
+        ) -> Coroutine[Any, Any, None]:
+            return self._create_relay(entry.machine, host, port).serve(client_socket, peer)
 
         try:
             entry.listener = Listener(host, port, serve_connection)
@@ -243,7 +245,7 @@ class Fabric:
         if address is None and (public_address := self._public_addresses.get(machine)) is not None:
             await self.withdraw(machine, port, address=public_address)
 
-    def hang_up(self, machine: str, port: int) -> None:
+    def reset_connections(self, machine: str, port: int) -> None:
         """Reset all open connections to a machine's port."""
         for relay in [
             candidate for candidate in self._relays if (candidate.target, candidate.port) == (machine, port)
@@ -292,8 +294,8 @@ class Fabric:
         self._relays.pop(relay, None)
         flow = relay.flow()
         total = self._traffic[(relay.source, relay.target, relay.port)]
-        total.sent += flow.sent
-        total.received += flow.received
+        total.sent_bytes += flow.sent_bytes
+        total.received_bytes += flow.received_bytes
 
     def _get_link(self, source: str, target: str) -> DirectedLink:
         link = self._links.get((source, target))
@@ -312,16 +314,16 @@ class Fabric:
             raise ValueError(f"{source} has no link to itself")
         self._get_link(self._require_machine(source), self._require_machine(target)).change(policy)
 
-    def power(self, machine: str, on: bool) -> None:
+    def power(self, machine: str, powered: bool) -> None:
         """Set a machine's power state on the network. The caller is responsible for killing its processes.
 
         While it is off, existing and new connections hang. Powering on resets the old connections. Power off
         *before* killing the processes, or peers will see their sockets close.
         """
         self._require_machine(machine)
-        if on == (machine not in self._powered_off):
+        if powered == (machine not in self._powered_off):
             return
-        if on:
+        if powered:
             self._powered_off.discard(machine)
         else:
             self._powered_off.add(machine)
@@ -330,7 +332,7 @@ class Fabric:
                 link.change(down=bool({source, target} & self._powered_off))
         for relay in list(self._relays):
             if machine in (relay.source, relay.target):
-                if not on:
+                if not powered:
                     relay.sever(machine)
                 elif relay.severed:
                     relay.reset()
@@ -357,11 +359,14 @@ class Fabric:
 
     def traffic(self) -> dict[tuple[str, str, int], Traffic]:
         """Connections and bytes so far by (source, target, port), open connections included."""
-        totals = {key: Traffic(t.connections, t.sent, t.received) for key, t in sorted(self._traffic.items())}
+        totals = {
+            key: Traffic(t.connections, t.sent_bytes, t.received_bytes)
+            for key, t in sorted(self._traffic.items())
+        }
         for flow in self.flows():
             total = totals[(flow.source, flow.target, flow.port)]
-            total.sent += flow.sent
-            total.received += flow.received
+            total.sent_bytes += flow.sent_bytes
+            total.received_bytes += flow.received_bytes
         return totals
 
     async def close(self) -> None:
@@ -370,4 +375,4 @@ class Fabric:
         for entry in self._ports.values():
             self._close_listener(entry)
         self._ports.clear()
-        await asyncio.gather(*(listener.end() for listener in self._listeners))
+        await asyncio.gather(*(listener.shut_down() for listener in self._listeners))

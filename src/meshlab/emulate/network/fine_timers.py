@@ -18,9 +18,9 @@ from functools import cache
 from typing import Protocol
 
 _CLOCK_MONOTONIC = 1
-_NONBLOCK = 0o4000
-_CLOEXEC = 0o2000000
-_ABSOLUTE = 1
+_TFD_NONBLOCK = 0o4000
+_TFD_CLOEXEC = 0o2000000
+_TFD_TIMER_ABSTIME = 1
 _MIN_SWEEP_SIZE = 128
 FINE_TOLERANCE_S = 2e-5
 COARSE_TOLERANCE_S = 5e-4
@@ -58,13 +58,13 @@ class FineTimers:
     def __init__(self, loop: asyncio.AbstractEventLoop, libc: ctypes.CDLL) -> None:
         self._loop = weakref.ref(loop)
         self._settime = libc.timerfd_settime
-        self._descriptor = libc.timerfd_create(_CLOCK_MONOTONIC, _NONBLOCK | _CLOEXEC)
+        self._descriptor = libc.timerfd_create(_CLOCK_MONOTONIC, _TFD_NONBLOCK | _TFD_CLOEXEC)
         if self._descriptor < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
         self._heap: list[tuple[float, int, _Timer]] = []
         self._count = 0
-        self._armed_for = float("inf")
-        self._sweep_at = _MIN_SWEEP_SIZE
+        self._armed_deadline = float("inf")
+        self._sweep_threshold = _MIN_SWEEP_SIZE
         weakref.finalize(loop, os.close, self._descriptor)
         loop.add_reader(self._descriptor, self._run)
 
@@ -73,27 +73,27 @@ class FineTimers:
         timer = _Timer(callback)
         self._count += 1
         heapq.heappush(self._heap, (when, self._count, timer))
-        if len(self._heap) > self._sweep_at:  # Purge cancelled timers so that they do not accumulate.
+        if len(self._heap) > self._sweep_threshold:  # Purge cancelled timers so that they do not accumulate.
             self._heap = [entry for entry in self._heap if entry[2].callback is not None]
             heapq.heapify(self._heap)
-            self._sweep_at = max(_MIN_SWEEP_SIZE, 2 * len(self._heap))
+            self._sweep_threshold = max(_MIN_SWEEP_SIZE, 2 * len(self._heap))
         self._arm()
         return timer
 
     def _arm(self) -> None:
         while self._heap and self._heap[0][2].callback is None:
             heapq.heappop(self._heap)
-        if not self._heap or self._heap[0][0] == self._armed_for:
+        if not self._heap or self._heap[0][0] == self._armed_deadline:
             return
-        self._armed_for = self._heap[0][0]
-        seconds, fraction = divmod(max(self._armed_for, 1e-9), 1.0)
+        self._armed_deadline = self._heap[0][0]
+        seconds, fraction = divmod(max(self._armed_deadline, 1e-9), 1.0)
         spec = _ITimerSpec((0, 0), (int(seconds), min(max(1, int(fraction * 1e9)), 999_999_999)))
-        self._settime(self._descriptor, _ABSOLUTE, ctypes.byref(spec), None)
+        self._settime(self._descriptor, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)
 
     def _run(self) -> None:
         with contextlib.suppress(BlockingIOError):
             os.read(self._descriptor, 8)
-        self._armed_for = float("inf")
+        self._armed_deadline = float("inf")
         loop = self._loop()
         if loop is None:
             return

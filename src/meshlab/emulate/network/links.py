@@ -73,10 +73,10 @@ class LinkPolicy:
     @property
     def neutral(self) -> bool:
         """Whether the policy has no impairments."""
-        return self == _NEUTRAL
+        return self == _NEUTRAL_POLICY
 
 
-_NEUTRAL = LinkPolicy()
+_NEUTRAL_POLICY = LinkPolicy()
 
 
 class DirectedLink:
@@ -85,7 +85,7 @@ class DirectedLink:
     def __init__(self, source: str, target: str, random: Random) -> None:
         self.source = source
         self.target = target
-        self.policy = _NEUTRAL
+        self.policy = _NEUTRAL_POLICY
         self.unimpaired = True
         self.pipes: set[Pipe] = set()
         self._down = False
@@ -198,7 +198,7 @@ class Pipe:
         self._output: asyncio.Transport | None = None
         self._on_stream_end: Callable[[StreamEnd], None] | None = None
         self._chunks: deque[_Chunk] = deque()
-        self._buffered = 0
+        self._buffered_bytes = 0
         self._paused = False
         self._blocked = False
         self._closed = False
@@ -236,10 +236,10 @@ class Pipe:
             output.write(data)
             self.delivered_bytes += len(data)
 
-    def feed_end(self, mark: StreamEnd) -> None:
+    def feed_end(self, stream_end: StreamEnd) -> None:
         """Queue an EOF or reset behind the pending data."""
         if not self._closed:
-            self._enqueue(mark)
+            self._enqueue(stream_end)
             self._arm()
 
     def _enqueue(self, content: bytes | StreamEnd) -> None:
@@ -250,7 +250,7 @@ class Pipe:
             departed_at += self.link.sample_retransmission_delay_s(size, self._round_trip_s())
         self._last_due = max(departed_at + self.link.sample_delay_s(), self._last_due)
         self._chunks.append(_Chunk(self._last_due, now, departed_at, content))
-        self._buffered += size
+        self._buffered_bytes += size
 
     def _round_trip_s(self) -> float:
         return self.link.policy.delay_s + self._reverse.policy.delay_s
@@ -261,7 +261,7 @@ class Pipe:
         self._throttle()
 
     def _throttle(self) -> None:
-        should_pause = self._blocked or self._buffered > (
+        should_pause = self._blocked or self._buffered_bytes > (
             _LOW_WATERMARK_BYTES if self._paused else _HIGH_WATERMARK_BYTES
         )
         if should_pause != self._paused:
@@ -297,11 +297,11 @@ class Pipe:
         else:
             self._deliver()
 
-    def _can_deliver(self, item: _Chunk) -> bool:
-        return self.link.can_deliver(item.departed_at) and self._fits_mtu(item)
+    def _can_deliver(self, chunk: _Chunk) -> bool:
+        return self.link.can_deliver(chunk.departed_at) and self._fits_mtu(chunk)
 
-    def _fits_mtu(self, item: _Chunk) -> bool:
-        return not isinstance(item.content, bytes) or len(item.content) <= self.link.policy.largest_bytes
+    def _fits_mtu(self, chunk: _Chunk) -> bool:
+        return not isinstance(chunk.content, bytes) or len(chunk.content) <= self.link.policy.largest_bytes
 
     def _deliver(self) -> None:
         self._timer = None
@@ -312,7 +312,7 @@ class Pipe:
                 break
             chunk = self._chunks.popleft()
             if isinstance(chunk.content, bytes):
-                self._buffered -= len(chunk.content)
+                self._buffered_bytes -= len(chunk.content)
                 self._write(output, chunk.content)
             elif self._on_stream_end is not None:
                 self._on_stream_end(chunk.content)
@@ -329,7 +329,7 @@ class Pipe:
         """Discard all data in flight and detach from the link."""
         self._closed = True
         self._chunks.clear()
-        self._buffered = 0
+        self._buffered_bytes = 0
         self.link.pipes.discard(self)
         if self._timer is not None:
             self._timer.cancel()

@@ -30,8 +30,8 @@ class Flow:
     target: str
     address: str
     port: int
-    sent: int
-    received: int
+    sent_bytes: int
+    received_bytes: int
     opened: float
     established: bool
 
@@ -150,10 +150,10 @@ class Relay:
             self.source, self.target, self.address, self.port, sent, received, self.opened, self.established
         )
 
-    async def serve(self, accepted: socket.socket, peer: tuple[str, int]) -> None:
+    async def serve(self, client_socket: socket.socket, peer: tuple[str, int]) -> None:
         """Relay an accepted connection until both sockets are closed."""
         self._task = asyncio.current_task()
-        local_address = accepted.getsockname()
+        local_address = client_socket.getsockname()
         self.source = self._locate((peer[0], peer[1]), (local_address[0], local_address[1]))
         forward, reverse = self._links(self.source, self.target)
         self.forward = Pipe(forward, reverse, self.client.set_reading_paused, self.client.reset)
@@ -162,7 +162,7 @@ class Relay:
         self.server.outgoing = self.client.incoming = self.reverse
         self._on_start(self)
         try:
-            client = await attach_protocol(accepted, self.client)
+            client = await attach_protocol(client_socket, self.client)
             await self._open(client, forward, reverse)
             await self._closed.wait()
         finally:
@@ -216,8 +216,8 @@ class Relay:
     def _make_stream_end_handler(
         self, receiver: RelaySocket, sender: RelaySocket
     ) -> Callable[[StreamEnd], None]:
-        def on_stream_end(mark: StreamEnd) -> None:
-            if mark == "reset":
+        def on_stream_end(stream_end: StreamEnd) -> None:
+            if stream_end == "reset":
                 receiver.reset()
                 return
             sender.eof_delivered = True

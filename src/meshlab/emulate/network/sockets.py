@@ -61,11 +61,11 @@ def create_listening_socket(host: str, port: int, *, backlog: int = 256) -> sock
     return sock
 
 
-def reset(accepted: socket.socket) -> None:
+def reset(connection: socket.socket) -> None:
     """Close a connection with a TCP reset."""
     with contextlib.suppress(OSError):
-        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-    accepted.close()
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    connection.close()
 
 
 @functools.lru_cache(maxsize=256)
@@ -106,14 +106,14 @@ def create_client_socket(info: tuple[Any, ...]) -> socket.socket:
     return sock
 
 
-async def connect_from(host: str, port: int, local: str | None) -> socket.socket:
+async def connect_from(host: str, port: int, source_address: str | None) -> socket.socket:
     """Connect from a source address. Raise `OSError` if the connection fails."""
     with contextlib.ExitStack() as cleanup:
         sock = cleanup.enter_context(
             create_client_socket((socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP))
         )
-        if local is not None:
-            sock.bind((local, 0))
+        if source_address is not None:
+            sock.bind((source_address, 0))
         await asyncio.get_running_loop().sock_connect(sock, (host, port))
         cleanup.pop_all()
     return sock

@@ -111,7 +111,7 @@ _NLMSG_ERROR = 2
 _NETLINK_SOCK_DIAG = 4
 _ANY_STATE = 0xFFFFFFFF
 _NO_COOKIE = 0xFFFFFFFF
-_LISTENING = 10
+_TCP_LISTEN = 10
 
 
 def _query_sock_diag(client: Address, server: Address) -> _SocketInfo | None:
@@ -133,7 +133,7 @@ def _query_sock_diag(client: Address, server: Address) -> _SocketInfo | None:
         if struct.unpack_from("=i", reply, 16)[0] == -errno.ENOENT:
             return None
         raise OSError("sock_diag refused")
-    if reply[16 + 1] == _LISTENING:  # The kernel matched a listener at the client's former address.
+    if reply[16 + 1] == _TCP_LISTEN:  # The kernel matched a listener at the client's former address.
         return None
     return _SocketInfo(*struct.unpack_from("=II", reply, 16 + 64))
 

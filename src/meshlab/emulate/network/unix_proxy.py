@@ -92,20 +92,20 @@ class UnixSocketProxy:
         """Stop listening, abort all connections and remove the socket directory."""
         if self._listener is not None:
             listener, self._listener = self._listener, None
-            await listener.end()
+            await listener.shut_down()
         self._folder.remove()
 
     def drop(self) -> None:
         """Abort all connections."""
         if self._listener is not None:
-            self._listener.drop()
+            self._listener.drop_connections()
 
     def get_identity(self, name: str) -> object | None:
         """Return the caller's identity, given the peer socket name that the server sees."""
         return self._identities.get(name)
 
-    async def _serve(self, accepted: socket.socket, peer: tuple[str, int]) -> None:
-        reader, writer = await open_streams(accepted)
+    async def _serve(self, client_socket: socket.socket, peer: tuple[str, int]) -> None:
+        reader, writer = await open_streams(client_socket)
         try:
             with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
                 identity = await self._admit(reader, writer, peer[0]) if self._admit is not None else True

@@ -58,19 +58,19 @@ def authorize(role: str, path: str, request: Any, metadata: Mapping[str, list[st
         required_role = "None" if request.type in _TYPES_READABLE_BY_ANY_ROLE else "Reader"
     else:
         required_role = "Operator"
-    if not _includes(role, required_role):
+    if not _is_role_sufficient(role, required_role):
         raise TalosRpcError("PERMISSION_DENIED", f'unauthorized: insufficient role: "{role}"')
 
 
 def build_permissions(role: str) -> Any:
     """Return the ``Permissions`` spec that a caller with this role sees."""
     permissions = {
-        name: _includes(role, required_role)
+        name: _is_role_sufficient(role, required_role)
         for required_role, names in _PERMISSIONS.items()
         for name in names
     }
     return types.PERMISSIONS.spec_class(**permissions, can_read_audit_log=role in ("Auditor", "Admin"))
 
 
-def _includes(role: str, other: str) -> bool:
-    return types.ROLES.index(role) >= types.ROLES.index(other)
+def _is_role_sufficient(role: str, required_role: str) -> bool:
+    return types.ROLES.index(role) >= types.ROLES.index(required_role)

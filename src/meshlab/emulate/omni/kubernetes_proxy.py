@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from meshlab.live.talos.secrets_bundle import SecretsBundle
 
-HOP_BY_HOP = {"connection", "keep-alive", "transfer-encoding", "content-length", "host", "upgrade"}
+HOP_BY_HOP_HEADERS = {"connection", "keep-alive", "transfer-encoding", "content-length", "host", "upgrade"}
 CONNECT_TIMEOUT_S, REQUEST_TIMEOUT_S = 3.0, 10.0
 """Timeouts for connecting to an API server, which may hang, and for Omni's own requests."""
 HANDSHAKE_TIMEOUT_S = 10.0
@@ -97,11 +97,11 @@ class KubernetesProxy:
 
         from aiohttp import web
 
-        from meshlab.live.key_pair import load_pair
+        from meshlab.live.key_pair import load_key_pair
 
         pair = pki.issue(self._ca, usage="server", addresses=(host,), names=("localhost",))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
+        load_key_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
         application = web.Application(client_max_size=8 * 1024 * 1024)
         application.router.add_route("*", "/{path:.*}", self._handle)
         self._runner = web.AppRunner(
@@ -140,7 +140,7 @@ class KubernetesProxy:
         headers = [
             (name, value)
             for name, value in request.headers.items()
-            if name.lower() not in HOP_BY_HOP | AUTH_HEADERS
+            if name.lower() not in HOP_BY_HOP_HEADERS | AUTH_HEADERS
         ]
         headers.append(("Impersonate-User", claims["sub"]))
         headers += [("Impersonate-Group", group) for group in claims["groups"]]
@@ -218,7 +218,9 @@ class KubernetesProxy:
                 break
             self._slow_addresses.discard(address)
             async with response:
-                reply_headers = [(n, v) for n, v in response.headers.items() if n.lower() not in HOP_BY_HOP]
+                reply_headers = [
+                    (n, v) for n, v in response.headers.items() if n.lower() not in HOP_BY_HOP_HEADERS
+                ]
                 reply = web.StreamResponse(status=response.status, headers=dict(reply_headers))
                 await reply.prepare(request)
                 async for chunk in response.content.iter_any():

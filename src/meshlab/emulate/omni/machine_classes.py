@@ -17,7 +17,7 @@ from meshlab.emulate.omni.machines import FINALIZER
 from meshlab.live.omni import resources as types
 from meshlab.review.compatibility import parse_version
 
-UNLIMITED = 1
+UNLIMITED_ALLOCATION = 1
 _SELECTOR_TERM_PATTERN = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")
 
 
@@ -81,7 +81,7 @@ def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
     ]
     target_count = (
         len(members) + len(free_machine_ids)
-        if allocation.allocation_type == UNLIMITED
+        if allocation.allocation_type == UNLIMITED_ALLOCATION
         else allocation.machine_count
     )
     for uuid in free_machine_ids[: max(0, target_count - len(members))]:

@@ -27,8 +27,8 @@ FINALIZER = "MeshlabController"
 """The finalizer on resources that need cleanup before they are destroyed."""
 
 
-ACTIVE = 1
-REVOKED = 2
+TOKEN_STATE_ACTIVE = 1
+TOKEN_STATE_REVOKED = 2
 _MACHINE_RESOURCE_TYPES = (
     types.MACHINE_STATUS,
     types.MACHINE,
@@ -60,28 +60,28 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
 
     def __init__(self, store: ResourceStore) -> None:
         self._store = store
-        self._joined: dict[str, MachineProtocol] = {}
+        self._machines_by_uuid: dict[str, MachineProtocol] = {}
         self._unique_tokens: dict[str, str] = {}
         self._logs: dict[str, list[bytes]] = {}
         self._log_positions: dict[str, tuple[str, int]] = {}
         self._last_seen: dict[str, float] = {}
-        self.persistent: set[str] = set()
+        self.persistent_token_uuids: set[str] = set()
         """Machines that have connected since Talos was installed, so that their unique token is on disk."""
         self.schematics: dict[str, tuple[str, ...]] = {}
         """The kernel arguments built into each machine's image, by UUID. A machine is listed only if it booted
         with different arguments, entered at the boot menu.
         """
-        self.leaving: dict[str, str] = {}
+        self.former_clusters: dict[str, str] = {}
         """The former cluster of each machine that is waiting to be reset."""
 
     def __getitem__(self, uuid: str) -> MachineProtocol:
-        return self._joined[uuid]
+        return self._machines_by_uuid[uuid]
 
     def __iter__(self) -> Any:
-        return iter(list(self._joined))
+        return iter(list(self._machines_by_uuid))
 
     def __len__(self) -> int:
-        return len(self._joined)
+        return len(self._machines_by_uuid)
 
     @property
     def clusters(self) -> dict[str, str]:
@@ -90,7 +90,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         clusters_by_uuid = {
             node.metadata.id: node.metadata.labels.get(types.LABEL_CLUSTER, "") for node in nodes
         }
-        return clusters_by_uuid | self.leaving
+        return clusters_by_uuid | self.former_clusters
 
     def is_connected(self, uuid: str) -> bool:
         """Return whether Omni reports a machine as connected, which lasts for a while after it was last seen.
@@ -98,7 +98,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         The delay is the WireGuard peer timeout that KubeSpan also uses (v1.10.4
         ``internal/pkg/siderolink/manager.go``).
         """
-        machine = self._joined[uuid]
+        machine = self._machines_by_uuid[uuid]
         now = time.monotonic()
         if _is_reachable(machine):
             self._last_seen[uuid] = now
@@ -107,7 +107,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
     def may_join(self, uuid: str, unique_token: str, token: str) -> bool:
         """Return whether a machine authenticates with a valid join token or its unique token."""
         stored_token = self._unique_tokens.get(uuid)
-        if unique_token == stored_token or uuid in self.persistent:
+        if unique_token == stored_token or uuid in self.persistent_token_uuids:
             return unique_token == stored_token
         token_spec = self._store.spec(types.JOIN_TOKEN, token)
         return token_spec is not None and _is_token_valid(token_spec)
@@ -116,10 +116,10 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         """Register a machine."""
         uuid = machine.hardware.uuid
         self._unique_tokens[uuid] = unique_token
-        self._joined[uuid] = machine
+        self._machines_by_uuid[uuid] = machine
         if machine.disk.installed:
-            self.persistent.add(uuid)
-        state = "PERSISTENT" if uuid in self.persistent else "EPHEMERAL"
+            self.persistent_token_uuids.add(uuid)
+        state = "PERSISTENT" if uuid in self.persistent_token_uuids else "EPHEMERAL"
         self._store.put(types.NODE_TOKEN_STATUS, uuid, specs.NodeUniqueTokenStatusSpec(state=state))
         self._store.put(types.LINK, uuid, specs.SiderolinkSpec(node_subnet=subnet, connected=True))
         self._store.add_finalizer(types.LINK, uuid, FINALIZER)
@@ -135,7 +135,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         """Publish the status of all machines and join tokens, and remove machines whose Link is being deleted."""
         for token, spec in self._store.specs(types.JOIN_TOKEN).items():
             status = specs.JoinTokenStatusSpec(
-                state=ACTIVE if _is_token_valid(spec) else REVOKED, name=spec.name
+                state=TOKEN_STATE_ACTIVE if _is_token_valid(spec) else TOKEN_STATE_REVOKED, name=spec.name
             )
             self._store.put(types.JOIN_TOKEN_STATUS, token, status)
         for uuid in self:
@@ -143,9 +143,9 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
             if link is not None and link.metadata.phase == "running":
                 self.publish(uuid)
                 continue
-            machine = self._joined.pop(uuid)
+            machine = self._machines_by_uuid.pop(uuid)
             self._unique_tokens.pop(uuid, None)
-            self.persistent.discard(uuid)
+            self.persistent_token_uuids.discard(uuid)
             for kind in _MACHINE_RESOURCE_TYPES:
                 self._store.remove(kind, uuid)
             self._store.remove_finalizer(types.LINK, uuid, FINALIZER)
@@ -179,7 +179,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
 
     def publish(self, uuid: str) -> None:
         """Publish a machine's Machine and MachineStatus resources."""
-        machine = self._joined[uuid]
+        machine = self._machines_by_uuid[uuid]
         hardware = machine.hardware
         connected = self.is_connected(uuid)
         if _is_reachable(machine):
@@ -214,7 +214,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
             },
             management_address=hardware.address,
             connected=connected,
-            maintenance=machine.stage == "maintenance" or uuid not in self.persistent,
+            maintenance=machine.stage == "maintenance" or uuid not in self.persistent_token_uuids,
             cluster=cluster,
             role=role if cluster else 0,
             platform_metadata={

@@ -81,7 +81,7 @@ class Omni:
     ) -> None:
         self.site = site
         self._socket_parent = folder
-        self._front: UnixSocketProxy | None = None
+        self._tcp_proxy: UnixSocketProxy | None = None
         self.store = ResourceStore(RESOURCE_TYPES, yaml=_render_omni_yaml)
         self.machines = MachineRegistry(self.store)
         self.log = AuditLog()
@@ -115,7 +115,7 @@ class Omni:
 
     def set_version(self, version: str) -> None:
         """Behave as another release: from 1.11, the install disk is a resource. omnictl must match the API version."""
-        api = types.INSTALL_DISK_API if parse_version(version) >= (1, 11) else 2
+        api = types.INSTALL_DISK_API_VERSION if parse_version(version) >= (1, 11) else 2
         spec = specs.SysVersionSpec(backend_version=version, instance_name="meshlab", backend_api_version=api)
         self.store.put(types.SYS_VERSION, "current", spec)
 
@@ -152,10 +152,10 @@ class Omni:
             for service, *implementations in services
         ]
         self._server.add_generic_rpc_handlers(tuple(handlers))
-        self._front = UnixSocketProxy(self._socket_parent)
-        self._server.add_insecure_port(f"unix:{self._front.server}")
+        self._tcp_proxy = UnixSocketProxy(self._socket_parent)
+        self._server.add_insecure_port(f"unix:{self._tcp_proxy.server}")
         await self._server.start()
-        self.url = f"http://{host}:{self._front.start(host, port or free_port(host))}"
+        self.url = f"http://{host}:{self._tcp_proxy.start(host, port or free_port(host))}"
         await self.kubernetes.start(host, self.kubernetes.port or free_port(host))
         self._task = asyncio.create_task(self._run(), name="omni")
         return self.url
@@ -167,9 +167,9 @@ class Omni:
         for cluster in self._clusters.values():
             await cluster.stop()
         await self.kubernetes.stop()
-        if self._front is not None:
-            await self._front.stop()
-            self._front = None
+        if self._tcp_proxy is not None:
+            await self._tcp_proxy.stop()
+            self._tcp_proxy = None
         if self._server is not None:
             await self._server.stop(None)
             self._server = None

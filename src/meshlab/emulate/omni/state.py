@@ -61,17 +61,17 @@ class StateService:
         self._log = log
         self._talos_proxy = talos_proxy
 
-    def _require_type(self, type_name: str, allowed: frozenset[str] | None = None) -> Any:
+    def _require_type(self, type_name: str, allowed_types: frozenset[str] | None = None) -> Any:
         kind = self._store.kinds.get(type_name)
         if kind is None or (kind is types.INSTALL_DISK and not has_install_disks(self._store)):
             raise TalosRpcError("PERMISSION_DENIED", "no access is permitted")
-        if allowed is not None and type_name not in allowed:
+        if allowed_types is not None and type_name not in allowed_types:
             raise TalosRpcError(
                 "PERMISSION_DENIED", f"only read access is permitted on the resource {type_name}"
             )
         return kind
 
-    def _describe_caller(self, namespace: str, identity: str) -> None:
+    def _publish_caller_resources(self, namespace: str, identity: str) -> None:
         """Compute the virtual resources for the caller who is about to read them."""
         if namespace == types.CURRENT_USER.namespace:
             role = self._roles[identity]
@@ -83,7 +83,7 @@ class StateService:
     async def Get(self, request: Any, context: Any, identity: str) -> Any:
         if (metadata := get_metadata(context)).get("runtime") == ["Talos"]:
             return await self._talos_proxy.call("Get", request, metadata)
-        self._describe_caller(request.namespace, identity)
+        self._publish_caller_resources(request.namespace, identity)
         resource = self._store.get(self._require_type(request.type), request.id, request.namespace)
         if resource is None:
             path = f"{request.namespace}/{request.id}"
@@ -96,7 +96,7 @@ class StateService:
                 yield item
             return
         self._require_type(request.type)
-        self._describe_caller(request.namespace, identity)
+        self._publish_caller_resources(request.namespace, identity)
         for resource in self._store.list(request.namespace, request.type):
             if matches(resource, request.options):
                 yield cosi.ListResponse(resource=self._store.ensure_yaml(resource))

@@ -41,7 +41,7 @@ FORBIDDEN_PATCH_FIELDS = (
 def has_install_disks(store: ResourceStore) -> bool:
     """Return whether the emulated release selects install disks by resource (commit 80c4a455)."""
     return any(
-        version.backend_api_version >= types.INSTALL_DISK_API
+        version.backend_api_version >= types.INSTALL_DISK_API_VERSION
         for version in store.specs(types.SYS_VERSION).values()
     )
 
@@ -58,14 +58,14 @@ def validate_resource(store: ResourceStore, kind: Any, resource: Any) -> None:
 
 def _is_locked(store: ResourceStore, cluster: str) -> bool:
     resource = store.get(types.CLUSTER, cluster)
-    return resource is not None and types.CLUSTER_LOCKED in resource.metadata.annotations
+    return resource is not None and types.ANNOTATION_CLUSTER_LOCKED in resource.metadata.annotations
 
 
 def _check_cluster_lock(store: ResourceStore, kind: Any, metadata: Any) -> Iterator[str]:
     """Like Omni (commit b1ea5df2), accept config patches and an update that removes the lock."""
     if kind is types.CLUSTER:
         cluster = metadata.id
-        is_subject_to_lock = types.CLUSTER_LOCKED in metadata.annotations
+        is_subject_to_lock = types.ANNOTATION_CLUSTER_LOCKED in metadata.annotations
     else:
         is_new_set = kind is types.MACHINE_SET and store.get(kind, metadata.id) is None
         cluster = metadata.labels.get(types.LABEL_CLUSTER, "")
@@ -82,7 +82,7 @@ def require_unlocked(store: ResourceStore, kind: Any, metadata: Any) -> None:
     refusal = "failed to validate: deletion is not allowed"
     if _is_locked(store, cluster):
         raise TalosRpcError("INVALID_ARGUMENT", f'{refusal}: the cluster "{cluster}" is locked')
-    if types.LOCKED in metadata.annotations:
+    if types.ANNOTATION_LOCKED in metadata.annotations:
         raise TalosRpcError("INVALID_ARGUMENT", f"{refusal}: machine set node is locked")
 
 
@@ -182,7 +182,7 @@ def _check_machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> I
     conflict = find_version_conflict(store, metadata.id, metadata.labels.get(types.LABEL_CLUSTER, ""))
     if conflict and not store.get(types.MACHINE_SET_NODE, metadata.id):
         yield conflict
-    if types.LOCKED in metadata.annotations and types.LABEL_CONTROL_PLANE in metadata.labels:
+    if types.ANNOTATION_LOCKED in metadata.annotations and types.LABEL_CONTROL_PLANE in metadata.labels:
         yield "locking controlplanes is not allowed"
 
 

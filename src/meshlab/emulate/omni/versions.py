@@ -17,11 +17,11 @@ def iter_supported_versions() -> Iterator[tuple[str, list[str]]]:
             yield talos, [version for version in kubernetes if not explain_version_mismatch(talos, version)]
 
 
-def is_supported_upgrade(before: str, after: str) -> bool:
+def is_supported_upgrade(from_version: str, to_version: str) -> bool:
     """Return whether a Kubernetes version change stays on the same minor release or moves to the next.
 
     (siderolabs/go-kubernetes v0.2.41 ``kubernetes/upgrade/path.go``)
     """
-    current_minor = parse_version(before)[:2]
-    target_minor = parse_version(after)[:2]
+    current_minor = parse_version(from_version)[:2]
+    target_minor = parse_version(to_version)[:2]
     return target_minor in (current_minor, (current_minor[0], current_minor[1] + 1))

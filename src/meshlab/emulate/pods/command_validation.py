@@ -42,31 +42,38 @@ class UsageErrorFormat:
     """The exit status and message templates of an argument parsing library."""
 
     status: int
-    unknown: str
-    missing: str
-    no_value: str
+    unknown_option: str
+    missing_option: str
+    missing_value: str
 
 
-_CLAP_2 = UsageErrorFormat(
+_CLAP_2_ERRORS = UsageErrorFormat(
     1,
     "error: Found argument '{0}' which wasn't expected, or isn't valid in this context",
     "error: The {0} argument is required",
     "error: The argument '{0}' requires a value but none was supplied",
 )
-_CLAP_4 = UsageErrorFormat(
+_CLAP_4_ERRORS = UsageErrorFormat(
     2,
     "error: unexpected argument '{0}' found",
     "error: the following required arguments were not provided:\n  {0}",
     "error: a value is required for '{0}' but none was supplied",
 )
-_GO = UsageErrorFormat(
+_GO_ERRORS = UsageErrorFormat(
     1,
     "Incorrect Usage: flag provided but not defined: {0}",
     "Incorrect Usage: Required flag {0} not set",
     "Incorrect Usage: flag needs an argument: {0}",
 )
-_JAVA = UsageErrorFormat(1, "Unknown option: {0}", "{0} is required", "Expected a value after parameter {0}")
-_USAGE_ERROR_FORMATS = {"agave-validator": _CLAP_2, "geth": _GO, "lighthouse": _CLAP_4, "FullNode": _JAVA}
+_JAVA_ERRORS = UsageErrorFormat(
+    1, "Unknown option: {0}", "{0} is required", "Expected a value after parameter {0}"
+)
+_USAGE_ERROR_FORMATS = {
+    "agave-validator": _CLAP_2_ERRORS,
+    "geth": _GO_ERRORS,
+    "lighthouse": _CLAP_4_ERRORS,
+    "FullNode": _JAVA_ERRORS,
+}
 
 
 class NoSuchProgram(ValueError):
@@ -145,12 +152,12 @@ def _parse_arguments(program: str, argv: Sequence[str], values: dict[str, str]) 
         name, _, value = argument.partition("=") if argument.startswith("-") else (argument, "", "")
         option = options_by_name.get(name)
         if option is None:
-            return StartupFailure(messages.status, messages.unknown.format(name))
+            return StartupFailure(messages.status, messages.unknown_option.format(name))
         has_value = (
             bool(value) or "=" in argument or bool(remaining_args and not remaining_args[0].startswith("--"))
         )
         if option.value == "yes" and not has_value:
-            return StartupFailure(messages.status, messages.no_value.format(name))
+            return StartupFailure(messages.status, messages.missing_value.format(name))
         if option.value == "yes" and "=" not in argument:
             value = remaining_args.pop(0)
         if (
@@ -165,7 +172,7 @@ def _parse_arguments(program: str, argv: Sequence[str], values: dict[str, str]) 
         option.names[0] for option in options if option.required and option.names[0] not in values
     ]
     return (
-        StartupFailure(messages.status, messages.missing.format(missing_options[0]))
+        StartupFailure(messages.status, messages.missing_option.format(missing_options[0]))
         if missing_options
         else None
     )

@@ -18,7 +18,7 @@ from meshlab.emulate.pods.pod_spec import Spec, are_inside_volumes, resolve_host
 from meshlab.model.spec import data_file
 
 _COPY_PATTERN = re.compile(r"cp (?:-f )?(\S+) (\S+)( \|\| true)?")
-_KEEPER_COMMAND_PATTERN = re.compile(
+_MAINTENANCE_COMMAND_PATTERN = re.compile(
     r"sh (config/keeper\.sh) (?:bao|vault) 1 (\d+) (\d+) (\d+) & exec [^;&|]*"
 )
 _SIGNALS = {"-HUP": signal.SIGHUP, "-1": signal.SIGHUP, "-TERM": signal.SIGTERM, "-15": signal.SIGTERM}
@@ -28,7 +28,7 @@ def run_init_container(
     container: Spec,
     folders: Mapping[str, Path],
     variables: Mapping[str, str],
-    localise: Callable[[str], str],
+    rewrite_addresses: Callable[[str], str],
     log: Path,
 ) -> None:
     """Emulate an init container's copy command. `rewrite_addresses` replaces pod names in the file with
@@ -54,18 +54,20 @@ def run_init_container(
         and target.parent.is_dir()
         and are_inside_volumes((source, target), mounts)
     ):
-        target.write_text(localise(source.read_text()))
+        target.write_text(rewrite_addresses(source.read_text()))
         return
     log.write_text(f"cp: can't copy '{match[1]}' to '{match[2]}': No such file or directory\n")
     if not match[3]:
         raise ValueError(f"init container {container['name']} exited with status 1")
 
 
-def build_keeper_command(container: Spec, folder: Path, program: str, server_pid: int) -> list[str] | None:
+def build_maintenance_command(
+    container: Spec, folder: Path, program: str, server_pid: int
+) -> list[str] | None:
     """Return the command for Vault's maintenance script, or None unless the container starts an unmodified copy."""
     command = [str(word) for word in container.get("command", ())]
     match = (
-        _KEEPER_COMMAND_PATTERN.fullmatch(command[2])
+        _MAINTENANCE_COMMAND_PATTERN.fullmatch(command[2])
         if len(command) == 3 and command[:2] == ["sh", "-c"]
         else None
     )
@@ -99,15 +101,15 @@ def run_vault_status(program: str, variables: Mapping[str, str]) -> ExecResult:
     return ExecResult(result.returncode, result.stdout, result.stderr)
 
 
-def run(command: Sequence[str], mounted: list[tuple[str, Path]], send: Callable[[int], None]) -> ExecResult:
+def run(command: Sequence[str], mounts: list[tuple[str, Path]], send: Callable[[int], None]) -> ExecResult:
     """Emulate an exec command. `send` delivers a signal to the container's main process (PID 1)."""
     argv = list(command)
     if argv[:2] == ["sh", "-c"] and len(argv) == 3:
         argv = shlex.split(argv[2])
     match argv:
         case ["cat", path]:
-            host_path = resolve_host_path(path, mounted)
-            if host_path is None or not host_path.is_file() or not are_inside_volumes((host_path,), mounted):
+            host_path = resolve_host_path(path, mounts)
+            if host_path is None or not host_path.is_file() or not are_inside_volumes((host_path,), mounts):
                 return ExecResult(1, errors=f"cat: can't open '{path}': No such file or directory\n".encode())
             return ExecResult(output=host_path.read_bytes())
         case ["kill", name, "1"] if name in _SIGNALS:

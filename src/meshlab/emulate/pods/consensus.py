@@ -14,7 +14,7 @@ from meshlab.emulate.pods.pod_spec import ContainerKind, Spec, resolve_host_path
 
 
 def build_engine_args(
-    kind: ContainerKind, container: Spec, mounted: list[tuple[str, Path]], shared_dir: Path
+    kind: ContainerKind, container: Spec, mounts: list[tuple[str, Path]], shared_dir: Path
 ) -> list[str]:
     """Return the chain node argument that emulates the Engine API, or nothing for other kinds of container.
 
@@ -24,19 +24,19 @@ def build_engine_args(
     option = {ContainerKind.ETHEREUM: "--led-by", ContainerKind.BEACON: "--leads"}.get(kind)
     if option is None:
         return []
-    secret = _read_jwt_secret([*container.get("command", []), *container.get("args", [])], mounted)
+    secret = _read_jwt_secret([*container.get("command", []), *container.get("args", [])], mounts)
     file_name = hashlib.sha256(secret).hexdigest()[:16] if secret else f"none-of-{kind.value}"
     shared_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     return [f"{option}={shared_dir / file_name}"]
 
 
-def _read_jwt_secret(argv: Sequence[str], mounted: list[tuple[str, Path]]) -> bytes:
+def _read_jwt_secret(argv: Sequence[str], mounts: list[tuple[str, Path]]) -> bytes:
     """Read the file named by any option containing ``jwt``, since the option's name varies by client."""
     for index, argument in enumerate(argv):
         name, _, value = argument.partition("=")
         if name.startswith("-") and "jwt" in name.lower():
             path = value or (argv[index + 1] if index + 1 < len(argv) else "")
-            host_path = resolve_host_path(path, mounted) if path.startswith("/") else None
+            host_path = resolve_host_path(path, mounts) if path.startswith("/") else None
             if host_path is not None and host_path.is_file():
                 return host_path.read_bytes().strip()
     return b""

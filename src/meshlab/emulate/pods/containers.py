@@ -19,7 +19,7 @@ from meshlab.emulate.image_catalog import is_discontinued
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, confinement, vault_limits
 from meshlab.emulate.pods.command_validation import NoSuchProgram, StartupFailure, check_command
-from meshlab.emulate.pods.commands import ExecResult, build_keeper_command
+from meshlab.emulate.pods.commands import ExecResult, build_maintenance_command
 from meshlab.emulate.pods.consensus import build_engine_args
 from meshlab.emulate.pods.pod_spec import (
     RPC_PORTS,
@@ -38,7 +38,7 @@ from meshlab.emulate.pods.vault import (
     SERVICE_REGISTRATION_PATTERN,
     VAULT_COMPATIBILITY_CONFIG,
     build_local_config,
-    localise,
+    rewrite_to_loopback,
 )
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.output import ContainerLog
@@ -138,15 +138,15 @@ class Container:
         self.account = f"{context.namespace}:{context.account}"
         self.active_label = ""
         """The pod label that marks the active Vault server; empty without Kubernetes service registration."""
-        self._launched: _LaunchSpec | None = None
+        self._last_launch_spec: _LaunchSpec | None = None
         self._spec = spec
         self._context = context
         self._processes = processes
-        self._policy = policy
+        self._restart_policy = policy
         self._backoff = backoff
         self._sleep = sleep
         self._readiness: ProbeTracker | None = None
-        self._past_startup = False
+        self._startup_probe_passed = False
         self._ports: dict[int, int] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._launch_lock = asyncio.Lock()
@@ -159,7 +159,7 @@ class Container:
     @property
     def started(self) -> bool:
         """Whether it runs and its startup probe, if any, has passed."""
-        return self.running and (self._past_startup or "startupProbe" not in self._spec)
+        return self.running and (self._startup_probe_passed or "startupProbe" not in self._spec)
 
     @property
     def ready(self) -> bool:
@@ -180,7 +180,7 @@ class Container:
                 f"{klog_prefix} {self.image or 'no image'}: emulator placeholder; runs nothing\n"
             )
             self.running = True
-            self._past_startup = True
+            self._startup_probe_passed = True
             self.started_at = time.time()
             return
         self._tasks.append(asyncio.create_task(self._supervise(), name=f"{self.process_name} restarts"))
@@ -212,7 +212,7 @@ class Container:
             self.output.mark_restart()
 
     def _should_restart(self, code: int) -> bool:
-        return self._policy == "Always" or (self._policy == "OnFailure" and code != 0)
+        return self._restart_policy == "Always" or (self._restart_policy == "OnFailure" and code != 0)
 
     async def _run_once(self) -> int | None:
         """Run the process and return its exit status, or None if it could not be started."""
@@ -228,7 +228,7 @@ class Container:
                 return failure.status
             async with self._launch_lock:
                 launch = self._build_launch_spec()
-                self._launched, self._ports = launch, launch.ports
+                self._last_launch_spec, self._ports = launch, launch.ports
                 child = await self._processes.spawn(
                     self.process_name,
                     launch.argv,
@@ -238,7 +238,7 @@ class Container:
                     cwd=launch.cwd,
                 )
                 await self._context.expose(launch.ports)
-                await self._start_keeper(launch, child.pid)
+                await self._start_maintenance_script(launch, child.pid)
         except (OSError, ValueError, binaries.MissingBinary) as error:
             kind = "RunContainerError" if isinstance(error, NoSuchProgram) else "CreateContainerError"
             self.message = f"{kind}: {error}"
@@ -246,7 +246,7 @@ class Container:
         readiness = self._spec.get("readinessProbe")
         # Set this before the container counts as running, or it would briefly appear ready.
         self._readiness = ProbeTracker(ProbeTiming.from_spec(readiness)) if readiness else None
-        self._past_startup = False
+        self._startup_probe_passed = False
         self.running = True
         self.started_at = time.time()
         self.message = ""
@@ -255,18 +255,18 @@ class Container:
             code = await child.wait()
         finally:
             await cancel_and_wait(probe_task)
-        await self._processes.kill(self._keeper_name)
+        await self._processes.kill(self._maintenance_process_name)
         self.message = f"killed by signal {-code}" if code < 0 else f"exited with status {code}"
         return code
 
     @property
-    def _keeper_name(self) -> str:
+    def _maintenance_process_name(self) -> str:
         return f"keeper-{self._context.namespace}-{self._context.pod_name}-{self.name}"
 
-    async def _start_keeper(self, launch: _LaunchSpec, server_pid: int) -> None:
+    async def _start_maintenance_script(self, launch: _LaunchSpec, server_pid: int) -> None:
         """Start Vault's maintenance script if the container's command includes it."""
         argv = (
-            build_keeper_command(self._spec, launch.cwd, launch.argv[0], server_pid)
+            build_maintenance_command(self._spec, launch.cwd, launch.argv[0], server_pid)
             if self.kind is ContainerKind.VAULT
             else None
         )
@@ -274,7 +274,7 @@ class Container:
             env = {name: launch.env.get(name, "") for name in ("PATH", "HOME", "VAULT_API_ADDR")}
             machine = self._context.machine
             await self._processes.spawn(
-                self._keeper_name, argv, env=env, log=self.log, machine=machine, cwd=launch.cwd
+                self._maintenance_process_name, argv, env=env, log=self.log, machine=machine, cwd=launch.cwd
             )
 
     def _build_launch_spec(self) -> _LaunchSpec:
@@ -306,10 +306,14 @@ class Container:
     def run(self, command: Sequence[str]) -> ExecResult:
         """Run a command in the container. This may block for several seconds."""
         cli_name = "bao" if is_openbao(self.image) else "vault"
-        if self.kind is ContainerKind.VAULT and self._launched and list(command) == [cli_name, "status"]:
+        if (
+            self.kind is ContainerKind.VAULT
+            and self._last_launch_spec
+            and list(command) == [cli_name, "status"]
+        ):
             address = f"https://127.0.0.1:{self._ports[min(self._ports)]}"
             return commands.run_vault_status(
-                self._launched.argv[0], self._launched.env | {"VAULT_ADDR": address}
+                self._last_launch_spec.argv[0], self._last_launch_spec.env | {"VAULT_ADDR": address}
             )
         mounts = resolve_mounts(self._spec, self._context.folders, self._context.variables)
         return commands.run(command, mounts, lambda number: self._processes.send(self.process_name, number))
@@ -358,7 +362,7 @@ class Container:
             config_path, config.text + (VAULT_COMPATIBILITY_CONFIG if server == "bao" and not openbao else "")
         )
         for name, value in vault_limits.filter_environment(context.variables).items():
-            env[name] = localise(
+            env[name] = rewrite_to_loopback(
                 rewrite_mount_paths(value, mounts),
                 pod_name=context.pod_name,
                 namespace=context.namespace,
@@ -374,16 +378,16 @@ class Container:
             argv, env, {mapping.port: mapping.internal_port for mapping in config.ports}, folder
         )
 
-    def _find_vault_config(self, mounted: list[tuple[str, Path]]) -> Path:
+    def _find_vault_config(self, mounts: list[tuple[str, Path]]) -> Path:
         """Return the ``-config`` file, or else the first mounted HCL file. Raise `ValueError` if neither exists."""
         argv = " ".join([*self._spec.get("command", []), *self._spec.get("args", [])]).split()
         for argument in argv:
             if argument.startswith(("-config=", "--config=")):
-                host_path = resolve_host_path(argument.partition("=")[2], mounted)
+                host_path = resolve_host_path(argument.partition("=")[2], mounts)
                 config_file = _find_config_file(host_path) if host_path is not None else None
                 if config_file is not None:
                     return config_file
-        for _, folder in sorted(mounted):
+        for _, folder in sorted(mounts):
             config_file = _find_config_file(folder)
             if config_file is not None:
                 return config_file
@@ -398,7 +402,7 @@ class Container:
         if startup and not await self._run_startup_probe(startup):
             await self._terminate_unhealthy("startup")
             return
-        self._past_startup = True
+        self._startup_probe_passed = True
         async with asyncio.TaskGroup() as group:
             if readiness and self._readiness is not None:
                 group.create_task(self._repeat_probe(readiness, self._readiness, None))
@@ -415,11 +419,11 @@ class Container:
             await asyncio.sleep(tracker.timing.period_s)
         return tracker.passing
 
-    async def _repeat_probe(self, probe: Spec, tracker: ProbeTracker, kill_for: str | None) -> None:
+    async def _repeat_probe(self, probe: Spec, tracker: ProbeTracker, fatal_probe_name: str | None) -> None:
         await asyncio.sleep(tracker.timing.initial_delay_s)
         while True:
-            if tracker.record(await self._probe_once(probe)) and kill_for and not tracker.passing:
-                await self._terminate_unhealthy(kill_for)
+            if tracker.record(await self._probe_once(probe)) and fatal_probe_name and not tracker.passing:
+                await self._terminate_unhealthy(fatal_probe_name)
                 return
             await asyncio.sleep(tracker.timing.period_s)
 
@@ -447,7 +451,7 @@ class Container:
             tasks, self._tasks = self._tasks, []
             for task in tasks:
                 task.cancel()
-        await self._processes.kill(self._keeper_name)
+        await self._processes.kill(self._maintenance_process_name)
         if grace_s > 0:
             await self._processes.terminate(self.process_name, grace_s)
         else:

@@ -82,8 +82,8 @@ class _HclParser:
         self._position += 1
         return self._tokens[self._position - 1]
 
-    def _next_is(self, *marks: str) -> bool:
-        return self._position < len(self._tokens) and self._tokens[self._position].text in marks
+    def _next_is(self, *symbols: str) -> bool:
+        return self._position < len(self._tokens) and self._tokens[self._position].text in symbols
 
     def parse_body(self, blocks: tuple[tuple[str, ...], ...], end: str | None) -> Iterator[HclSetting]:
         """Yield the settings up to the `end` token, or to the end of the input."""

@@ -78,17 +78,17 @@ class PodAddresses:
     def __init__(self, network: str = "10.244.0.0/16", machines: Iterable[str] = ()) -> None:
         self._salt = min(machines, default="")
         self._network = ipaddress.IPv4Network(network)
-        self._assigned: dict[str, str] = {}
+        self._addresses_by_pod: dict[str, str] = {}
 
     def get_address(self, key: str) -> str:
         """Return the address for "namespace/name", assigning one on first use."""
-        if key not in self._assigned:
-            used_addresses = set(self._assigned.values())
+        if key not in self._addresses_by_pod:
+            used_addresses = set(self._addresses_by_pod.values())
             start = int.from_bytes(hashlib.sha256((self._salt + key).encode()).digest()[:4], "big")
-            self._assigned[key] = next(
+            self._addresses_by_pod[key] = next(
                 address for address in self._list_candidates(start) if address not in used_addresses
             )
-        return self._assigned[key]
+        return self._addresses_by_pod[key]
 
     def _list_candidates(self, start: int) -> list[str]:
         size = self._network.num_addresses
@@ -167,13 +167,13 @@ def resolve_mounts(
     return sorted(mounts, key=lambda pair: len(pair[0]), reverse=True)
 
 
-def prepare_working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch: Path) -> Path:
+def prepare_working_directory(container: Spec, mounts: list[tuple[str, Path]], scratch: Path) -> Path:
     """Mirror the container's ``workingDir`` with symlinks to its volumes, so that relative paths work in every pod."""
     if "workingDir" not in container:
         return scratch
     folder = scratch / "w"
     folder.mkdir(exist_ok=True)
-    for path, host_path in mounted:
+    for path, host_path in mounts:
         mount = PurePosixPath(path)
         if mount.parent == PurePosixPath(container["workingDir"]) and mount.name != "..":
             (folder / mount.name).unlink(missing_ok=True)
@@ -181,29 +181,29 @@ def prepare_working_directory(container: Spec, mounted: list[tuple[str, Path]], 
     return folder
 
 
-def rewrite_mount_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
+def rewrite_mount_paths(text: str, mounts: list[tuple[str, Path]]) -> str:
     """Replace mount paths in a text with their host paths, in a single pass."""
-    if not mounted:
+    if not mounts:
         return text
-    host_paths = dict(mounted)
-    pattern = "|".join(re.escape(path) for path, _ in mounted)
+    host_paths = dict(mounts)
+    pattern = "|".join(re.escape(path) for path, _ in mounts)
     return re.sub(rf"(?<![\w/.-])({pattern})(?![\w.-])", lambda match: str(host_paths[match[1]]), text)
 
 
-def resolve_host_path(path: str, mounted: list[tuple[str, Path]]) -> Path | None:
+def resolve_host_path(path: str, mounts: list[tuple[str, Path]]) -> Path | None:
     """Return the host path for a container path, or None if it is outside all mounted volumes."""
     container_path = PurePosixPath(path)
     if ".." in container_path.parts:
         return None
-    for mount_path, folder in mounted:
+    for mount_path, folder in mounts:
         if container_path == PurePosixPath(mount_path) or PurePosixPath(mount_path) in container_path.parents:
             return folder / container_path.relative_to(mount_path)
     return None
 
 
-def are_inside_volumes(host_paths: tuple[Path, ...], mounted: list[tuple[str, Path]]) -> bool:
+def are_inside_volumes(host_paths: tuple[Path, ...], mounts: list[tuple[str, Path]]) -> bool:
     """Return whether all paths are inside the mounted volumes after resolving symlinks."""
-    volumes = [folder.resolve() for _, folder in mounted]
+    volumes = [folder.resolve() for _, folder in mounts]
     return all(
         any(host_path.resolve().is_relative_to(volume) for volume in volumes) for host_path in host_paths
     )

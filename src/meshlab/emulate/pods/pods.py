@@ -18,7 +18,7 @@ from meshlab.emulate.pods.commands import ExecResult, run_init_container
 from meshlab.emulate.pods.confinement import check_seccomp, check_volume_permissions
 from meshlab.emulate.pods.containers import Backoff, Container, ContainerContext
 from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, build_environment, pod_key, safe_join
-from meshlab.emulate.pods.vault import localise
+from meshlab.emulate.pods.vault import rewrite_to_loopback
 from meshlab.emulate.processes.output import ContainerLogOptions
 from meshlab.emulate.processes.processes import ProcessTable
 
@@ -170,7 +170,9 @@ class LocalPodRuntime:
         namespace = pod["metadata"].get("namespace", "default")
 
         def rewrite_addresses(text: str) -> str:
-            return localise(text, pod_name=name, namespace=namespace, address_of=self._addresses.get_address)
+            return rewrite_to_loopback(
+                text, pod_name=name, namespace=namespace, address_of=self._addresses.get_address
+            )
 
         scratch = safe_join(folder / "c", spec["name"])
         scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -222,7 +224,7 @@ class LocalPodRuntime:
             _write_files(volume_dir, config.get(name, {}))
         return folders
 
-    def renew(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
+    def update_config_files(self, pod_key: str, config: Mapping[str, Mapping[str, bytes]]) -> None:
         """Update the mounted ConfigMaps and Secrets of a running pod. Its processes are not notified."""
         entry = self._pods.get(pod_key)
         for name, files in config.items():

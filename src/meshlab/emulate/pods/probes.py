@@ -39,8 +39,8 @@ class ProbeTiming:
     initial_delay_s: float = 0.0
     period_s: float = 10.0
     timeout_s: float = 1.0
-    failures: int = 3
-    successes: int = 1
+    failure_threshold: int = 3
+    success_threshold: int = 1
 
     @staticmethod
     def from_spec(probe: Spec) -> ProbeTiming:
@@ -166,7 +166,9 @@ class ProbeTracker:
         """Record a result and return whether a threshold has been reached."""
         self._streak = self._streak + 1 if succeeded == self._last_result else 1
         self._last_result = succeeded
-        reached_threshold = self._streak >= (self.timing.successes if succeeded else self.timing.failures)
+        reached_threshold = self._streak >= (
+            self.timing.success_threshold if succeeded else self.timing.failure_threshold
+        )
         if reached_threshold:
             self.passing = succeeded
         return reached_threshold

@@ -60,7 +60,7 @@ def compile_pod_name_pattern(pod_name: str) -> re.Pattern[str]:
     )
 
 
-def localise(
+def rewrite_to_loopback(
     text: str,
     *,
     pod_name: str,
@@ -114,7 +114,7 @@ def build_local_config(
         raise ValueError(f"the configuration of {pod_name} is JSON; the emulator supports HCL only")
     text = expand(text, environment)
     text = _pin_tls_server_names(text, compile_pod_name_pattern(pod_name))
-    text = localise(text, pod_name=pod_name, namespace=namespace, address_of=address_of)
+    text = rewrite_to_loopback(text, pod_name=pod_name, namespace=namespace, address_of=address_of)
     text = _edit_blocks(text, SERVICE_REGISTRATION_PATTERN, lambda block: "")
     ports: list[PortMapping] = []
 
@@ -146,12 +146,12 @@ def _rebind(
     return block[:start] + line + block[match.end() :], port
 
 
-def _pin_tls_server_names(text: str, names: re.Pattern[str]) -> str:
+def _pin_tls_server_names(text: str, name_pattern: re.Pattern[str]) -> str:
     """Make each HTTPS ``retry_join`` verify the certificate against the originally configured name."""
 
     def pin_name(block: str) -> str:
         leader = re.search(r'leader_api_addr\s*=\s*"https://([^":/]+)', block)
-        if leader is None or "leader_tls_servername" in block or names.fullmatch(leader[1]) is None:
+        if leader is None or "leader_tls_servername" in block or name_pattern.fullmatch(leader[1]) is None:
             return block
         body_start = block.index("{") + 1
         return f'{block[:body_start]}\n    leader_tls_servername = "{leader[1]}"{block[body_start:]}'
@@ -178,12 +178,12 @@ def _find_blocks(text: str, header: str) -> Iterator[tuple[int, int]]:
 _TOKEN_PATTERN = re.compile(r'"(?:\\.|[^"\\])*"|#[^\n]*|//[^\n]*|/\*.*?\*/|[{}]', re.DOTALL)
 
 
-def _find_block_end(text: str, opened: int) -> int:
+def _find_block_end(text: str, brace_offset: int) -> int:
     """Return the end offset of the block that opens at ``brace_offset``, ignoring braces in strings and comments."""
     depth = 0
-    for token in _TOKEN_PATTERN.finditer(text, opened):
+    for token in _TOKEN_PATTERN.finditer(text, brace_offset):
         depth += {"{": 1, "}": -1}.get(token[0], 0)
         if depth == 0:
             return token.end()
-    line = text.count("\n", 0, opened) + 1
+    line = text.count("\n", 0, brace_offset) + 1
     raise ValueError(f"line {line} of the configuration opens a block that is never closed")

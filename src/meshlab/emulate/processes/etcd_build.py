@@ -16,7 +16,7 @@ from pathlib import Path
 from meshlab.model.errors import LiveError, MeshlabError
 from meshlab.model.user_cache import get_user_cache_dir
 
-MODULE = Path(__file__).parent / "etcd_module"
+GO_MODULE_DIR = Path(__file__).parent / "etcd_module"
 PACKAGE = "go.etcd.io/etcd/server/v3"
 _TIMEOUT_S = 1800.0
 
@@ -28,8 +28,10 @@ class GoNotFoundError(MeshlabError):
 @cache
 def version() -> str:
     """Return the pinned etcd version."""
-    match = re.search(rf"^\s*(?:require )?{re.escape(PACKAGE)} v(\S+)", (MODULE / "go.mod").read_text(), re.M)
-    assert match is not None, f"{MODULE / 'go.mod'} does not name {PACKAGE}"
+    match = re.search(
+        rf"^\s*(?:require )?{re.escape(PACKAGE)} v(\S+)", (GO_MODULE_DIR / "go.mod").read_text(), re.M
+    )
+    assert match is not None, f"{GO_MODULE_DIR / 'go.mod'} does not name {PACKAGE}"
     return match[1]
 
 
@@ -64,7 +66,7 @@ def build() -> Path:
     try:
         result = subprocess.run(
             argv,
-            cwd=MODULE,
+            cwd=GO_MODULE_DIR,
             env=environment,
             capture_output=True,
             text=True,
@@ -85,5 +87,5 @@ def build() -> Path:
 
 
 def _read_required_go_version() -> str:
-    match = re.search(r"^go (\S+)", (MODULE / "go.mod").read_text(), re.M)
+    match = re.search(r"^go (\S+)", (GO_MODULE_DIR / "go.mod").read_text(), re.M)
     return match[1] if match else "a current version"

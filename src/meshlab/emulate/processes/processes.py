@@ -81,9 +81,9 @@ class ChildProcess:
         return f"<Child {self.name} pid {self.pid} {state}>"
 
 
-_NEW_UTS = 0x04000000
-_NEW_USER = 0x10000000
-_SET_PDEATHSIG = 1
+_CLONE_NEWUTS = 0x04000000
+_CLONE_NEWUSER = 0x10000000
+_PR_SET_PDEATHSIG = 1
 
 
 def _make_preexec_fn(hostname: str | None) -> Callable[[], None] | None:
@@ -100,9 +100,9 @@ def _make_preexec_fn(hostname: str | None) -> Callable[[], None] | None:
     def prepare() -> None:
         # Unshare first, because a credential change clears the parent-death signal. Without a UTS namespace,
         # sethostname would rename the host.
-        if name and (unshare(_NEW_UTS) == 0 or unshare(_NEW_USER | _NEW_UTS) == 0):
+        if name and (unshare(_CLONE_NEWUTS) == 0 or unshare(_CLONE_NEWUSER | _CLONE_NEWUTS) == 0):
             sethostname(name, ctypes.c_size_t(len(name)))
-        prctl(_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
+        prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
         if os.getppid() != parent:  # the parent died before the signal was armed
             os._exit(127)
 
@@ -142,7 +142,7 @@ class ProcessTable:
         self._registry_dir.mkdir(parents=True, exist_ok=True)
         self._ownership = ownership
         self._children: dict[str, ChildProcess] = {}
-        self._starting: set[str] = set()
+        self._starting_names: set[str] = set()
         self._watchers: set[asyncio.Task[None]] = set()
 
     async def spawn(
@@ -185,13 +185,13 @@ class ProcessTable:
         cwd: Path | None,
         hostname: str | None,
     ) -> ChildProcess:
-        if name in self._starting or self._get_running(name) is not None:
+        if name in self._starting_names or self._get_running(name) is not None:
             raise RuntimeError(f"process {name} is already running")
-        self._starting.add(name)
+        self._starting_names.add(name)
         try:
             return await self._start_and_register(name, argv, env, log, machine, cwd, hostname)
         finally:
-            self._starting.discard(name)
+            self._starting_names.discard(name)
 
     async def _start_and_register(
         self,

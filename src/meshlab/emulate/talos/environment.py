@@ -61,9 +61,9 @@ class TalosApiProtocol(Protocol):
 class CertificateDefect(NamedTuple):
     """Defects to inject into an etcd certificate."""
 
-    ahead: timedelta = timedelta(0)
-    misnamed: bool = False
-    foreign: bool = False
+    issuer_clock_skew: timedelta = timedelta(0)
+    wrong_address: bool = False
+    untrusted_ca: bool = False
 
 
 class EtcdServiceProtocol(Protocol):
@@ -300,12 +300,12 @@ class Site:
         With KubePrism, any known control-plane node counts. Without it, only the cluster endpoint does.
         """
         config = machine.config
-        if config is None or not config.at("machine.features.kubePrism.enabled"):
+        if config is None or not config.get_value("machine.features.kubePrism.enabled"):
             return config is not None and self._find_endpoint_machine(config) is not None
         return bool(self.list_known_control_planes(machine))
 
     def _find_endpoint_machine(self, config: ConfigView) -> MachineProtocol | None:
-        host = urlsplit(str(config.at("cluster.controlPlane.endpoint"))).hostname
+        host = urlsplit(str(config.get_value("cluster.controlPlane.endpoint"))).hostname
         for machine in self.machines.values():
             if host in (machine.hardware.address, machine.hardware.external_address):
                 return machine

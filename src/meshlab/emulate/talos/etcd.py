@@ -65,7 +65,9 @@ class EtcdService:
     def flags(self) -> dict[str, str]:
         """The etcd flags from ``cluster.etcd.extraArgs``."""
         extra_args = (
-            self._machine.config.at("cluster.etcd.extraArgs") if self._machine.config is not None else None
+            self._machine.config.get_value("cluster.etcd.extraArgs")
+            if self._machine.config is not None
+            else None
         )
         return {str(flag): str(value) for flag, value in (extra_args or {}).items()}
 

@@ -111,7 +111,7 @@ class ClusterHooks:
         self._static_pods: dict[str, list[Object]] = {}
         self._manifest_tasks: dict[str, asyncio.Task[None]] = {}
         self._kubelets: dict[str, Kubelet] = {}
-        self._in_cluster: dict[str, InClusterProxy] = {}
+        self._in_cluster_proxies: dict[str, InClusterProxy] = {}
         self._networks: dict[str, PodNetwork] = {}
         self._node_controllers: dict[str, NodeApplyController] = {}
         self._node_certificates: dict[str, CertificateAndKey] = {}
@@ -238,7 +238,7 @@ class ClusterHooks:
             server,
             tls,
             _encode_pair(signer),
-            pod_network=",".join(config.at("cluster.network.podSubnets") or [Networks().pods]),
+            pod_network=",".join(config.get_value("cluster.network.podSubnets") or [Networks().pods]),
             service_network=self._service_network,
         )
 
@@ -319,7 +319,7 @@ class ClusterHooks:
         config = machine.config
         assert config is not None
         names, _ = machine_pki.split_sans(
-            [str(name) for name in config.at("cluster.apiServer.certSANs") or []]
+            [str(name) for name in config.get_value("cluster.apiServer.certSANs") or []]
         )
         names = [
             *names,
@@ -373,8 +373,8 @@ class ClusterHooks:
     async def start_kubelet(self, machine: MachineProtocol) -> None:
         await self._wait_for_issuer(machine)
         assert machine.config is not None
-        if machine.name not in self._in_cluster:
-            self._in_cluster[machine.name] = InClusterProxy(
+        if machine.name not in self._in_cluster_proxies:
+            self._in_cluster_proxies[machine.name] = InClusterProxy(
                 machine.name,
                 self._pods,
                 lambda: self.create_admin_client(machine),
@@ -480,7 +480,7 @@ class ClusterHooks:
         return True
 
     async def stop_kubelet(self, machine: MachineProtocol) -> None:
-        if (proxy := self._in_cluster.pop(machine.name, None)) is not None:
+        if (proxy := self._in_cluster_proxies.pop(machine.name, None)) is not None:
             await proxy.close()
         if (network := self._networks.pop(machine.name, None)) is not None:
             del self._fabric.filters[machine.name]

@@ -94,7 +94,7 @@ class TalosService:
     healthy: bool | None = None
     message: str = ""
     history: list[tuple[str, str, float]] = field(default_factory=list)
-    health_changed: float = 0.0
+    health_changed_at: float = 0.0
 
     def to_proto(self) -> Any:
         """Return the service as a ``machine.ServiceInfo`` message."""
@@ -105,7 +105,7 @@ class TalosService:
         info.health.unknown = self.healthy is None
         info.health.healthy = bool(self.healthy)
         info.health.last_message = self.message
-        info.health.last_change.FromNanoseconds(round(self.health_changed * 1e9))
+        info.health.last_change.FromNanoseconds(round(self.health_changed_at * 1e9))
         return info
 
 
@@ -130,8 +130,8 @@ class ServiceTable:
         if (service.state, service.healthy) == (state, healthy) and service.history:
             return
         now = time.time()
-        if service.healthy != healthy or not service.health_changed:
-            service.health_changed = now
+        if service.healthy != healthy or not service.health_changed_at:
+            service.health_changed_at = now
         if service.state != state or not service.history:
             service.history.append((message, state, now))
             del service.history[:-20]

@@ -98,7 +98,7 @@ class Machine:
         self.services = ServiceTable(self.events, self._update_status)
         self.api = TalosApi(self)
         self._requests: asyncio.Queue[LifecycleRequest] = asyncio.Queue()
-        self._pending: LifecycleRequest | None = None
+        self._pending_request: LifecycleRequest | None = None
         self._lifecycle_task: asyncio.Task[None] | None = None
         self._background_tasks: set[asyncio.Task[None]] = set()
         self._rollback_task: asyncio.Task[None] | None = None
@@ -148,7 +148,7 @@ class Machine:
         self.powered = True
         self.disk.format()
         self.problem = ""
-        self._pending = None
+        self._pending_request = None
         self._requests = asyncio.Queue()
         self._lifecycle_task = asyncio.create_task(self._run_lifecycle(), name=f"machine-{self.name}")
 
@@ -186,11 +186,11 @@ class Machine:
     @property
     def busy(self) -> str | None:
         """The kind of the pending request, which blocks other requests; None if idle."""
-        return self._pending.kind if self._pending is not None else None
+        return self._pending_request.kind if self._pending_request is not None else None
 
     def request(self, request: LifecycleRequest) -> None:
         """Queue a lifecycle request, such as a reboot or reset."""
-        self._pending = request
+        self._pending_request = request
         self._requests.put_nowait(request)
 
     def validate_config(self, text: str) -> ConfigView:
@@ -277,7 +277,7 @@ class Machine:
             await self._run_maintenance_mode(tunnel_only=link is not None) if self.config is None else None
         )
         if request is None or request.kind == "configured":
-            self._pending = None
+            self._pending_request = None
             if not self.disk.installed:
                 await self._install()
                 return True
@@ -289,7 +289,7 @@ class Machine:
         self.boots += 1
         self.boot_id = str(uuid.uuid4())
         self.clock_ahead_s = 0.0
-        self._pending = None
+        self._pending_request = None
         self.events.close()
         self.events = EventLog()
         self.kernel = KernelLog()
@@ -355,7 +355,7 @@ class Machine:
         await asyncio.sleep(self.site.timings.install_s)
         image = await self._pull_images("machine.install.image")
         assert self.config is not None and self.config_text is not None
-        device = str(self.config.at("machine.install.disk") or "")
+        device = str(self.config.get_value("machine.install.disk") or "")
         self.disk.install(
             parse_installer_version(image) if image else self.hardware.talos,
             parse_schematic_id(image),
@@ -369,7 +369,9 @@ class Machine:
     async def _pull_images(self, *config_paths: str) -> str:
         """Wait until the images at these configuration paths can be pulled, and return the last one."""
         while True:
-            images = [str(self.config.at(path) or "") for path in config_paths if self.config is not None]
+            images = [
+                str(self.config.get_value(path) or "") for path in config_paths if self.config is not None
+            ]
             errors = [error for image in images if image and (error := find_pull_error(image))]
             if not errors:
                 return images[-1]
@@ -389,7 +391,7 @@ class Machine:
         self.services.set("apid", "Waiting", "Waiting for a certificate")
         self._spawn(self._install_api_certificate())
         await self._join_mesh()
-        for volume in config.documents_of("UserVolumeConfig"):
+        for volume in config.get_documents("UserVolumeConfig"):
             self.disk.user_volume(str(volume["name"])).mkdir(parents=True, exist_ok=True, mode=0o700)
         self.services.set("kubelet", "Preparing", "Running pre state")
         self._spawn(self._start_kubelet())
@@ -470,7 +472,8 @@ class Machine:
                 await self.restart_kubelet()
             image_paths = CONTROL_PLANE_PODS.values()
             if self.etcd is not None and (
-                cas_changed or any(previous.at(path) != current.at(path) for path in image_paths)
+                cas_changed
+                or any(previous.get_value(path) != current.get_value(path) for path in image_paths)
             ):
                 # The old pods stay ready until the kubelet notices the change.
                 await asyncio.sleep(self.site.timings.boot_s)

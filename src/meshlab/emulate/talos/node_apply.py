@@ -14,13 +14,13 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live.talos.config_view import ConfigView
 
-CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
-NODES = BY_PATH[("", "v1", "nodes")]
+CONTROL_PLANE_ROLE_KEY = "node-role.kubernetes.io/control-plane"
+NODES = RESOURCES_BY_PATH[("", "v1", "nodes")]
 _CORDONED_ANNOTATION = "talos.dev/cordoned"
 """Marks a cordon set by Talos. Talos never lifts any other cordon."""
 _OWNED_ANNOTATION_PREFIX = "talos.dev/owned-"
@@ -45,14 +45,14 @@ class NodeSpec:
     def from_config(cls, config: ConfigView, *, cordoned: bool = False) -> NodeSpec:
 
         def read_string_map(path: str) -> dict[str, str]:
-            return {str(key): str(value) for key, value in (config.at(path) or {}).items()}
+            return {str(key): str(value) for key, value in (config.get_value(path) or {}).items()}
 
         labels = read_string_map("machine.nodeLabels")
         taints = {}
         if config.is_control_plane:
-            labels[CONTROL_PLANE] = ""
-            if not config.at("cluster.allowSchedulingOnControlPlanes"):
-                taints[CONTROL_PLANE] = ("", "NoSchedule")
+            labels[CONTROL_PLANE_ROLE_KEY] = ""
+            if not config.get_value("cluster.allowSchedulingOnControlPlanes"):
+                taints[CONTROL_PLANE_ROLE_KEY] = ("", "NoSchedule")
         for key, text in read_string_map("machine.nodeTaints").items():
             value, _, effect = text.rpartition(":")
             taints[key] = (value, effect)
@@ -102,13 +102,15 @@ def apply_node_spec(node: Object, spec: NodeSpec) -> Object:
 
 
 def _merge_owned(
-    current: Mapping[str, T], owned: set[str], desired: Mapping[str, T]
+    current: Mapping[str, T], owned_keys: set[str], desired: Mapping[str, T]
 ) -> tuple[dict[str, T], set[str]]:
     """Return the merged entries and the keys that Talos now owns. Conflicting values set by others are preserved."""
     new_owned_keys = {
-        key for key, value in desired.items() if key in owned or current.get(key, value) == value
+        key for key, value in desired.items() if key in owned_keys or current.get(key, value) == value
     }
-    retained_entries = {key: value for key, value in current.items() if key in desired or key not in owned}
+    retained_entries = {
+        key: value for key, value in current.items() if key in desired or key not in owned_keys
+    }
     return retained_entries | {key: desired[key] for key in new_owned_keys}, new_owned_keys
 
 

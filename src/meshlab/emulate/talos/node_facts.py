@@ -6,7 +6,7 @@ from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.node.kubelet import NodeFacts
-from meshlab.emulate.talos.node_apply import CONTROL_PLANE, NodeSpec
+from meshlab.emulate.talos.node_apply import CONTROL_PLANE_ROLE_KEY, NodeSpec
 from meshlab.live.talos.settings import KUBERNETES_VERSION
 from meshlab.model.reserved_resources import get_system_overhead
 
@@ -25,8 +25,10 @@ def build_node_facts(machine: MachineProtocol, cores: int) -> NodeFacts:
     assert config is not None
     hardware = machine.hardware
     labels = {"node.kubernetes.io/instance-type": hardware.instance_type} if hardware.instance_type else {}
-    has_control_plane_taint = CONTROL_PLANE in NodeSpec.from_config(config).taints and config.is_control_plane
-    configured_taints = config.at("machine.kubelet.extraConfig.registerWithTaints") or []
+    has_control_plane_taint = (
+        CONTROL_PLANE_ROLE_KEY in NodeSpec.from_config(config).taints and config.is_control_plane
+    )
+    configured_taints = config.get_value("machine.kubelet.extraConfig.registerWithTaints") or []
     taints = [
         (f"{taint['key']}={taint.get('value', '')}".removesuffix("="), taint["effect"])
         for taint in configured_taints
@@ -37,7 +39,7 @@ def build_node_facts(machine: MachineProtocol, cores: int) -> NodeFacts:
         machine.hostname,
         hardware.address,
         labels=labels,
-        taints=(*taints, *([(CONTROL_PLANE, "NoSchedule")] if has_control_plane_taint else [])),
+        taints=(*taints, *([(CONTROL_PLANE_ROLE_KEY, "NoSchedule")] if has_control_plane_taint else [])),
         capacity={
             "cpu": str(cores),
             "memory": f"{hardware.memory_bytes // 1024}Ki",

@@ -51,7 +51,7 @@ def split_sans(entries: list[str]) -> tuple[list[str], list[str]]:
 
 def issue_maintenance_certificate(machine: MachineProtocol) -> CertificateAndKey:
     """Issue the self-signed certificate used in maintenance mode."""
-    return pki.self_signed(
+    return pki.issue_maintenance_certificate(
         MAINTENANCE_NAME, addresses=list_certificate_addresses(machine), names=[MAINTENANCE_NAME]
     )
 
@@ -161,7 +161,7 @@ def build_admin_kubeconfig(machine: MachineProtocol) -> Secret[str]:
             {
                 "name": name,
                 "cluster": {
-                    "server": config.at("cluster.controlPlane.endpoint"),
+                    "server": config.get_value("cluster.controlPlane.endpoint"),
                     "certificate-authority-data": encode(config.get_trusted_cas("cluster")),
                 },
             }

@@ -50,8 +50,8 @@ VOLUME_FAILED = 1
 VOLUME_READY = 6
 RESOLVERS = ("1.1.1.1", "8.8.8.8")
 """The default DNS resolvers of Talos."""
-REQUIRED_EVERYWHERE = ("apid", "machined", "kubelet")
-REQUIRED_ON_CONTROL_PLANES = ("etcd", "trustd")
+REQUIRED_SERVICES = ("apid", "machined", "kubelet")
+REQUIRED_CONTROL_PLANE_SERVICES = ("etcd", "trustd")
 
 
 def publish_config(store: ResourceStore, id: str, text: str) -> None:
@@ -119,7 +119,7 @@ def get_time_servers(machine: MachineProtocol) -> list[str]:
     servers = None
     if config is not None:
         ntp = (config.document("TimeSyncConfig") or {}).get("ntp") or {}
-        servers = ntp.get("servers") or config.at("machine.time.servers")
+        servers = ntp.get("servers") or config.get_value("machine.time.servers")
     return [str(server) for server in servers or ["time.cloudflare.com"]]
 
 
@@ -130,7 +130,7 @@ def publish_control_plane_pods(machine: MachineProtocol, *, ready: bool) -> None
     machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", manifests_spec)
     for name, image_path in CONTROL_PLANE_PODS.items():
         spec = k8s_pb.StaticPodStatusSpec()
-        image = str(machine.config.at(image_path) or "")
+        image = str(machine.config.get_value(image_path) or "")
         container_id = f"containerd://{uuid.uuid4().hex}"
         container = {"name": name, "image": image, "ready": ready, "containerID": container_id}
         condition = {"type": "Ready", "status": str(ready)}
@@ -307,7 +307,7 @@ def list_unmet_service_conditions(machine: MachineProtocol) -> list[tuple[str, s
     """Return the ``services`` condition and its reason, or nothing if all required services are healthy."""
     if machine.config is None:
         return []
-    names = REQUIRED_EVERYWHERE + (REQUIRED_ON_CONTROL_PLANES if machine.config.is_control_plane else ())
+    names = REQUIRED_SERVICES + (REQUIRED_CONTROL_PLANE_SERVICES if machine.config.is_control_plane else ())
     problems = []
     for name in names:
         service = machine.services.get(name)
@@ -327,11 +327,11 @@ def list_unmet_pod_conditions(machine: MachineProtocol) -> list[tuple[str, str]]
 
 
 def publish_status(
-    store: ResourceStore, stage: str, stage_number: int, ready: bool, unmet: list[tuple[str, str]]
+    store: ResourceStore, stage: str, stage_number: int, ready: bool, unmet_conditions: list[tuple[str, str]]
 ) -> bool:
     """Publish MachineStatus and return whether it changed."""
     old_status = store.get(types.MACHINE_STATUS, "machine")
-    conditions = [{"name": name, "reason": reason} for name, reason in unmet]
+    conditions = [{"name": name, "reason": reason} for name, reason in unmet_conditions]
     spec = runtime_pb.MachineStatusSpec(
         stage=stage_number, status={"ready": ready, "unmet_conditions": conditions}
     )

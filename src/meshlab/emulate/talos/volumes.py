@@ -56,7 +56,7 @@ def list_volumes(machine: MachineProtocol) -> list[Volume]:
 
     def read_provisioning(kind: str) -> dict[str, Mapping[str, Any]]:
         return {
-            str(volume.get("name")): volume.get("provisioning") or {} for volume in config.documents_of(kind)
+            str(volume.get("name")): volume.get("provisioning") or {} for volume in config.get_documents(kind)
         }
 
     if offsets := [
@@ -136,10 +136,10 @@ class _PartitionTables:
         self.volumes.append(Volume(label, error=error if matched else "no disks matched selector for volume"))
 
 
-def _matches(selector: str, disk: DiskSpec, system: bool) -> bool:
+def _matches(selector: str, disk: DiskSpec, is_system_disk: bool) -> bool:
     """Evaluate flags and string comparisons joined by ``&&`` and ``||``. Any other CEL term counts as true."""
     values = {f"disk.{name}": value for name, value in vars(disk).items()}
-    values |= {"system_disk": system, "disk.dev_path": f"/dev/{disk.name}"}
+    values |= {"system_disk": is_system_disk, "disk.dev_path": f"/dev/{disk.name}"}
 
     def evaluate_term(term: str) -> bool:
         match = _SELECTOR_TERM_PATTERN.fullmatch(term.strip())
@@ -153,8 +153,10 @@ def _matches(selector: str, disk: DiskSpec, system: bool) -> bool:
     return any(all(map(evaluate_term, clause.split("&&"))) for clause in selector.split("||"))
 
 
-def _parse_size(value: object, free: int) -> int:
+def _parse_size(value: object, free_bytes: int) -> int:
     """Return a size in bytes, 0 if unset. Percentages and negative sizes are relative to the free space."""
     text = str(value or "0%").removeprefix("-")
-    size = int(free * float(text[:-1]) / 100 if text.endswith("%") else units.parse_with_unit(text, "size"))
-    return max(0, free - size) if str(value).startswith("-") else size
+    size = int(
+        free_bytes * float(text[:-1]) / 100 if text.endswith("%") else units.parse_with_unit(text, "size")
+    )
+    return max(0, free_bytes - size) if str(value).startswith("-") else size

@@ -14,7 +14,7 @@ from typing import Any
 from meshlab.importers.configs.aws.resources import Resource, Resources
 from meshlab.importers.configs.normalize import normalize_address, normalize_name
 from meshlab.importers.configs.places import resolve_placement
-from meshlab.importers.configs.roles import EACH, is_outside_cluster, role_by_names, role_by_tags
+from meshlab.importers.configs.roles import EACH_VALUE_KEY, is_outside_cluster, role_by_names, role_by_tags
 from meshlab.importers.defaults.places import DATACENTRE
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Disk, Machine, Site
@@ -150,7 +150,11 @@ def import_non_aws_machines(resources: Resources, file: str) -> PartialSpec:
 def image_version(resources: Resources) -> dict[str, str]:
     """Return the Talos version in the names of the boot images, if they agree on one."""
     paths = "iso clone image cdrom.file_id disk.file_id disks.*.*.cdrom.iso file_name url"
-    names = (as_string(name)[:300] for resource in resources.all for name in _values(resource.values, paths))
+    names = (
+        as_string(name)[:300]
+        for resource in resources.all
+        for name in _iter_values_at(resource.values, paths)
+    )
     versions = {match[1] for name in names if (match := _TALOS_IMAGE.search(name))}
     return {"talos": f"v{versions.pop()}"} if len(versions) == 1 else {}
 
@@ -176,7 +180,7 @@ def _import_machine(
     if type_name := _first_value(resource.values, schema.type):
         fields["instance_type"] = str(type_name)
     if cores := as_number(_first_value(resource.values, schema.cores)):
-        sockets = as_number(next(iter(_values(resource.values, schema.sockets)), 1)) or as_number(
+        sockets = as_number(next(iter(_iter_values_at(resource.values, schema.sockets)), 1)) or as_number(
             _first_value(resource.values, schema.sockets)
         )
         threads = (
@@ -196,7 +200,7 @@ def _import_machine(
         for attachment in resources.find_referrers(resource, "server_id", "hcloud_server_network")
     )
     # With DHCP, the address is often only in the node list, for the Talos provider or a reservation.
-    entry = as_mapping(resource.values.get(EACH))
+    entry = as_mapping(resource.values.get(EACH_VALUE_KEY))
     entry_addresses = [as_string(value) for key, value in entry.items() if _ADDRESS_KEY.fullmatch(key)]
     if address := next(
         filter(None, map(normalize_address, (raw_address, *attachment_addresses, *entry_addresses))), ""
@@ -219,7 +223,7 @@ def _disks(resources: Resources, resource: Resource, schema: _MachineSchema) -> 
     drives = [block for block in resource.blocks("disk") if block.get("type") not in ("cloudinit", "cdrom")]
     sizes = [
         _parse_disk_size(size)
-        for size in _values(
+        for size in _iter_values_at(
             {**resource.values, "disk": [{"size": drive.get("size")} for drive in drives]}, schema.disks
         )
     ]
@@ -248,7 +252,7 @@ def _parse_disk_size(size: Any) -> float:
     return float(match[1]) * 1024.0 ** " KMGT".index(match[2] or "G") if match else 0.0
 
 
-def _values(values: Any, paths: str) -> Iterator[Any]:
+def _iter_values_at(values: Any, paths: str) -> Iterator[Any]:
     """Yield the values at dotted paths, in which ``*`` matches any block. An unresolved value is None."""
     for path in paths.split():
         matches = [values]
@@ -262,4 +266,6 @@ def _values(values: Any, paths: str) -> Iterator[Any]:
 
 def _first_value(values: Any, paths: str) -> Any:
     """Return the first known value at one of the paths."""
-    return next((value for value in _values(values, paths) if value and not isinstance(value, dict)), None)
+    return next(
+        (value for value in _iter_values_at(values, paths) if value and not isinstance(value, dict)), None
+    )

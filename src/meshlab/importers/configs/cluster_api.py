@@ -26,7 +26,7 @@ from meshlab.model.parsing import YAML_LIMITS, make_limit_error, read_text
 from meshlab.model.parsing.coercion import as_number
 from meshlab.model.parsing.limits import format_size_limit
 
-_API = re.compile(r"^apiVersion:\s*[\"']?[\w.]*\bcluster\.x-k8s\.io/", re.MULTILINE)
+_CLUSTER_API_VERSION_PATTERN = re.compile(r"^apiVersion:\s*[\"']?[\w.]*\bcluster\.x-k8s\.io/", re.MULTILINE)
 _VARIABLE = re.compile(r"\$\{(\w+)(?::?[=-]([^{}]*))?\}")
 _ENV_ASSIGNMENT = re.compile(r"^\s*(?:export\s+)?(\w+)=(['\"]?)(.*?)\2\s*$", re.MULTILINE)
 _CLOUDS = {
@@ -50,7 +50,7 @@ _IGNORED_PATHS = (
     r"(.*\.)?(apiVersion|kind|metadata|namespace|clusterName|selector|generateType|status|\w+Ref)(\..*)?",
     r".*\.(infrastructureTemplate|sshKeys|sshKeyName|ami|cloudInit|iamInstanceProfile|tags|os|isPublic|id)(\..*)?",
 )
-_UNFILLED = " is filled in by another tool"
+_PLACEHOLDER_NOTE_SUFFIX = " is filled in by another tool"
 _IGNORED_KINDS = re.compile(
     r"MachineHealthCheck|ClusterResourceSet|Secret|ConfigMap|Namespace|\w+(?:Identity|IdentityRef)"
 )
@@ -63,7 +63,7 @@ class ClusterApi:
 
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the text uses a Cluster API group."""
-        return bool(_API.search(text))
+        return bool(_CLUSTER_API_VERSION_PATTERN.search(text))
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the template's machines. Raise `InputError` if it has neither a control plane nor workers."""
@@ -95,13 +95,13 @@ def _substitute_variables(text: str, file: str) -> str:
 
 
 class _ClusterApiReader:
-    def __init__(self, manifests: list[Document], file: str, unknown: tuple[str, ...]) -> None:
+    def __init__(self, manifests: list[Document], file: str, undefined_variables: tuple[str, ...]) -> None:
         self.file = file
         self.manifests = manifests
-        self.undefined_variables = unknown
+        self.undefined_variables = undefined_variables
         self.patches = TalosPatchLoader(file)
         self.sites: dict[str, PartialComponent] = {}
-        self.region, self.zones, self.provider = self._infrastructure()
+        self.region, self.zones, self.provider = self._read_infrastructure()
 
     def build_spec(self) -> PartialSpec:
         cluster_settings = TalosSettings(whole=True)
@@ -125,7 +125,9 @@ class _ClusterApiReader:
                 if not _IGNORED_KINDS.fullmatch(manifest.kind)
                 else ()
             )
-            cluster_settings.left_out += [line for line in unread_notes if not line.endswith(_UNFILLED)]
+            cluster_settings.left_out += [
+                line for line in unread_notes if not line.endswith(_PLACEHOLDER_NOTE_SUFFIX)
+            ]
         if self.undefined_variables:
             name = Path(self.file).name
             env_file = Path(self.file).with_suffix(".env").name
@@ -139,7 +141,7 @@ class _ClusterApiReader:
             if manifest.kind == kind and (not name or manifest.text("metadata", "name") == name):
                 yield manifest
 
-    def _infrastructure(self) -> tuple[str, tuple[str, ...], str]:
+    def _read_infrastructure(self) -> tuple[str, tuple[str, ...], str]:
         """Return the region, the zones of its subnets and the provider."""
         for manifest in self.manifests:
             match = re.match(r"(\w+?)(?:Managed)?(?:Cluster|MachineTemplate)$", manifest.kind)
@@ -159,7 +161,9 @@ class _ClusterApiReader:
                 return region, region_zones, _CLOUDS.get(match[1], match[1].lower())
         return "", (), ""
 
-    def _read_machine_set(self, shared: TalosSettings, manifest: Document) -> Iterator[ConfiguredNode]:
+    def _read_machine_set(
+        self, cluster_settings: TalosSettings, manifest: Document
+    ) -> Iterator[ConfiguredNode]:
         """Yield the machines of a control plane or worker set."""
         spec: tuple[str, ...]
         template: tuple[str, ...]
@@ -175,7 +179,7 @@ class _ClusterApiReader:
             template = (*spec, "infrastructureRef")
         else:
             return
-        config = shared.copy()
+        config = cluster_settings.copy()
         config.left_out = []
         config.role = role
         version = manifest.text(*spec, "version")
@@ -200,7 +204,7 @@ class _ClusterApiReader:
                 manifest.line("spec", "replicas"),
             )
         for i in range(count):
-            placement = self._place(manifest.text(*spec, "failureDomain"), i, where)
+            placement = self._assign_location(manifest.text(*spec, "failureDomain"), i, where)
             reason = "Cluster API generates machine names at creation"
             yield ConfiguredNode(
                 config, where, "", f"{name}-{i + 1}", reason, gaps=gaps, extra_fields={**fields, **placement}
@@ -255,8 +259,8 @@ class _ClusterApiReader:
                 fields["disks"] = (components.Disk("root", disk * 2.0**30, "unknown", system=True),)
         return fields
 
-    def _place(self, zone: str, number: int, where: str) -> dict[str, str]:
-        zone = zone or (self.zones[number % len(self.zones)] if self.zones else "")
+    def _assign_location(self, zone: str, machine_index: int, where: str) -> dict[str, str]:
+        zone = zone or (self.zones[machine_index % len(self.zones)] if self.zones else "")
         placement, places = resolve_placement(self.region, zone, where, self.provider)
         self.sites |= {place.name: place for place in places}
         return placement

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.importers.configs.normalize import labels_of, normalize_address, normalize_name
+from meshlab.importers.configs.normalize import normalize_address, normalize_labels, normalize_name
 from meshlab.importers.configs.places import PROVIDERS, resolve_placement
 from meshlab.importers.configs.roles import parse_role, role_by_names
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec, check_machine_limit
@@ -21,9 +21,9 @@ from meshlab.model.parsing.cells import parse_amount, parse_size_unit
 from meshlab.model.parsing.table import CsvTable, TableRow, parse_table, raise_problems
 from meshlab.model.suggestions import suggest_names
 
-SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
+HDD_FSYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 SUFFIXES = (".csv", ".tsv")
-_FIELDS = {
+_HEADERS_BY_FIELD = {
     "name": (
         "hostname",
         "name",
@@ -64,11 +64,11 @@ _FIELDS = {
     "medium": ("disktype", "medium", "storagetype"),
 }
 """The accepted headers of each field, best first."""
-_HEADERS = {header: () for headers in _FIELDS.values() for header in headers}
+_HEADERS = {header: () for headers in _HEADERS_BY_FIELD.values() for header in headers}
 _DISK_HEADER = re.compile(r"[a-z]*(?:disks?|drives?|storage|ssds?|nvme|hdds?)\d*(?:size|capacity)?")
-_MEDIUM = re.compile(r"nvme|ssd|hdd|gp[23]|io[12]|st1|sc1", re.IGNORECASE)
-_SIZE = re.compile(r"(?:(\d{1,2}) ?[x×*] ?)?([+-]?\d[\d.,'\s]*)([a-z]*)(?:\s.*)?", re.IGNORECASE)
-_EMPTY = {
+_DISK_MEDIUM_PATTERN = re.compile(r"nvme|ssd|hdd|gp[23]|io[12]|st1|sc1", re.IGNORECASE)
+_SIZE_PATTERN = re.compile(r"(?:(\d{1,2}) ?[x×*] ?)?([+-]?\d[\d.,'\s]*)([a-z]*)(?:\s.*)?", re.IGNORECASE)
+_EMPTY_CELL_VALUES = {
     "",
     "-",
     "--",
@@ -123,7 +123,7 @@ class _InventoryReader:
                 self.units[column] = suffix[2]
             unassigned_columns[header] = column
         self.columns: dict[str, str] = {}
-        for field, headers in _FIELDS.items():
+        for field, headers in _HEADERS_BY_FIELD.items():
             if header := next((candidate for candidate in headers if candidate in unassigned_columns), ""):
                 self.columns[field] = unassigned_columns.pop(header)
         if "role" not in self.columns and any(
@@ -153,13 +153,13 @@ class _InventoryReader:
             raise InputError.single(
                 self.table.file, "no column names the machines", hint, self.table.header_line
             )
-        components = tuple(component for row in self.table.rows for component in self._machines(row))
+        components = tuple(component for row in self.table.rows for component in self._read_machines(row))
         raise_problems(self.problems)
         return PartialSpec(components, left_out=tuple(self.notes))
 
     def _cell(self, row: TableRow, field: str) -> str:
-        cell = " ".join(row[self.columns.get(field, field if field not in _FIELDS else "")].split())
-        return "" if cell.lower() in _EMPTY else cell
+        cell = " ".join(row[self.columns.get(field, field if field not in _HEADERS_BY_FIELD else "")].split())
+        return "" if cell.lower() in _EMPTY_CELL_VALUES else cell
 
     def _parse_cell(self, row: TableRow, field: str, parse: Callable[[str, str], Any]) -> Any:
         column = self.columns.get(field, field)
@@ -174,7 +174,7 @@ class _InventoryReader:
             )
         return None
 
-    def _machines(self, row: TableRow) -> Iterator[PartialComponent]:
+    def _read_machines(self, row: TableRow) -> Iterator[PartialComponent]:
         where = f"{self.file}:{row.line}"
         role_text = self._cell(row, "role")
         label = self._cell(row, "name") if "name" in self.columns else role_text
@@ -199,7 +199,7 @@ class _InventoryReader:
             hint = "use up to 63 ASCII letters, digits, dots and hyphens"
             self.problems.append(self.table.problem(row, f"{label[:70]!r} is not a machine name", hint))
         fields, gaps = ({"role": role}, ()) if role else role_by_names(name)
-        fields |= self._fields(row)
+        fields |= self._parse_machine_fields(row)
         catalogue_entry = instance_type(fields.get("instance_type", ""))
         provider = self._cell(row, "provider").lower() or (
             catalogue_entry.provider if catalogue_entry else ""
@@ -229,7 +229,7 @@ class _InventoryReader:
                 Machine, machine_name, fields | location, where, gaps, named=is_single_machine
             )
 
-    def _fields(self, row: TableRow) -> dict[str, Any]:
+    def _parse_machine_fields(self, row: TableRow) -> dict[str, Any]:
         parsers: dict[str, Callable[[str, str], Any]] = {
             "address": _parse_address,
             "cores": self._parse_cores,
@@ -238,7 +238,7 @@ class _InventoryReader:
             "monthly_cost": self._parse_cost,
             "host": lambda cell, _: normalize_name(cell),
             "instance_type": lambda cell, _: cell,
-            "labels": lambda cell, _: labels_of(
+            "labels": lambda cell, _: normalize_labels(
                 dict(candidate.partition("=")[::2] for candidate in re.split(r"[,; ]+", cell))
             ),
             "taints": lambda cell, _: tuple(
@@ -249,10 +249,10 @@ class _InventoryReader:
         disks: list[Disk] = []
         for column in self.disks:
             for size, entry in self._parse_cell(row, column, self._parse_disks) or ():
-                medium_match = _MEDIUM.search(f"{entry} {column} {self._cell(row, 'medium')}")
+                medium_match = _DISK_MEDIUM_PATTERN.search(f"{entry} {column} {self._cell(row, 'medium')}")
                 medium: Any = medium_match[0].lower() if medium_match else "unknown"
                 disk = Disk(f"disk{len(disks)}", size, medium, system=not disks and "data" not in column)
-                disks.append(replace(disk, fsync=SLOW_SYNC) if medium == "hdd" else disk)
+                disks.append(replace(disk, fsync=HDD_FSYNC) if medium == "hdd" else disk)
         fields["disks"] = tuple(disks) or None
         return {field: value for field, value in fields.items() if value is not None}
 
@@ -277,7 +277,7 @@ class _InventoryReader:
         return self._parse_integer(cell, unit)
 
     def _parse_size(self, cell: str, header_unit: str) -> tuple[int, float, str]:
-        match = _SIZE.fullmatch(cell.strip().lstrip("'"))
+        match = _SIZE_PATTERN.fullmatch(cell.strip().lstrip("'"))
         if not match or (value := parse_amount(match[2], self.table.decimal)[0]) < 0:
             raise ValueError(f"{cell[:40]!r} is not a size such as 16GiB")
         unit = (match[3] or header_unit).lower()
@@ -299,7 +299,7 @@ class _InventoryReader:
             raise _NotImported("a device name gives no size")
         disks = []
         for entry in filter(None, re.split(r"[+;|/&]| and |(?<=\D),|, ", cell)):
-            count, value, unit = self._parse_size(_MEDIUM.sub("", entry), header_unit)
+            count, value, unit = self._parse_size(_DISK_MEDIUM_PATTERN.sub("", entry), header_unit)
             disks += [(value * (parse_size_unit(unit) or 0.0), entry)] * (count if value else 0)
         return disks
 

@@ -11,8 +11,8 @@ from typing import Any
 from meshlab.importers.configs.kubernetes.completeness import coverage_gaps, is_running_cluster
 from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERATORS, pod_sets
 from meshlab.importers.configs.kubernetes.nodes import import_nodes
-from meshlab.importers.configs.kubernetes.objects import Index, has_name, location_of
-from meshlab.importers.configs.kubernetes.software import cni_of, ranges_of
+from meshlab.importers.configs.kubernetes.objects import Index, format_location, has_name
+from meshlab.importers.configs.kubernetes.software import detect_cidrs, detect_cni
 from meshlab.importers.configs.kubernetes.workloads import import_workloads
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialSpec
@@ -26,15 +26,15 @@ from meshlab.model.snapshot.files.kubectl import HELM_HINT, has_objects, parse_e
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS, WORKLOAD_KINDS
 
 _ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
-_UNRENDERED = {
+_RENDER_HINTS_BY_KIND = {
     "HelmRelease": HELM_HINT,
     "HelmChart": HELM_HINT,
     "Kustomization": "render it with `kubectl kustomize --enable-helm DIR` and import the output",
     "Application": _ARGO_HINT,
     "ApplicationSet": _ARGO_HINT,
 }
-_IMPORTED = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject"}
-_WITHOUT_NOTE = {*KUBERNETES_KINDS, *SYSTEM_KINDS, *_UNRENDERED}
+_IMPORTED_KINDS = {*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject"}
+_SILENTLY_SKIPPED_KINDS = {*KUBERNETES_KINDS, *SYSTEM_KINDS, *_RENDER_HINTS_BY_KIND}
 
 
 class Kubectl:
@@ -83,20 +83,25 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
     releases = find_unrendered(snapshot)
     for kind, count in Counter(release.kind for release in releases).items():
         first = next(release for release in releases if release.kind == kind)
-        notes.append(f"{location_of(first)}{f' and {count - 1} more' * (count > 1)}: {_rendering_hint(kind)}")
+        notes.append(
+            f"{format_location(first)}{f' and {count - 1} more' * (count > 1)}: {_rendering_hint(kind)}"
+        )
     if releases:
         gaps.append(
             f"{WORKLOADS}: {describe_unrendered(releases)} (`meshlab init --from-cluster` reads their pods)"
         )
     elif declared := [
-        release for kind in _UNRENDERED for release in snapshot.get_records(kind) if not release.live
+        release
+        for kind in _RENDER_HINTS_BY_KIND
+        for release in snapshot.get_records(kind)
+        if not release.live
     ]:
         gaps.append(f"{ASSUMED}: {describe_unrendered(declared)}, so only their running pods are counted")
     return replace(
         nodes,
         parts=(*nodes.parts, *workloads),
-        versions={**nodes.versions, **({"cni": cni} if (cni := cni_of(index)) else {})},
-        networks=ranges_of(index),
+        versions={**nodes.versions, **({"cni": cni} if (cni := detect_cni(index)) else {})},
+        networks=detect_cidrs(index),
         left_out=tuple(notes),
         doubts=tuple(gaps),
         places={**nodes.places, **dict.fromkeys(("cni", "pods", "services"), "Kubernetes")},
@@ -110,7 +115,7 @@ def find_unrendered(snapshot: Snapshot) -> list[Record]:
     if _has_running_pods(snapshot) and snapshot.covers("Pod"):
         return []
     records = (*snapshot, *snapshot.superseded)
-    return [record for kind in _UNRENDERED for record in records if record.kind == kind]
+    return [record for kind in _RENDER_HINTS_BY_KIND for record in records if record.kind == kind]
 
 
 def describe_unrendered(releases: list[Record]) -> str:
@@ -129,7 +134,7 @@ def unrendered_error(releases: list[Record]) -> InputError:
 
 def _rendering_hint(kind: str) -> str:
     """Return how to import the pods of a release or overlay."""
-    return f"read the running cluster with `meshlab init --from-cluster`, or {_UNRENDERED[kind]}"
+    return f"read the running cluster with `meshlab init --from-cluster`, or {_RENDER_HINTS_BY_KIND[kind]}"
 
 
 def _has_running_pods(snapshot: Snapshot) -> bool:
@@ -143,13 +148,13 @@ def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
     for record in filter(_is_supported, snapshot.superseded):
         preferred = snapshot.find(*record.key)
         if preferred and preferred.detail == record.detail and preferred.get("spec") != record.get("spec"):
-            yield f"{location_of(record)}: also defined in {Path(preferred.file).name}; using the first"
+            yield f"{format_location(record)}: also defined in {Path(preferred.file).name}; using the first"
     unsupported_counts: Counter[str] = Counter()
     for record in snapshot:
         if _is_supported(record):
             if not has_name(record):
-                yield f"{location_of(record)}: has no name"
-        elif record.kind not in _WITHOUT_NOTE:
+                yield f"{format_location(record)}: has no name"
+        elif record.kind not in _SILENTLY_SKIPPED_KINDS:
             unsupported_counts[normalize_name(record.kind)] += 1
     if unsupported_counts:
         kinds = ", ".join(f"{kind} ({count})" for kind, count in sorted(unsupported_counts.items()))
@@ -158,10 +163,10 @@ def _skipped_objects(snapshot: Snapshot) -> Iterator[str]:
 
 
 def _is_supported(record: Record) -> bool:
-    return record.kind in _IMPORTED or (record.api_group, record.kind) in OPERATORS
+    return record.kind in _IMPORTED_KINDS or (record.api_group, record.kind) in OPERATORS
 
 
-def nodes_of(spec: Mapping[str, Any]) -> set[str]:
+def get_volume_nodes(spec: Mapping[str, Any]) -> set[str]:
     """Return the nodes that a PersistentVolume's affinity names."""
     terms = as_mappings(
         as_mapping(as_mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms")

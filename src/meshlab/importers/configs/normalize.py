@@ -61,7 +61,7 @@ def to_host_url(text: str) -> str:
     return f"https://{urlsplit(url).hostname}" if url else ""
 
 
-def labels_of(labels: object) -> tuple[tuple[str, str], ...]:
+def normalize_labels(labels: object) -> tuple[tuple[str, str], ...]:
     """Return the valid Kubernetes labels of a mapping, sorted by key."""
     pairs = []
     for key, value in labels.items() if isinstance(labels, dict) else ():

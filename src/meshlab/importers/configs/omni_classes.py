@@ -40,14 +40,14 @@ class OmniClasses:
         classes = []
         for data, where, line in resources:
             metadata = as_mapping(data.get("metadata"))
-            spec = _plain_keys(data.get("spec"))
+            spec = _normalize_keys(data.get("spec"))
             if metadata.get("type") != _TYPE:
                 continue
-            provider = _plain_keys(spec.get("autoprovision")).get("providerdata")
+            provider = _normalize_keys(spec.get("autoprovision")).get("providerdata")
             if isinstance(provider, str):
                 provider = next((document.data for document in parse_documents(provider, file, line)), None)
             fields = _parse_selector_sizes(as_strings(spec.get("matchlabels"))) | _parse_provider_data(
-                _plain_keys(provider)
+                _normalize_keys(provider)
             )
             is_host_unknown = provider and not fields.keys() & {"host", "instance_type"}
             gaps = (
@@ -63,7 +63,7 @@ class OmniClasses:
         return PartialSpec(classes=tuple(classes))
 
 
-def _plain_keys(value: Any) -> dict[str, Any]:
+def _normalize_keys(value: Any) -> dict[str, Any]:
     return {key.lower().replace("_", ""): item for key, item in as_mapping(value).items()}
 
 
@@ -77,7 +77,7 @@ def _parse_selector_sizes(selectors: list[str]) -> dict[str, Any]:
 
 def _parse_provider_data(data: dict[str, Any]) -> dict[str, Any]:
     """The Proxmox, vSphere, libvirt and KubeVirt providers take memory in MiB and disks in GiB."""
-    drives = [data, *map(_plain_keys, as_mappings(data.get("additionaldisks")))]
+    drives = [data, *map(_normalize_keys, as_mappings(data.get("additionaldisks")))]
     sizes = [as_number(drive.get("disksize") or drive.get("size")) * GIB for drive in drives]
     fields = {
         "cores": int(

@@ -23,11 +23,13 @@ from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text
 from meshlab.model.units import parse_go_duration
 
-_KIND = re.compile(r"^kind:\s*[\"']?(Cluster|ControlPlane|Workers|Machine)[\"']?\s*(?:#.*)?$", re.MULTILINE)
-_API = re.compile(r"^apiVersion:", re.MULTILINE)
+_TEMPLATE_KIND_PATTERN = re.compile(
+    r"^kind:\s*[\"']?(Cluster|ControlPlane|Workers|Machine)[\"']?\s*(?:#.*)?$", re.MULTILINE
+)
+_API_VERSION_PATTERN = re.compile(r"^apiVersion:", re.MULTILINE)
 
 _IGNORED_PATHS = (r"\w+\.(kind|labels|annotations|name)",)
-CLASSES = "omni-classes.yaml"
+CLASSES_FILE = "omni-classes.yaml"
 _MAX_CLASS_SIZE = 10_000
 
 
@@ -38,7 +40,10 @@ class OmniTemplate:
 
     def recognises(self, file: str, text: str) -> bool:
         """Return whether a document has a template kind and no ``apiVersion``."""
-        return any(_KIND.search(entry) and not _API.search(entry) for entry in text.split("\n---"))
+        return any(
+            _TEMPLATE_KIND_PATTERN.search(entry) and not _API_VERSION_PATTERN.search(entry)
+            for entry in text.split("\n---")
+        )
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the cluster and its machines, with patches applied.
@@ -57,7 +62,7 @@ class _OmniTemplateReader:
         self.entries = entries
         self.patches = TalosPatchLoader(file)
         self.machines = {entry.text("name").lower(): entry for entry in entries if entry.kind == "Machine"}
-        self.parts: list[PartialComponent] = []
+        self.components: list[PartialComponent] = []
 
     def build_spec(self) -> PartialSpec:
         cluster_settings = TalosSettings(whole=True)
@@ -75,7 +80,7 @@ class _OmniTemplateReader:
         if self.patches.missing:
             for config in (cluster_settings, *(node.config for node in nodes)):
                 config.whole = False
-        return build_partial_spec(cluster_settings, nodes, self.parts)
+        return build_partial_spec(cluster_settings, nodes, self.components)
 
     def _read_cluster(self, config: TalosSettings, document: Document) -> TalosSettings:
         config.name = document.text("name")
@@ -92,9 +97,9 @@ class _OmniTemplateReader:
             "workers_at_once": self._workers_at_once(),
         }
         fields = {"disk_encryption": encrypted} | {key: value for key, value in options.items() if value}
-        self.parts.append(PartialComponent(Orchestrator, "omni", fields, where))
+        self.components.append(PartialComponent(Orchestrator, "omni", fields, where))
         if document.flag("features", "useEmbeddedDiscoveryService"):
-            self.parts.append(PartialComponent(Discovery, "discovery", {"within": "omni"}, where))
+            self.components.append(PartialComponent(Discovery, "discovery", {"within": "omni"}, where))
         return self._apply_patches(config, document)
 
     def _workers_at_once(self) -> int:
@@ -120,11 +125,11 @@ class _OmniTemplateReader:
             document.subdocument(*keys)
         return config
 
-    def _read_machine_set(self, shared: TalosSettings, document: Document) -> list[ConfiguredNode]:
+    def _read_machine_set(self, cluster_settings: TalosSettings, document: Document) -> list[ConfiguredNode]:
         """Return the machines of a set, whether listed or requested from a class."""
         role = "control-plane" if document.kind == "ControlPlane" else "worker"
         name = normalize_name(document.text("name")) or {"worker": "workers"}.get(role, role)
-        config = self._apply_patches(shared.copy(), document)
+        config = self._apply_patches(cluster_settings.copy(), document)
         config.role = role
         nodes = [
             self._read_machine(
@@ -153,8 +158,8 @@ class _OmniTemplateReader:
 
     def _read_labelled_machines(self, config: TalosSettings, group: str) -> list[ConfiguredNode]:
         """Return the machines that the adjacent classes file assigns to a class, with patches applied."""
-        path = self.patches.folder / CLASSES
-        entries = parse_documents(read_text(path, YAML_LIMITS), CLASSES) if path.is_file() else []
+        path = self.patches.folder / CLASSES_FILE
+        entries = parse_documents(read_text(path, YAML_LIMITS), CLASSES_FILE) if path.is_file() else []
         patches: dict[str, list[Document]] = {}
         for entry in entries:
             patches.setdefault(entry.text("metadata", "labels", "omni.sidero.dev/machine"), []).append(entry)
@@ -167,7 +172,7 @@ class _OmniTemplateReader:
                 node_config = config.copy()
                 for patch in patches.get(uuid, ()):
                     node_config = self.patches.apply_text(
-                        node_config, patch.text("spec", "data"), CLASSES, patch.line("spec", "data")
+                        node_config, patch.text("spec", "data"), CLASSES_FILE, patch.line("spec", "data")
                     )
                 if uuid in disks:  # a MachineInstallDiskConfig, from Omni 1.11
                     node_config.disk = disks[uuid].text("spec", "disk"), disks[uuid].locate("spec", "disk")
@@ -190,7 +195,7 @@ class _OmniTemplateReader:
                 "technology": "machine-class",
                 "machines": tuple(node.fallback_name for node in labelled_nodes),
             }
-            self.parts.append(
+            self.components.append(
                 PartialComponent(
                     MachineGroup, normalize_name(group.removeprefix(f"{config.name}-")), group_fields, where
                 )
@@ -216,7 +221,7 @@ class _OmniTemplateReader:
             "machines": tuple(node.fallback_name for node in nodes),
         }
         if nodes:
-            self.parts.append(
+            self.components.append(
                 PartialComponent(MachineGroup, normalize_name(group) or f"{name}-class", fields, where, gaps)
             )
         return nodes

@@ -32,10 +32,10 @@ from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text
 
-_KEYS = tuple(
+_REQUIRED_KEY_PATTERNS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterName", "nodes", r"\s*(?:-\s+)?\{?hostname")
 )
-_OLD_PATCHES = ("configPatches", "inlinePatch")
+_LEGACY_PATCH_KEYS = ("configPatches", "inlinePatch")
 """Where older versions of talhelper had patches: a list of RFC 6902 operations, and a map."""
 _IGNORED_PATHS = (
     r"domain|imageFactory(\..*)?|additionalMachineCertSans|inlineManifests(\..*)?",
@@ -53,7 +53,7 @@ class Talconfig:
 
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the text has the keys ``clusterName``, ``nodes`` and ``hostname``."""
-        return all(key.search(text) for key in _KEYS)
+        return all(key.search(text) for key in _REQUIRED_KEY_PATTERNS)
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings, with patches applied.
@@ -129,19 +129,19 @@ def _apply_patches(
             config = patches.apply_file(config, value[1:], document.locate(*patch_path))
         else:
             config = patches.apply_inline(config, value, document.line(*patch_path))
-    for key in _OLD_PATCHES:
+    for key in _LEGACY_PATCH_KEYS:
         if document.has(*keys, key):
             config = patches.apply_inline(config, document.value(*keys, key), document.line(*keys, key))
     return config
 
 
 def _read_node(
-    shared: TalosSettings, document: Document, patches: TalosPatchLoader, i: int
+    cluster_settings: TalosSettings, document: Document, patches: TalosPatchLoader, node_index: int
 ) -> ConfiguredNode:
-    keys = ("nodes", i)
+    keys = ("nodes", node_index)
     is_control_plane = bool(document.flag(*keys, "controlPlane"))
     group = "controlPlane" if is_control_plane else "worker"
-    config = shared.copy()
+    config = cluster_settings.copy()
     config.left_out = []
     config.role = "control-plane" if is_control_plane else "worker"
     config.whole = True
@@ -159,7 +159,7 @@ def _read_node(
     config = _apply_patches(config, document, patches, *keys)
     reason = "the file does not set a hostname"
     return ConfiguredNode(
-        config, document.locate(*keys), document.text(*keys, "hostname"), f"node-{i + 1}", reason
+        config, document.locate(*keys), document.text(*keys, "hostname"), f"node-{node_index + 1}", reason
     )
 
 

@@ -10,9 +10,11 @@ from meshlab.importers.configs.talos.documents import TalosSettings
 from meshlab.importers.configs.talos.nodes import ConfiguredNode, build_partial_spec
 from meshlab.importers.partial_spec import PartialSpec
 
-_ROOT = re.compile(r"^(?:version|apiVersion):\s*[\"']?v1alpha1\b", re.MULTILINE)
-_LIVE = re.compile(r"^\s+type:\s*MachineConfigs\.config\.talos\.dev\b", re.MULTILINE)
-_SECTIONS = re.compile(r"^(?:machine|cluster):(?:\s*#.*|\s*\{.*)?$", re.MULTILINE)
+_CONFIG_VERSION_PATTERN = re.compile(r"^(?:version|apiVersion):\s*[\"']?v1alpha1\b", re.MULTILINE)
+_MACHINE_CONFIG_RESOURCE_PATTERN = re.compile(
+    r"^\s+type:\s*MachineConfigs\.config\.talos\.dev\b", re.MULTILINE
+)
+_TOP_LEVEL_SECTION_PATTERN = re.compile(r"^(?:machine|cluster):(?:\s*#.*|\s*\{.*)?$", re.MULTILINE)
 
 
 class TalosConfig:
@@ -26,7 +28,11 @@ class TalosConfig:
 
     def recognises(self, file: str, text: str) -> bool:
         """Look for ``version: v1alpha1``, a top-level ``machine`` or ``cluster`` key, or the resource type."""
-        return bool(_ROOT.search(text) or _SECTIONS.search(text) or _LIVE.search(text))
+        return bool(
+            _CONFIG_VERSION_PATTERN.search(text)
+            or _TOP_LEVEL_SECTION_PATTERN.search(text)
+            or _MACHINE_CONFIG_RESOURCE_PATTERN.search(text)
+        )
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings. Keys and tokens are not read."""
@@ -36,7 +42,7 @@ class TalosConfig:
             for document in reversed(documents)
             if document.has("spec") and document.has("metadata")
         }
-        if resources_by_node and _LIVE.search(text):
+        if resources_by_node and _MACHINE_CONFIG_RESOURCE_PATTERN.search(text):
             return build_partial_spec(
                 TalosSettings(),
                 [
@@ -58,8 +64,8 @@ def _unwrap_resource(document: Document, file: str) -> list[Document]:
     return [document.subdocument("spec")]
 
 
-def _build_node(parsed: list[Document], where: str) -> ConfiguredNode:
-    config = TalosSettings().with_documents(parsed)
+def _build_node(documents: list[Document], where: str) -> ConfiguredNode:
+    config = TalosSettings().with_documents(documents)
     if config.whole:
         config = config.with_implied_defaults()
     gaps = () if config.hostname else ("machines: several nodes may share this file; assuming one",)

@@ -14,7 +14,12 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.importers.configs.aws.machines import import_aws_resources
-from meshlab.importers.configs.aws.resources import INDEX_OF, OWN_INDEX, Resource, Resources
+from meshlab.importers.configs.aws.resources import (
+    MODULE_INDEX_PREFIX,
+    RESOURCE_INDEX_PREFIXES,
+    Resource,
+    Resources,
+)
 from meshlab.importers.configs.clouds import import_non_aws_machines
 from meshlab.importers.configs.talos.provider import with_talos
 from meshlab.importers.partial_spec import PartialSpec, merge
@@ -89,8 +94,8 @@ class _TerraformJsonReader:
         for child in as_mappings(module.get("child_modules")):
             yield from self._read_module(child)
 
-    def _read_state_file(self, listed: list[Any]) -> Iterator[Resource]:
-        for entry in as_mappings(listed):
+    def _read_state_file(self, entries: list[Any]) -> Iterator[Resource]:
+        for entry in as_mappings(entries):
             is_data_source = entry.get("mode") == "data"
             parts = (
                 entry.get("module"),
@@ -108,8 +113,10 @@ class _TerraformJsonReader:
                     values = _drop_sensitive_attribute(values, path)
                 yield self._resource(str(entry.get("type", "")), base + index, values, is_data_source)
 
-    def _resource(self, kind: str, address: str, values: Mapping[str, Any], data: bool) -> Resource:
-        return Resource(kind, address, values, self.expressions.get(_INDEX.sub("", address), {}), data)
+    def _resource(self, kind: str, address: str, values: Mapping[str, Any], is_data_source: bool) -> Resource:
+        return Resource(
+            kind, address, values, self.expressions.get(_INDEX.sub("", address), {}), is_data_source
+        )
 
     def _collect_references(self, module: Mapping[str, Any], prefix: str) -> None:
         """Record attribute references, because resources have no ids before apply."""
@@ -130,7 +137,9 @@ class _TerraformJsonReader:
             for variable, expression in as_mapping(as_mapping(call).get("expressions")).items():
                 # `count.index` in a call is the module's own, not that of a resource in it.
                 self.aliases[f"{child_prefix}var.{variable}"] = tuple(
-                    f"{INDEX_OF}{child_prefix[:-1]}" if entry.startswith(OWN_INDEX) else entry
+                    f"{MODULE_INDEX_PREFIX}{child_prefix[:-1]}"
+                    if entry.startswith(RESOURCE_INDEX_PREFIXES)
+                    else entry
                     for entry in _qualify_references(expression, prefix)
                 )
             self._collect_references(as_mapping(as_mapping(call).get("module")), child_prefix)
@@ -159,9 +168,9 @@ class _TerraformJsonReader:
         return value if isinstance(value, str) and re.fullmatch(r"[a-z]{2}(-[a-z]+)+-\d", value) else ""
 
 
-def _read_json_configuration(declared: Mapping[str, Any]) -> Iterator[Resource]:
+def _read_json_configuration(resources_by_type: Mapping[str, Any]) -> Iterator[Resource]:
     """Yield the resources of a ``.tf.json`` file. Each uses its reference expression as a placeholder id."""
-    for kind, resources_by_name in declared.items():
+    for kind, resources_by_name in resources_by_type.items():
         for name, attributes in as_mapping(resources_by_name).items():
             yield Resource(
                 kind,
@@ -181,7 +190,7 @@ def _wrap_blocks(attributes: Mapping[str, Any]) -> dict[str, Any]:
 def _qualify_references(expression: Any, prefix: str) -> Iterator[str]:
     """Yield an expression's references, prefixed with the address of its module."""
     for text in _references(expression):
-        yield text if text.startswith(OWN_INDEX) else prefix + text
+        yield text if text.startswith(RESOURCE_INDEX_PREFIXES) else prefix + text
 
 
 def _references(expression: Any) -> Iterator[str]:

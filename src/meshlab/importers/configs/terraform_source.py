@@ -28,8 +28,8 @@ from meshlab.model.spec.load import data_file
 
 _AUTO_VAR_SUFFIXES = (".tfvars", ".tfvars.json")
 VAR_FILE_SUFFIXES = (*_AUTO_VAR_SUFFIXES, ".tfvars.example", ".tfvars.sample")
-_SOURCES = (".tf", ".tofu")
-_BLOCK = re.compile(
+_SOURCE_SUFFIXES = (".tf", ".tofu")
+_TERRAFORM_BLOCK_PATTERN = re.compile(
     r'^(?:resource|data)[ \t]+"\w+"[ \t]+"[\w-]+"[ \t]*\{|^(?:module|variable|provider)[ \t]+"[\w-]+"[ \t]*\{',
     re.MULTILINE,
 )
@@ -55,7 +55,9 @@ class TerraformSource:
 
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the file has a Terraform suffix or contains a Terraform block."""
-        return file.endswith((*_SOURCES, *VAR_FILE_SUFFIXES)) or bool(_BLOCK.search(text))
+        return file.endswith((*_SOURCE_SUFFIXES, *VAR_FILE_SUFFIXES)) or bool(
+            _TERRAFORM_BLOCK_PATTERN.search(text)
+        )
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Import one text without its local modules. Raise `InputError` for invalid HCL or no supported machines."""
@@ -132,15 +134,17 @@ class TerraformSource:
 def find_module_folder(path: str | Path) -> Path | None:
     """Return the Terraform module folder for a file or folder path, or None."""
     path = Path(path)
-    if path.suffix in _SOURCES:
+    if path.suffix in _SOURCE_SUFFIXES:
         return path.parent
-    return path if path.is_dir() and any(_files(path)) else None
+    return path if path.is_dir() and any(_iter_source_files(path)) else None
 
 
-def _files(folder: Path) -> Iterator[Path]:
+def _iter_source_files(folder: Path) -> Iterator[Path]:
     """Yield a module's source files. As in OpenTofu, ``x.tofu`` replaces ``x.tf``."""
     for path in sorted(folder.iterdir()):
-        if path.suffix in _SOURCES and not (path.suffix == ".tf" and path.with_suffix(".tofu").exists()):
+        if path.suffix in _SOURCE_SUFFIXES and not (
+            path.suffix == ".tf" and path.with_suffix(".tofu").exists()
+        ):
             yield path
 
 
@@ -184,7 +188,7 @@ def _load_bundled_module(name: str) -> Body:
 
 def _parse_module(folder: Path) -> Body:
     merged = Body()
-    for path in sorted(_files(folder), key=_is_override_file):
+    for path in sorted(_iter_source_files(folder), key=_is_override_file):
         for block in parse(read_text(path), str(path)).blocks:
             name = block.kind, block.labels
             overridden_blocks = (
@@ -221,9 +225,9 @@ def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:
         yield f"{message}; assuming {evaluation.zone_prefix}a, b, c … in that order"
 
 
-def _mark_unknown_count(part: PartialComponent, evaluation: HclEvaluation) -> PartialComponent:
+def _mark_unknown_count(component: PartialComponent, evaluation: HclEvaluation) -> PartialComponent:
     """Add a gap to a machine whose instance count could not be resolved."""
-    address = part.where.partition(": ")[2]
+    address = component.where.partition(": ")[2]
     reason = next(
         (
             reason
@@ -232,7 +236,7 @@ def _mark_unknown_count(part: PartialComponent, evaluation: HclEvaluation) -> Pa
         ),
         "",
     )
-    if part.kind is not Machine or not reason:
-        return part
+    if component.kind is not Machine or not reason:
+        return component
     gap = f"machines: the count depends on {reason}, which cannot be resolved from the files; assuming one"
-    return replace(part, doubts=(*part.doubts, gap))
+    return replace(component, doubts=(*component.doubts, gap))

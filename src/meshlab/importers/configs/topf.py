@@ -20,18 +20,18 @@ from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import YAML_LIMITS, read_text
 
-_KEYS = tuple(
+_REQUIRED_KEY_PATTERNS = tuple(
     re.compile(rf"^{key}:", re.MULTILINE) for key in ("clusterEndpoint", "nodes", r"\s*(?:-\s+)?\{?host")
 )
-_PATCH = re.compile(r".+\.ya?ml(?:\.tpl)?")
-_FIELD = re.compile(r"\{\{-?\s*\.(\w+(?:\.\w+)*)\s*-?\}\}")
+_PATCH_FILE_PATTERN = re.compile(r".+\.ya?ml(?:\.tpl)?")
+_TEMPLATE_FIELD_PATTERN = re.compile(r"\{\{-?\s*\.(\w+(?:\.\w+)*)\s*-?\}\}")
 _COMMENT_OR_ASSIGNMENT = re.compile(r"\{\{-?\s*(?:/\*.{0,4000}?\*/|\$\w+\s*:?=[^{}]*)\s*-?\}\}", re.DOTALL)
-_BLOCK = re.compile(
+_TEMPLATE_BLOCK_PATTERN = re.compile(
     r"\{\{-?\s*(?:if|range|with)\b(?:(?!\{\{-?\s*(?:if|range|with)\b).)*?\{\{-?\s*end\s*-?\}\}", re.DOTALL
 )
 """An innermost condition or loop."""
 _ROLES = ("control-plane", "worker")
-_HOST = re.compile(r"[a-z0-9][a-z0-9.-]*", re.IGNORECASE)
+_SAFE_HOSTNAME_PATTERN = re.compile(r"[a-z0-9][a-z0-9.-]*", re.IGNORECASE)
 """Host names that are safe to use as folder names, which prevents path traversal."""
 _IGNORED_PATHS = (
     r"schematicId|factory|platform|secureboot|secretsPath|secretsProvider|data(\..*)?",
@@ -46,7 +46,7 @@ class Topf:
 
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the text has the keys ``clusterEndpoint``, ``nodes`` and ``host``."""
-        return all(key.search(text) for key in _KEYS)
+        return all(key.search(text) for key in _REQUIRED_KEY_PATTERNS)
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings, with patches applied.
@@ -86,23 +86,27 @@ class Topf:
 
 
 def _read_node(
-    shared: TalosSettings, document: Document, patches: TalosPatchLoader, folder: Path, i: int
+    cluster_settings: TalosSettings,
+    document: Document,
+    patches: TalosPatchLoader,
+    folder: Path,
+    node_index: int,
 ) -> ConfiguredNode:
-    config = shared.copy()
+    config = cluster_settings.copy()
     config.left_out = []
-    host = document.text("nodes", i, "host")
-    role = document.text("nodes", i, "role")
-    config.platform = document.text("nodes", i, "platform") or document.text("platform") or "metal"
+    host = document.text("nodes", node_index, "host")
+    role = document.text("nodes", node_index, "role")
+    config.platform = document.text("nodes", node_index, "platform") or document.text("platform") or "metal"
     config.role = "worker" if role == "worker" else "control-plane"
-    if address := normalize_address(document.text("nodes", i, "ip")):
-        config.addresses[address] = document.locate("nodes", i, "ip")
+    if address := normalize_address(document.text("nodes", node_index, "ip")):
+        config.addresses[address] = document.locate("nodes", node_index, "ip")
     subfolders = ["all"]
     if role in _ROLES:
         subfolders.append(role)
-    if _HOST.fullmatch(host):
+    if _SAFE_HOSTNAME_PATTERN.fullmatch(host):
         subfolders.append(f"node/{host}")
     for subfolder in subfolders:
-        for path in patches.find_files(folder / subfolder, _PATCH):
+        for path in patches.find_files(folder / subfolder, _PATCH_FILE_PATTERN):
             name = str(path.relative_to(folder))
             try:
                 text = read_text(path, YAML_LIMITS)
@@ -110,13 +114,17 @@ def _read_node(
                 config = patches.record_unreadable(config, name, "a patch that cannot be read")
                 continue
             if path.suffix == ".tpl":
-                text, complete = _render_template(text, document, i)
+                text, complete = _render_template(text, document, node_index)
                 if not complete:
                     reason = "template conditions and loops; expand them with `topf render`"
                     config = patches.record_unreadable(config, name, reason)
             config = patches.apply_text(config, text, name, 0)
     return ConfiguredNode(
-        config, document.locate("nodes", i), host, f"node-{i + 1}", "the file does not set `host`"
+        config,
+        document.locate("nodes", node_index),
+        host,
+        f"node-{node_index + 1}",
+        "the file does not set `host`",
     )
 
 
@@ -138,8 +146,8 @@ def _render_template(text: str, document: Document, node: int) -> tuple[str, boo
     text = _COMMENT_OR_ASSIGNMENT.sub(blank_out, text)
     complete = True
     for _ in range(YAML_LIMITS.depth):
-        text, blocks = _BLOCK.subn(blank_out, text)
+        text, blocks = _TEMPLATE_BLOCK_PATTERN.subn(blank_out, text)
         if not blocks:
             break
         complete = False
-    return _FIELD.sub(substitute_field, text), complete
+    return _TEMPLATE_FIELD_PATTERN.sub(substitute_field, text), complete

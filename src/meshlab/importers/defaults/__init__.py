@@ -18,7 +18,7 @@ from meshlab.importers.defaults.services import (
     build_raft_groups,
     build_services,
     build_workloads,
-    on_known_machines,
+    map_nodes_to_machines,
 )
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model import components as model
@@ -30,7 +30,7 @@ __all__ = ["complete"]
 _KINDS_WITHOUT_DEFAULTS = (model.Application, model.LoadBalancer, model.MachineGroup, model.Firewall)
 
 
-def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
+def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
     """Build a topology, filling unspecified values from the reference cluster.
 
     Raises
@@ -41,27 +41,27 @@ def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
     from meshlab.model.spec import reference
 
     reference_cluster = reference()
-    stated = _drop_undefined_machines(without_host_zones(with_classes(stated)))
-    stated = _with_schedulable_nodes(stated)
-    ranges = build_networks(stated)
-    layout = assign_sites(stated, ranges, reference_cluster)
-    stated = _without_needless_mesh(stated, len(layout.sites))
-    all_machines = build_machines(stated, layout, reference_cluster)
+    partial_spec = _drop_undefined_machines(without_host_zones(with_classes(partial_spec)))
+    partial_spec = _with_schedulable_nodes(partial_spec)
+    ranges = build_networks(partial_spec)
+    layout = assign_sites(partial_spec, ranges, reference_cluster)
+    partial_spec = _without_needless_mesh(partial_spec, len(layout.sites))
+    all_machines = build_machines(partial_spec, layout, reference_cluster)
     control_planes = tuple(machine.name for machine in all_machines if machine.role == "control-plane")
     components: list[model.Component] = [
         *layout.components,
         *build_hosts(all_machines, reference_cluster),
         *all_machines,
-        *build_links(stated, layout, reference_cluster),
-        *build_mesh(stated, reference_cluster),
-        *build_raft_groups(stated, control_planes, reference_cluster),
-        *build_services(stated, control_planes, reference_cluster),
-        *build_workloads(stated, control_planes, reference_cluster),
+        *build_links(partial_spec, layout, reference_cluster),
+        *build_mesh(partial_spec, reference_cluster),
+        *build_raft_groups(partial_spec, control_planes, reference_cluster),
+        *build_services(partial_spec, control_planes, reference_cluster),
+        *build_workloads(partial_spec, control_planes, reference_cluster),
     ]
-    components += _build_plain_components(stated, {component.name for component in components})
+    components += _build_plain_components(partial_spec, {component.name for component in components})
     voter_gaps = () if control_planes else ("voters: the design has no control-plane nodes; none were added",)
     _attach_cluster_gaps(
-        components, (*voter_gaps, *stated.doubts, *describe_cluster_defaults(stated, ranges))
+        components, (*voter_gaps, *partial_spec.doubts, *describe_cluster_defaults(partial_spec, ranges))
     )
     name_counts = Counter(component.name for component in components)
     for duplicate, count in name_counts.items():
@@ -72,47 +72,49 @@ def complete(stated: PartialSpec, name: str, origin: str) -> Topology:
     return Topology(
         name=name,
         components=tuple(components),
-        drawn=tuple(edge for edge in stated.drawn if {edge.source, edge.target} <= set(name_counts)),
-        versions=replace(model.Versions(), **stated.versions),
+        drawn=tuple(edge for edge in partial_spec.drawn if {edge.source, edge.target} <= set(name_counts)),
+        versions=replace(model.Versions(), **partial_spec.versions),
         networks=ranges,
-        settings=replace(model.ControlPlane(), **stated.settings),
-        left_out=(*stated.left_out, *layout.left_out),
+        settings=replace(model.ControlPlane(), **partial_spec.settings),
+        left_out=(*partial_spec.left_out, *layout.left_out),
         origin=origin,
     )
 
 
-def _with_schedulable_nodes(stated: PartialSpec) -> PartialSpec:
+def _with_schedulable_nodes(partial_spec: PartialSpec) -> PartialSpec:
     """Assume that a cluster without workers runs pods on its control plane, unless a source could show otherwise."""
-    if "allow_scheduling" in stated.settings or stated.machine_configs or stated.sketch:
-        return stated
-    if any(partial.get("role") != "control-plane" for partial in stated.find_all(model.Machine)):
-        return stated
+    if "allow_scheduling" in partial_spec.settings or partial_spec.machine_configs or partial_spec.sketch:
+        return partial_spec
+    if any(partial.get("role") != "control-plane" for partial in partial_spec.find_all(model.Machine)):
+        return partial_spec
     gap = "allow-scheduling: not specified; assuming true, because the cluster has no workers"
     return replace(
-        stated, settings={**stated.settings, "allow_scheduling": True}, doubts=(*stated.doubts, gap)
+        partial_spec,
+        settings={**partial_spec.settings, "allow_scheduling": True},
+        doubts=(*partial_spec.doubts, gap),
     )
 
 
-def _without_needless_mesh(stated: PartialSpec, sites: int) -> PartialSpec:
+def _without_needless_mesh(partial_spec: PartialSpec, sites: int) -> PartialSpec:
     """Disable KubeSpan, as Talos does by default, for a single site with no specified overlay."""
     if (
         sites > 1
-        or model.Overlay in stated.absent
-        or stated.find_all(model.Overlay)
-        or stated.find_all(model.Discovery)
+        or model.Overlay in partial_spec.absent
+        or partial_spec.find_all(model.Overlay)
+        or partial_spec.find_all(model.Discovery)
     ):
-        return stated
+        return partial_spec
     gap = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
-    absent = stated.absent | {model.Overlay, model.Discovery}
-    return replace(stated, absent=absent, doubts=(*stated.doubts, gap))
+    absent = partial_spec.absent | {model.Overlay, model.Discovery}
+    return replace(partial_spec, absent=absent, doubts=(*partial_spec.doubts, gap))
 
 
-def _drop_undefined_machines(stated: PartialSpec) -> PartialSpec:
+def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
     """Remove references to machines that no document defines."""
-    machine_names = {partial.name for partial in stated.find_all(model.Machine)}
+    machine_names = {partial.name for partial in partial_spec.find_all(model.Machine)}
     partials = []
-    left_out = list(stated.left_out)
-    for partial in stated.parts:
+    left_out = list(partial_spec.left_out)
+    for partial in partial_spec.parts:
         key = {model.LoadBalancer: "targets", model.RaftGroup: "voters"}.get(partial.kind, "machines")
         defined_machines = tuple(name for name in partial.get(key, ()) if name in machine_names)
         missing = sorted(set(partial.get(key, ())) - machine_names)
@@ -121,21 +123,21 @@ def _drop_undefined_machines(stated: PartialSpec) -> PartialSpec:
                 f"{partial.where}: {partial.name} on {', '.join(missing[:5])}: no imported file defines these machines"
             )
             if "controller" in partial.ids:
-                partials.append(on_known_machines(partial, {name: name for name in defined_machines}))
+                partials.append(map_nodes_to_machines(partial, {name: name for name in defined_machines}))
                 continue
             if not defined_machines:
                 continue
             partial = replace(partial, said={**partial.said, key: defined_machines})
         partials.append(partial)
-    return replace(stated, parts=tuple(partials), left_out=tuple(left_out))
+    return replace(partial_spec, parts=tuple(partials), left_out=tuple(left_out))
 
 
-def _build_plain_components(stated: PartialSpec, taken: set[str]) -> list[model.Component]:
+def _build_plain_components(partial_spec: PartialSpec, used_names: set[str]) -> list[model.Component]:
     """Build the components that need no defaults. A conflicting name gets a kind suffix: ``etcd-application``."""
     components = []
-    for partial in (partial for kind in _KINDS_WITHOUT_DEFAULTS for partial in stated.find_all(kind)):
-        name = f"{partial.name[:49]}-{partial.kind.kind}" if partial.name in taken else partial.name
-        taken.add(name)
+    for partial in (partial for kind in _KINDS_WITHOUT_DEFAULTS for partial in partial_spec.find_all(kind)):
+        name = f"{partial.name[:49]}-{partial.kind.kind}" if partial.name in used_names else partial.name
+        used_names.add(name)
         components.append(partial.kind(name=name, gaps=partial.doubts, **partial.said))
     return components
 

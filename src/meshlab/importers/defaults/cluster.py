@@ -16,25 +16,25 @@ _RANGES = {
 """The Talos default, then fallbacks in case it overlaps a specified range."""
 
 
-def build_networks(stated: PartialSpec) -> model.Networks:
+def build_networks(partial_spec: PartialSpec) -> model.Networks:
     """Return the cluster's networks, choosing non-overlapping CIDRs for unspecified ones."""
-    fields = dict(stated.networks)
-    sites = [site.get("network", "") for site in stated.find_all(model.Site)]
+    fields = dict(partial_spec.networks)
+    sites = [site.get("network", "") for site in partial_spec.find_all(model.Site)]
     for key, candidates in _RANGES.items():
         other_cidrs = [fields.get(other, "") for other in _RANGES if other != key]
         fields.setdefault(key, first_free_range(candidates, (*sites, *other_cidrs)) or candidates[0])
     return replace(model.Networks(), **fields)
 
 
-def describe_cluster_defaults(stated: PartialSpec, ranges: model.Networks) -> Iterator[str]:
+def describe_cluster_defaults(partial_spec: PartialSpec, ranges: model.Networks) -> Iterator[str]:
     """Yield a gap for each assumed version and CIDR."""
     versions = model.Versions()
     for key in ("talos", "kubernetes"):
-        if key not in stated.versions:
+        if key not in partial_spec.versions:
             yield f"{key}: not specified; assuming version {getattr(versions, key)}"
-    if "cni" not in stated.versions:
+    if "cni" not in partial_spec.versions:
         yield f"cni: not specified; assuming {versions.cni}, the Talos default"
-    rejected = {gap.partition(":")[0] for gap in stated.doubts}
+    rejected = {gap.partition(":")[0] for gap in partial_spec.doubts}
     for key in _RANGES:
-        if key not in stated.networks and key not in rejected:
+        if key not in partial_spec.networks and key not in rejected:
             yield f"{key}: not specified; assuming the CIDR {getattr(ranges, key)}"

@@ -11,7 +11,7 @@ from meshlab.model.components import Link
 from meshlab.model.topology import Topology
 
 
-def build_links(stated: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Link]:
+def build_links(partial_spec: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Link]:
     """Link each pair of sites and of zones in a site. Data centres and single-zone sites get an internal link."""
     inter_zone = reference.links[0]
     internal = next(link for link in reference.links if link.a == link.b)
@@ -24,17 +24,22 @@ def build_links(stated: PartialSpec, places: SiteAssignments, reference: Topolog
         if site.place == "datacentre" or len(endpoints) == 1:
             pairs.append((endpoints[0], endpoints[0], internal))
     pairs += [(a.name, b.name, wan) for a, b in combinations(sites, 2)]
-    specified_links = {frozenset((part.get("a"), part.get("b"))): part for part in stated.find_all(Link)}
+    specified_links = {
+        frozenset((part.get("a"), part.get("b"))): part for part in partial_spec.find_all(Link)
+    }
     return [_link(a, b, template, specified_links.get(frozenset((a, b)))) for a, b, template in pairs]
 
 
-def _link(a: str, b: str, template: Link, specified: PartialComponent | None) -> Link:
+def _link(a: str, b: str, template: Link, specified_link: PartialComponent | None) -> Link:
     median_ms = template.latency.quantile(0.5) * 1000
     defaults = [
         FieldDefault("latency", None, f"not specified; {median_ms:.3g} ms one way, {FROM_REFERENCE}"),
         FieldDefault("bandwidth", None, f"the design gives no bandwidth, loss or MTU; {FROM_REFERENCE}"),
     ]
     part = PartialComponent(
-        Link, f"{a}--{b}", specified.said if specified else {}, specified.where if specified else ""
+        Link,
+        f"{a}--{b}",
+        specified_link.said if specified_link else {},
+        specified_link.where if specified_link else "",
     )
     return build_component(template, part, defaults, (NO_RATES,), a=a, b=b)

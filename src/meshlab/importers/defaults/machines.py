@@ -16,58 +16,58 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
 UNKNOWN = "not specified or not resolvable; left unknown"
-_CLOUD_PEER = "not specified; assuming true, so that peers behind NAT can reach UDP 51820"
-_HOME_PEER = "not specified; assuming the machine is behind NAT"
+_PUBLIC_ADDRESS_GAP = "not specified; assuming true, so that peers behind NAT can reach UDP 51820"
+_NAT_GAP = "not specified; assuming the machine is behind NAT"
 
 
-def with_classes(stated: PartialSpec) -> PartialSpec:
+def with_classes(partial_spec: PartialSpec) -> PartialSpec:
     """Apply the fields of each Omni machine class to its machines."""
-    members = {group.name: group.get("machines", ()) for group in stated.find_all(MachineGroup)}
+    members = {group.name: group.get("machines", ()) for group in partial_spec.find_all(MachineGroup)}
     class_members = (
         replace(machine_class, kind=Machine, name=name, named=False)
-        for machine_class in stated.classes
+        for machine_class in partial_spec.classes
         for name in members.get(machine_class.name, ())
     )
     unused_class_notes = (
         f"{machine_class.where}: no imported template uses machine class {machine_class.name}"
-        for machine_class in stated.classes
+        for machine_class in partial_spec.classes
         if machine_class.name not in members and machine_class.said
     )
     return replace(
-        stated,
-        parts=merge_duplicates((*stated.parts, *class_members)),
-        left_out=(*stated.left_out, *unused_class_notes),
+        partial_spec,
+        parts=merge_duplicates((*partial_spec.parts, *class_members)),
+        left_out=(*partial_spec.left_out, *unused_class_notes),
     )
 
 
-def without_host_zones(stated: PartialSpec) -> PartialSpec:
+def without_host_zones(partial_spec: PartialSpec) -> PartialSpec:
     """Drop zones that only repeat a hypervisor's name, so that one failure domain is not counted twice."""
-    zoned_machines = [partial for partial in stated.find_all(Machine) if partial.get("zone")]
+    zoned_machines = [partial for partial in partial_spec.find_all(Machine) if partial.get("zone")]
     if not zoned_machines or any(
         partial.get("zone") != f"{partial.get('site')}-{partial.get('host')}" for partial in zoned_machines
     ):
-        return stated
-    remaining = (partial for partial in stated.parts if partial.kind is not Zone)
+        return partial_spec
+    remaining = (partial for partial in partial_spec.parts if partial.kind is not Zone)
     return replace(
-        stated,
+        partial_spec,
         parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in remaining),
     )
 
 
-def build_machines(stated: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Machine]:
+def build_machines(partial_spec: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Machine]:
     """Return every machine with its location and size."""
     kinds = {site.name: site.place for site in places.sites}
-    used_names = {partial.name for partial in stated.parts} | {
+    used_names = {partial.name for partial in partial_spec.parts} | {
         component.name for component in (*places.components, *reference.services, *reference.raft_groups)
     }
     blockchain_workloads = (
         component
-        for component in stated.find_all(Workload)
+        for component in partial_spec.find_all(Workload)
         if component.get("role") in CHAINS and "controller" not in component.ids
     )
     needs_disks = {name for component in blockchain_workloads for name in component.get("machines", ())}
     machines = []
-    for partial in stated.find_all(Machine):
+    for partial in partial_spec.find_all(Machine):
         placement = places.machines[partial.name]
         if partial.name in needs_disks and not partial.get("disks") and kinds[placement.site] == "datacentre":
             # A plan for a drawn blockchain node must put its volume somewhere. The gap keeps verdicts unknown.
@@ -77,8 +77,8 @@ def build_machines(stated: PartialSpec, places: SiteAssignments, reference: Topo
                 said={**partial.said, "disks": reference.workers[-1].disks},
                 doubts=(*partial.doubts, gap),
             )
-        machine = explicit_labels(
-            _machine(partial, placement, kinds[placement.site], reference, stated.sketch)
+        machine = drop_implied_labels(
+            _build_machine(partial, placement, kinds[placement.site], reference, partial_spec.sketch)
         )
         machines.append(
             replace(machine, host=f"{machine.host[:58]}-host") if machine.host in used_names else machine
@@ -86,16 +86,16 @@ def build_machines(stated: PartialSpec, places: SiteAssignments, reference: Topo
     return machines
 
 
-def build_hosts(built: list[Machine], reference: Topology) -> list[Host]:
+def build_hosts(machines: list[Machine], reference: Topology) -> list[Host]:
     """Return the hypervisors that the machines name, with the failure rate of a physical server."""
     server = reference.workers[-1]
     return [
         Host(name=name, reliability=server.reliability, source=server.source, gaps=(NO_RATES,))
-        for name in dict.fromkeys(machine.host for machine in built if machine.host)
+        for name in dict.fromkeys(machine.host for machine in machines if machine.host)
     ]
 
 
-def explicit_labels(machine: Machine) -> Machine:
+def drop_implied_labels(machine: Machine) -> Machine:
     """Drop the labels that follow from other fields, so that they stay correct when the machine is edited."""
     implied = {
         TOPOLOGY_KEYS["node"]: machine.name,
@@ -111,13 +111,15 @@ def explicit_labels(machine: Machine) -> Machine:
     return replace(machine, labels=labels, observed=observed)
 
 
-def _machine(
-    part: PartialComponent, placement: MachineLocation, place: str, reference: Topology, sketch: bool
+def _build_machine(
+    partial: PartialComponent, placement: MachineLocation, place: str, reference: Topology, from_diagram: bool
 ) -> Machine:
     is_cloud = place != "datacentre"
-    reference_machine = reference.control_plane[0] if is_cloud or part.get("host") else reference.workers[-1]
+    reference_machine = (
+        reference.control_plane[0] if is_cloud or partial.get("host") else reference.workers[-1]
+    )
     template = Machine(
-        name=part.name,
+        name=partial.name,
         role="worker",
         site="",
         boot=reference_machine.boot,
@@ -126,15 +128,15 @@ def _machine(
     )
     defaults = [
         FieldDefault("role", "worker", "not specified; assuming worker"),
-        FieldDefault("public_address", True, _CLOUD_PEER)
+        FieldDefault("public_address", True, _PUBLIC_ADDRESS_GAP)
         if is_cloud
-        else FieldDefault("nat", True, _HOME_PEER),
-        *_sizes(part),
+        else FieldDefault("nat", True, _NAT_GAP),
+        *_get_size_defaults(partial),
         FieldDefault("boot", None, f"not specified; {FROM_REFERENCE}"),
     ]
-    if sketch and place == "aws-region":  # a drawn cluster has yet to be launched, which needs a type
-        cores = part.get("cores", 0)
-        memory = part.get("memory", 0.0)
+    if from_diagram and place == "aws-region":  # a drawn cluster has yet to be launched, which needs a type
+        cores = partial.get("cores", 0)
+        memory = partial.get("memory", 0.0)
         chosen_type = (
             find_smallest_aws_instance(cores, memory) if cores or memory else reference_machine.instance_type
         )
@@ -146,26 +148,28 @@ def _machine(
     elif is_cloud:
         defaults.append(FieldDefault("instance_type", None, UNKNOWN))
     if any(default.field == "disks" and default.value for default in defaults):
-        part = replace(
-            part,
-            doubts=tuple(gap for gap in part.doubts if part.get("disks") or not gap.startswith("disks:")),
+        partial = replace(
+            partial,
+            doubts=tuple(
+                gap for gap in partial.doubts if partial.get("disks") or not gap.startswith("disks:")
+            ),
         )
     location_fields: dict[str, Any] = {
         "site": placement.site,
         "zone": placement.zone,
         "address": placement.address,
     }
-    return build_component(template, part, defaults, (*placement.gaps, NO_RATES), **location_fields)
+    return build_component(template, partial, defaults, (*placement.gaps, NO_RATES), **location_fields)
 
 
-def _sizes(part: PartialComponent) -> list[FieldDefault]:
-    name = part.get("instance_type", "")
+def _get_size_defaults(partial: PartialComponent) -> list[FieldDefault]:
+    name = partial.get("instance_type", "")
     catalogue_entry = instance_type(name)
     no_disks = FieldDefault("disks", None, UNKNOWN)
     if catalogue_entry is None:
         gap = f"instance type {name} is not in the catalogue; left unknown" if name else UNKNOWN
         return [FieldDefault("cores", None, gap), FieldDefault("memory", None, gap), no_disks]
-    uncertain = any(gap.startswith("instance-type:") for gap in part.doubts)
+    uncertain = any(gap.startswith("instance-type:") for gap in partial.doubts)
     gap = f"inferred from instance type {name}" if uncertain else ""
     included_disk = FieldDefault("disks", (Disk("sda", catalogue_entry.disk, system=True),), "")
     return [

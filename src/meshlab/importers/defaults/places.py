@@ -18,8 +18,8 @@ from meshlab.model.components import Component, Firewall, Machine, Networks, Sit
 from meshlab.model.topology import Topology
 
 DATACENTRE = "dc-1"
-_LETTERS = "abc"
-_NO_RANGES = "the design gives no address ranges; {} is assumed"
+_ZONE_LETTERS = "abc"
+_ASSUMED_RANGE_GAP = "the design gives no address ranges; {} is assumed"
 
 
 @dataclass(frozen=True)
@@ -51,21 +51,21 @@ class SiteAssignments:
         return sorted(used - {""}) or [site]
 
 
-def assign_sites(stated: PartialSpec, cluster: Networks, reference: Topology) -> SiteAssignments:
+def assign_sites(partial_spec: PartialSpec, cluster: Networks, reference: Topology) -> SiteAssignments:
     """Place all machines. Assumed CIDRs avoid the pod and service ranges."""
-    return _SiteAssigner(stated, cluster, reference).run()
+    return _SiteAssigner(partial_spec, cluster, reference).run()
 
 
 class _SiteAssigner:
-    def __init__(self, stated: PartialSpec, cluster: Networks, reference: Topology) -> None:
-        self.stated = stated
+    def __init__(self, partial_spec: PartialSpec, cluster: Networks, reference: Topology) -> None:
+        self.partial_spec = partial_spec
         self.reference = reference
-        self.machines = stated.find_all(Machine)
+        self.machines = partial_spec.find_all(Machine)
         self.layout = SiteAssignments()
         self.gaps: dict[str, list[str]] = {partial.name: [] for partial in self.machines}
-        self.outside: set[str] = set()
+        self.fallback_sites: set[str] = set()
         self.sites = self._sites()
-        self.site_of_zone = {zone.name: str(zone.get("site")) for zone in stated.find_all(Zone)}
+        self.site_of_zone = {zone.name: str(zone.get("site")) for zone in partial_spec.find_all(Zone)}
         self.site_of = {partial.name: self._site_of(partial) for partial in self.machines}
         self.zone_of = {partial.name: partial.get("zone", "") for partial in self.machines}
         self.taken_ranges = [
@@ -84,7 +84,7 @@ class _SiteAssigner:
         return self.layout
 
     def _sites(self) -> dict[str, PartialComponent]:
-        sites = {partial.name: partial for partial in self.stated.find_all(Site)}
+        sites = {partial.name: partial for partial in self.partial_spec.find_all(Site)}
         for partial in self.machines:
             name = partial.get("site", "")
             if name and name not in sites:
@@ -97,32 +97,34 @@ class _SiteAssigner:
             self.sites.values(), key=lambda partial: partial.get("place", "datacentre") == "datacentre"
         )
 
-    def _site_of(self, part: PartialComponent) -> str:
+    def _site_of(self, partial: PartialComponent) -> str:
         """Choose a machine's site by its site field, zone or address, falling back to the first site."""
-        if part.get("site"):
-            return str(part.get("site"))
-        if part.get("zone") in self.site_of_zone:
-            return self.site_of_zone[str(part.get("zone"))]
-        address = part.get("address")
+        if partial.get("site"):
+            return str(partial.get("site"))
+        if partial.get("zone") in self.site_of_zone:
+            return self.site_of_zone[str(partial.get("zone"))]
+        address = partial.get("address")
         for site in self.sites.values():
             if address and site.get("network") and _contains(site.get("network"), address):
                 return site.name
-        networks = [site.get("network") for name, site in self.sites.items() if name not in self.outside]
+        networks = [
+            site.get("network") for name, site in self.sites.items() if name not in self.fallback_sites
+        ]
         if address and all(networks):
             return self._fallback_site()
         name = next(iter(self.sites))
         if len(self.sites) > 1:
-            self.gaps[part.name].append(f"site: not specified; assuming {name}")
+            self.gaps[partial.name].append(f"site: not specified; assuming {name}")
         return name
 
     def _fallback_site(self) -> str:
         """Return the data centre for machines whose address is outside every known site."""
-        if not self.outside:
+        if not self.fallback_sites:
             name = next(name for n in count(1) if (name := f"dc-{n}") not in self.sites)
             gap = "site: not specified for machines outside the known subnets; assuming they share a site"
             self.sites[name] = PartialComponent(Site, name, doubts=(gap,))
-            self.outside.add(name)
-        return next(iter(self.outside))
+            self.fallback_sites.add(name)
+        return next(iter(self.fallback_sites))
 
     def _addresses(self) -> dict[str, str]:
         """Return the specified addresses by machine name, rejecting duplicates."""
@@ -138,11 +140,11 @@ class _SiteAssigner:
                 owners[address] = partial.name
         return {name: address for address, name in owners.items()}
 
-    def _add_site(self, site: PartialComponent, number: int) -> None:
+    def _add_site(self, site: PartialComponent, site_index: int) -> None:
         machine_names = [partial.name for partial in self.machines if self.site_of[partial.name] == site.name]
         place = site.get("place", "datacentre")
         zones = self._assign_zones(site, machine_names)
-        network, network_gap = self._choose_network(site, machine_names, number)
+        network, network_gap = self._choose_network(site, machine_names, site_index)
         reference = next(
             s for s in self.reference.sites if (s.place == "datacentre") == (place == "datacentre")
         )
@@ -157,7 +159,7 @@ class _SiteAssigner:
         region = site.get("region", "")
         network = site.get("network", network)
         firewalled = {
-            name for partial in self.stated.find_all(Firewall) for name in partial.get("machines", ())
+            name for partial in self.partial_spec.find_all(Firewall) for name in partial.get("machines", ())
         }
         gaps = (
             (rates_gap,)
@@ -170,7 +172,7 @@ class _SiteAssigner:
         subnets = self._choose_subnets(zones, network)
         for zone in zones:
             partial = next(
-                (z for z in self.stated.find_all(Zone) if z.name == zone), PartialComponent(Zone, zone)
+                (z for z in self.partial_spec.find_all(Zone) if z.name == zone), PartialComponent(Zone, zone)
             )
             subnet, gap = subnets[zone]
             zone_fields = {"site": site.name, "zone_id": partial.get("zone_id", "")}
@@ -190,7 +192,7 @@ class _SiteAssigner:
     def _assign_zones(self, site: PartialComponent, machine_names: list[str]) -> list[str]:
         """Return a site's zones. Every machine gets one if the site is in AWS or has any zone."""
         known_zones = [
-            partial.name for partial in self.stated.find_all(Zone) if partial.get("site") == site.name
+            partial.name for partial in self.partial_spec.find_all(Zone) if partial.get("site") == site.name
         ]
         known_zones += [self.zone_of[name] for name in machine_names if self.zone_of[name]]
         region = site.get("region") or site.name
@@ -204,14 +206,14 @@ class _SiteAssigner:
                 zone = (
                     candidate_zones[i % len(candidate_zones)]
                     if candidate_zones
-                    else f"{region}{_LETTERS[i % len(_LETTERS)]}"
+                    else f"{region}{_ZONE_LETTERS[i % len(_ZONE_LETTERS)]}"
                 )
                 self.zone_of[name] = zone
                 self.gaps[name].append(f"zone: not specified; assuming {zone}")
         return sorted({*known_zones, *(self.zone_of[name] for name in machine_names)})
 
     def _choose_network(
-        self, site: PartialComponent, machine_names: list[str], number: int
+        self, site: PartialComponent, machine_names: list[str], site_index: int
     ) -> tuple[str, str]:
         """Return a site's CIDR and its gap. An unspecified CIDR covers the machines' addresses, or is a free one."""
         if site.get("network"):
@@ -219,13 +221,13 @@ class _SiteAssigner:
         known_addresses = [self.addresses[name] for name in machine_names if name in self.addresses]
         subnets = [
             zone.get("subnet")
-            for zone in self.stated.find_all(Zone)
+            for zone in self.partial_spec.find_all(Zone)
             if zone.get("site") == site.name and zone.get("subnet")
         ]
         subnet_bounds = [str(ipaddress.ip_network(text)[i]) for text in subnets for i in (0, -1)]
         interface_ranges = (
             cidr
-            for cidr in self.stated.ranges
+            for cidr in self.partial_spec.ranges
             if known_addresses and all(_contains(cidr, address) for address in known_addresses)
         )
         interface_range = next(interface_ranges, "")
@@ -240,15 +242,17 @@ class _SiteAssigner:
             reason = f"the design gives no address ranges; {network} covers the listed addresses"
         else:
             base_octet = 40 if site.get("place", "datacentre") == "datacentre" else 20
-            octets = (*range(base_octet + number, base_octet + 20), *range(100, 200))
+            octets = (*range(base_octet + site_index, base_octet + 20), *range(100, 200))
             text = ranges.first_free_range((f"10.{n}.0.0/16" for n in octets), self.taken_ranges)
-            reason = _NO_RANGES.format(text)
+            reason = _ASSUMED_RANGE_GAP.format(text)
         self.taken_ranges.append(text)
         return text, reason
 
     def _choose_subnets(self, zones: list[str], network: str) -> dict[str, tuple[str, str]]:
         """Return each zone's subnet and gap: as specified, covering its addresses, or the next free subnet."""
-        specified = {z.name: str(z.get("subnet")) for z in self.stated.find_all(Zone) if z.get("subnet")}
+        specified = {
+            z.name: str(z.get("subnet")) for z in self.partial_spec.find_all(Zone) if z.get("subnet")
+        }
         used_subnets = [specified[zone] for zone in zones if zone in specified]
         subnets: dict[str, tuple[str, str]] = {}
         candidate_subnets = _split_network(network) if network else iter(())
@@ -268,7 +272,7 @@ class _SiteAssigner:
             ):
                 subnet = ""
             used_subnets.append(subnet)
-            reason = _NO_RANGES.format(subnet) if subnet else "not specified for this zone"
+            reason = _ASSUMED_RANGE_GAP.format(subnet) if subnet else "not specified for this zone"
             subnets[zone] = subnet, reason
         return subnets
 
@@ -303,9 +307,9 @@ def _default_site(name: str) -> PartialComponent:
     return PartialComponent(Site, name, doubts=("site: not specified; assuming all machines share a site",))
 
 
-def _contains(network: str, part: str) -> bool:
+def _contains(network: str, address_or_cidr: str) -> bool:
     outer = ipaddress.ip_network(network)
-    inner = ipaddress.ip_network(part)
+    inner = ipaddress.ip_network(address_or_cidr)
     return outer.version == inner.version and inner.subnet_of(outer)  # type: ignore[arg-type]
 
 

@@ -12,12 +12,12 @@ from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
 
-def build_mesh(stated: PartialSpec, reference: Topology) -> list[model.Component]:
+def build_mesh(partial_spec: PartialSpec, reference: Topology) -> list[model.Component]:
     """Return the overlay, discovery service and Omni, if the design has them."""
     components: list[model.Component] = []
-    if model.Overlay not in stated.absent:
-        components += [_overlay(stated), _discovery(stated, reference)]
-    omni = stated.find_first(model.Orchestrator)
+    if model.Overlay not in partial_spec.absent:
+        components += [_overlay(partial_spec), _discovery(partial_spec, reference)]
+    omni = partial_spec.find_first(model.Orchestrator)
     if omni and reference.orchestrator:
         gap = "not specified; assuming Omni does not hold disk encryption keys"
         defaults = [
@@ -28,19 +28,19 @@ def build_mesh(stated: PartialSpec, reference: Topology) -> list[model.Component
     return components
 
 
-def _overlay(stated: PartialSpec) -> model.Overlay:
-    partial = stated.find_first(model.Overlay) or PartialComponent(
+def _overlay(partial_spec: PartialSpec) -> model.Overlay:
+    partial = partial_spec.find_first(model.Overlay) or PartialComponent(
         model.Overlay, "kubespan", doubts=("overlay: not specified; assuming KubeSpan",)
     )
     defaults = [FieldDefault("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
-    discovery = stated.find_first(model.Discovery)
+    discovery = partial_spec.find_first(model.Discovery)
     name = discovery.name if discovery else "discovery"
     return build_component(model.Overlay(name="kubespan"), partial, defaults, discovery=name)
 
 
-def _discovery(stated: PartialSpec, reference: Topology) -> model.Discovery:
+def _discovery(partial_spec: PartialSpec, reference: Topology) -> model.Discovery:
     assert reference.discovery is not None
-    partial = stated.find_first(model.Discovery) or PartialComponent(
+    partial = partial_spec.find_first(model.Discovery) or PartialComponent(
         model.Discovery,
         "discovery",
         doubts=("endpoint: not specified; assuming the public discovery service, as KubeSpan needs one",),
@@ -49,20 +49,20 @@ def _discovery(stated: PartialSpec, reference: Topology) -> model.Discovery:
 
 
 def build_raft_groups(
-    stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
+    partial_spec: PartialSpec, control_planes: tuple[str, ...], reference: Topology
 ) -> list[model.Component]:
     """Return the etcd group, and Vault's if present. The voters default to the control-plane nodes."""
     components: list[model.Component] = []
     timeouts_gap = "the design gives no Raft timeouts; {} are assumed"
-    etcd = _find_or_empty(stated, model.RaftGroup, "etcd")
+    etcd = _find_or_empty(partial_spec, model.RaftGroup, "etcd")
     voters = etcd.get("voters") or control_planes
     if voters:
         gap = FieldDefault("heartbeat", None, timeouts_gap.format("etcd's defaults, 100 ms and 1 s,"))
         components.append(build_component(reference.raft_group("etcd"), etcd, [gap], voters=voters))
-    vault = _vault_machines(stated, control_planes)
+    vault = _vault_machines(partial_spec, control_planes)
     if vault:
         gap = FieldDefault("heartbeat", None, timeouts_gap.format("Vault's defaults"))
-        partial = _find_or_empty(stated, model.RaftGroup, "vault")
+        partial = _find_or_empty(partial_spec, model.RaftGroup, "vault")
         components.append(
             build_component(
                 reference.raft_group("vault"), partial, [gap], voters=partial.get("voters") or vault
@@ -71,25 +71,26 @@ def build_raft_groups(
     return components
 
 
-def _find_or_empty(stated: PartialSpec, kind: type[model.Component], name: str) -> PartialComponent:
+def _find_or_empty(partial_spec: PartialSpec, kind: type[model.Component], name: str) -> PartialComponent:
     return next(
-        (partial for partial in stated.find_all(kind) if partial.name == name), PartialComponent(kind, name)
+        (partial for partial in partial_spec.find_all(kind) if partial.name == name),
+        PartialComponent(kind, name),
     )
 
 
-def _vault(stated: PartialSpec) -> PartialComponent | None:
+def _find_vault(partial_spec: PartialSpec) -> PartialComponent | None:
     return next(
-        (partial for partial in stated.find_all(model.Workload) if partial.get("role") == "vault"), None
+        (partial for partial in partial_spec.find_all(model.Workload) if partial.get("role") == "vault"), None
     )
 
 
-def _vault_machines(stated: PartialSpec, control_planes: tuple[str, ...]) -> tuple[str, ...]:
-    partial = _vault(stated)
+def _vault_machines(partial_spec: PartialSpec, control_planes: tuple[str, ...]) -> tuple[str, ...]:
+    partial = _find_vault(partial_spec)
     return (partial.get("machines") or control_planes) if partial else ()
 
 
 def build_services(
-    stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
+    partial_spec: PartialSpec, control_planes: tuple[str, ...], reference: Topology
 ) -> list[model.Component]:
     """Return the API, controller, mesh and management services."""
     components: list[model.Component] = []
@@ -100,19 +101,19 @@ def build_services(
             for service in reference.services
             if service.role in roles
         ]
-    if model.Overlay not in stated.absent:
-        overlay = stated.find_first(model.Overlay)
+    if model.Overlay not in partial_spec.absent:
+        overlay = partial_spec.find_first(model.Overlay)
         components.append(
             model.Service(name="mesh", role="mesh", members=(overlay.name if overlay else "kubespan",))
         )
-    omni = stated.find_first(model.Orchestrator)
+    omni = partial_spec.find_first(model.Orchestrator)
     if omni:
         components.append(model.Service(name="management", role="management", members=(omni.name,)))
     return components
 
 
 def build_workloads(
-    stated: PartialSpec, control_planes: tuple[str, ...], reference: Topology
+    partial_spec: PartialSpec, control_planes: tuple[str, ...], reference: Topology
 ) -> list[model.Component]:
     """Return Vault and the blockchain nodes."""
     components: list[model.Component] = []
@@ -120,8 +121,8 @@ def build_workloads(
         FieldDefault("storage", None, f"the design gives no size; {FROM_REFERENCE}"),
         FieldDefault("image", None, f"not specified; {FROM_REFERENCE}"),
     ]
-    vault = _vault(stated)
-    machines = _vault_machines(stated, control_planes)
+    vault = _find_vault(partial_spec)
+    machines = _vault_machines(partial_spec, control_planes)
     if vault and machines:
         gap = "not specified; assuming Shamir key shares, the Vault default"
         probes = "probes: the design does not specify probes, disruption budgets or anti-affinity for Vault"
@@ -142,7 +143,9 @@ def build_workloads(
         )
     for blockchain in CHAINS:
         for partial in (
-            p for p in stated.find_all(model.Workload) if p.get("role") == blockchain and p.get("machines")
+            p
+            for p in partial_spec.find_all(model.Workload)
+            if p.get("role") == blockchain and p.get("machines")
         ):
             cores = FieldDefault("cores", None, f"the design gives no cores or memory; {FROM_REFERENCE}")
             replicas = len(partial.get("machines"))
@@ -157,26 +160,26 @@ def build_workloads(
     return components
 
 
-def _template(example: model.Workload, part: PartialComponent) -> model.Workload:
+def _template(example: model.Workload, partial: PartialComponent) -> model.Workload:
     """A workload read from Kubernetes takes no sizes or constraints from the reference cluster."""
-    if "controller" not in part.ids:
+    if "controller" not in partial.ids:
         return example
     return model.Workload(name=example.name, role=example.role, group=example.group)
 
 
-def on_known_machines(part: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
+def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
     """Map a workload's nodes to machine names. Pods on other nodes are left to the scheduler."""
-    nodes = part.get("machines", ())
+    nodes = partial.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
-    fields = {**part.said, "machines": machines}
+    fields = {**partial.said, "machines": machines}
     unmapped_count = len(nodes) - len(machines)
     if not unmapped_count:
-        return replace(part, said=fields)
-    if part.get("controller") in ("static", "daemonset"):
-        fields["replicas"] = len(machines) or int(part.get("controller") == "daemonset")
+        return replace(partial, said=fields)
+    if partial.get("controller") in ("static", "daemonset"):
+        fields["replicas"] = len(machines) or int(partial.get("controller") == "daemonset")
     elif machines:
-        fields["unscheduled"] = part.get("unscheduled", 0) + unmapped_count
+        fields["unscheduled"] = partial.get("unscheduled", 0) + unmapped_count
     for key in ("role", "audit_storage", "snapshot_storage", "snapshot_every"):  # a profile needs every node
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
-    return replace(part, kind=model.Application, said=fields, doubts=(*part.doubts, gap))
+    return replace(partial, kind=model.Application, said=fields, doubts=(*partial.doubts, gap))

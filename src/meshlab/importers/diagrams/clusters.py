@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 
 from meshlab.importers.diagrams.kinds import CLUSTER
-from meshlab.importers.diagrams.names import SOFTWARE, MachineNames, role_of
+from meshlab.importers.diagrams.names import SOFTWARE, MachineNames, detect_role
 from meshlab.importers.diagrams.tree import DiagramTree
 from meshlab.importers.mermaid import Subgraph
 
@@ -35,14 +35,16 @@ def find_cluster_frames(tree: DiagramTree, hosts: Mapping[str, MachineNames]) ->
 
 def _is_cluster(frame: Subgraph, tree: DiagramTree, hosts: Mapping[str, MachineNames]) -> bool:
     if (
-        role_of(frame.label)
+        detect_role(frame.label)
         or {frame.id, *(ancestor.id for ancestor in tree.ancestors(frame))} & hosts.keys()
     ):
         return False
     roles = set()
     for box in tree.descendants(frame):
         if box.id in hosts:
-            inherited_roles = [role for ancestor in tree.ancestors(box) if (role := role_of(ancestor.label))]
+            inherited_roles = [
+                role for ancestor in tree.ancestors(box) if (role := detect_role(ancestor.label))
+            ]
             roles.add(hosts[box.id].role or next(iter(inherited_roles), ""))
     if "control-plane" in roles:
         return bool(CLUSTER.search(frame.label) or _ENVIRONMENT.fullmatch(frame.label))

@@ -56,8 +56,8 @@ def _namesakes(drawing: PartialSpec) -> dict[str, PartialComponent]:
     }
 
 
-def _flag_duplicate(part: PartialComponent, other: PartialComponent) -> PartialComponent:
+def _flag_duplicate(machine: PartialComponent, other: PartialComponent) -> PartialComponent:
     gap = (
         f"machines: possible duplicate of {other.where}; assuming a separate machine (exclude it with `--as`)"
     )
-    return replace(part, doubts=(*part.doubts, gap))
+    return replace(machine, doubts=(*machine.doubts, gap))

@@ -111,7 +111,7 @@ def _disambiguate_name(node: Node, name: str, tree: DiagramTree) -> str:
     return parse_hostname(node.id) or (f"{slug(frame.id)}-{name}" if frame else f"{name}-{node.line}")
 
 
-def _find_worker_frames(tree: DiagramTree, taken: set[str]) -> dict[str, MachineNames]:
+def _find_worker_frames(tree: DiagramTree, classified_ids: set[str]) -> dict[str, MachineNames]:
     """Return frames titled like "worker nodes" that show workloads but no machines."""
     machines = {}
     for frame in tree.chart.subgraphs:
@@ -122,7 +122,7 @@ def _find_worker_frames(tree: DiagramTree, taken: set[str]) -> dict[str, Machine
             unnumbered_name
             and unnumbered_name.role == "worker"
             and contents
-            and not taken & {frame.id, *contents, *ancestors}
+            and not classified_ids & {frame.id, *contents, *ancestors}
         ):
             machines[frame.id] = unnumbered_name
     return machines
@@ -158,10 +158,10 @@ def _match_name(box: Box) -> MachineNames | None:
     return None if machine_names and not machine_names.role and kind in _EXTERNAL_KINDS else machine_names
 
 
-def _hosts_load_balancer(box: Box, named: MachineNames | None) -> bool:
+def _hosts_load_balancer(box: Box, machine_names: MachineNames | None) -> bool:
     """Return whether a box is a machine that runs a load balancer, judging by the role in its title."""
     title = replace(box, id="", label=box.label.split("\n", 1)[0])
-    return named is not None and bool(named.role) and classify_box(title) != "load-balancer"
+    return machine_names is not None and bool(machine_names.role) and classify_box(title) != "load-balancer"
 
 
 def _match_frame(frame: Subgraph, tree: DiagramTree) -> MachineNames | None:
@@ -172,7 +172,7 @@ def _match_frame(frame: Subgraph, tree: DiagramTree) -> MachineNames | None:
     machine_names = parse_machine_names(frame.label) or parse_name_with_role(frame.label)
     if (
         machine_names
-        and (contents or not machine_names.counted)
+        and (contents or not machine_names.from_count)
         and (machine_names.role or classify_box(frame) not in _EXTERNAL_KINDS)
     ):
         return machine_names

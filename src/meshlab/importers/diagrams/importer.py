@@ -101,15 +101,17 @@ class DiagramImporter:
 def _keep_single_cluster(diagram_specs: list[PartialSpec]) -> list[PartialSpec]:
     """Skip diagrams whose control plane differs from that of the most detailed diagram."""
 
-    def find_control_planes(one: PartialSpec) -> list[PartialComponent]:
+    def find_control_planes(diagram_spec: PartialSpec) -> list[PartialComponent]:
         return [
             machine
-            for machine in one.find_all(Machine)
+            for machine in diagram_spec.find_all(Machine)
             if machine.get("role") == "control-plane" and machine.named
         ]
 
-    def detail_score(one: PartialSpec) -> tuple[int, int]:
-        return sum("address" in machine.said for machine in one.find_all(Machine)), len(one.find_all(Machine))
+    def detail_score(diagram_spec: PartialSpec) -> tuple[int, int]:
+        return sum("address" in machine.said for machine in diagram_spec.find_all(Machine)), len(
+            diagram_spec.find_all(Machine)
+        )
 
     primary_spec = max(
         (spec for spec in diagram_specs if find_control_planes(spec)), key=detail_score, default=PartialSpec()

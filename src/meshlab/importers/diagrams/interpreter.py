@@ -21,10 +21,10 @@ from meshlab.importers.diagrams.label_fields import (
 )
 from meshlab.importers.diagrams.names import (
     MachineNames,
+    detect_role,
     parse_machine_names,
     parse_unnumbered_name,
     primary_role,
-    role_of,
     slug,
 )
 from meshlab.importers.diagrams.prose import DesignProse
@@ -41,8 +41,8 @@ from meshlab.importers.partial_spec import (
 )
 from meshlab.model import components as model
 
-_SCALING = re.compile(r"\bASG\b|auto ?scaling", re.IGNORECASE)
-_ENDPOINT = re.compile(r"(?:https://)?([\w-]+(?:\.[\w-]+)*\.siderolabs\.(?:io|com))")
+_AUTO_SCALING_PATTERN = re.compile(r"\bASG\b|auto ?scaling", re.IGNORECASE)
+_OMNI_ENDPOINT_PATTERN = re.compile(r"(?:https://)?([\w-]+(?:\.[\w-]+)*\.siderolabs\.(?:io|com))")
 _LEGEND = re.compile(r"\W*(?:legend|key)\W*", re.IGNORECASE)
 _PORT = re.compile(r"(?<!\d):(\d{2,5})\b|\bport (\d{2,5})\b")
 _EXPORTED_LINK_LABEL = re.compile(r"link \d[\d.]* ms")
@@ -90,7 +90,7 @@ class _DiagramInterpreter:
             self.hosts = find_hosts(self.tree, self.kind_overrides)
         self.roles, _ = find_role_boxes(self.tree)
         self.sites = SiteResolver(self.tree, prose.text, file)
-        self.parts: list[PartialComponent] = []
+        self.components: list[PartialComponent] = []
         self.left_out: list[str] = []
         self.questions: list[UnclassifiedItem] = []
         self.names: dict[str, tuple[str, ...]] = {}
@@ -107,8 +107,8 @@ class _DiagramInterpreter:
             self._report_skipped_node(node)
         for frame in self.chart.subgraphs:
             self._report_skipped_frame(frame)
-        links, drawn = self._edges()
-        parts = (*self.sites.parts.values(), *self.sites.zones.values(), *self.parts, *links)
+        links, drawn = self._convert_edges()
+        parts = (*self.sites.parts.values(), *self.sites.zones.values(), *self.components, *links)
         labels = [box.label for box in self.tree.boxes if self.kind_overrides.get(box.id) != "nothing"]
         label_spec = DesignProse(
             ";\n\n".join(label.replace("\n", "; ") for label in labels), self.file
@@ -160,7 +160,7 @@ class _DiagramInterpreter:
                 box_by_name.setdefault(name, box)
             self._add_machine(box, self.hosts[box.id], site, zone)
 
-    def _add_machine(self, box: Box, named: MachineNames, site: str, zone: str) -> None:
+    def _add_machine(self, box: Box, machine_names: MachineNames, site: str, zone: str) -> None:
         contents = self.tree.descendants(box) if isinstance(box, Subgraph) else []
         text = "\n".join((box.label, *(child.label for child in contents)))
         fields: dict[str, Any] = {"site": site, "zone": zone, **parse_machine_fields(box.label)}
@@ -169,16 +169,16 @@ class _DiagramInterpreter:
                 box.label, [frame.label for frame in self.tree.ancestors(box)]
             )
         gaps: list[str] = []
-        if named.counted:
+        if machine_names.from_count:
             gaps.append(
-                f"name: the design gives only a machine count; generated the names {named.names[0]} …"
+                f"name: the design gives only a machine count; generated the names {machine_names.names[0]} …"
             )
-        if named.several:
+        if machine_names.count_unknown:
             gaps.append("machines: the design mentions several without a count; assuming one")
-        if len(named.names) > 1:
+        if len(machine_names.names) > 1:
             fields.pop("address", None)
-            gaps += _resolve_group_sizes(box.label, fields, len(named.names))
-        role = named.role or self._infer_role(box)
+            gaps += _resolve_group_sizes(box.label, fields, len(machine_names.names))
+        role = machine_names.role or self._infer_role(box)
         frame_names = (parse_unnumbered_name(frame.label) for frame in self.tree.ancestors(box))
         frame_role = next((parsed.role for parsed in frame_names if parsed and parsed.role), role)
         if role and frame_role != role:
@@ -190,15 +190,15 @@ class _DiagramInterpreter:
             fields["role"] = role
         fields = {key: value for key, value in fields.items() if value != ""}
         where = self._locate(box)
-        has_explicit_names = not named.counted and not named.several
-        self.parts += [
+        has_explicit_names = not machine_names.from_count and not machine_names.count_unknown
+        self.components += [
             PartialComponent(model.Machine, name, fields, where, tuple(gaps), named=has_explicit_names)
-            for name in named.names
+            for name in machine_names.names
         ]
-        self._add_known_workloads(text, named.names, where)
+        self._add_known_workloads(text, machine_names.names, where)
         for child in (o for o in contents if isinstance(o, Node)):
-            self.names[child.id] = named.names
-            self._add_application(child, named.names)
+            self.names[child.id] = machine_names.names
+            self._add_application(child, machine_names.names)
 
     def _infer_role(self, box: Box) -> str:
         """Infer a machine's role from its label, or from the nearest frame that mentions one."""
@@ -209,27 +209,27 @@ class _DiagramInterpreter:
 
     def _add_known_workloads(self, text: str, machines: tuple[str, ...], where: str) -> None:
         if kinds.ETCD.search(text):
-            self.parts.append(PartialComponent(model.RaftGroup, "etcd", {"voters": machines}, where))
+            self.components.append(PartialComponent(model.RaftGroup, "etcd", {"voters": machines}, where))
         if kinds.VAULT.search(text):
             fields = {"role": "vault", "machines": machines}
-            self.parts.append(PartialComponent(model.Workload, "vault-server", fields, where))
-        for blockchain in kinds.chains_in(text):
+            self.components.append(PartialComponent(model.Workload, "vault-server", fields, where))
+        for blockchain in kinds.find_blockchains(text):
             fields = {"role": blockchain, "machines": machines}
             mismatch = f"role: {blockchain.capitalize()} appears in the diagram but not in the text"
             gap = f"{mismatch}; following the diagram"
             gaps = () if not self.prose.text.strip() or self.prose.affirms(blockchain) else (gap,)
-            self.parts.append(PartialComponent(model.Workload, blockchain, fields, where, gaps))
+            self.components.append(PartialComponent(model.Workload, blockchain, fields, where, gaps))
 
     def _add_application(self, box: Node, machines: tuple[str, ...]) -> None:
         """Import any other box inside a machine as an application."""
         line = box.label.split("\n", 1)[0]
         leading_lines = " ".join(box.label.split("\n")[:2])
-        known_software = (kinds.ETCD, kinds.VAULT, kinds.SYSTEM_SOFTWARE, *kinds.CHAINS.values())
+        known_software = (kinds.ETCD, kinds.VAULT, kinds.SYSTEM_SOFTWARE, *kinds.BLOCKCHAIN_PATTERNS.values())
         name = slug(line)[:50]
         if re.match(r"pods?\b", line, re.IGNORECASE):
             self._skip(box, "a pod with no recognised workload")
         elif name and not any(pattern.search(f"{leading_lines} {box.id}") for pattern in known_software):
-            self.parts.append(
+            self.components.append(
                 PartialComponent(model.Application, name, {"machines": machines}, self._locate(box))
             )
 
@@ -250,7 +250,7 @@ class _DiagramInterpreter:
             return
         elif frame.id in self.sites.frames:
             self.names[frame.id] = (self.sites.frames[frame.id],)
-            if role_of(f"{frame.label} {frame.id}") or _SCALING.search(frame.label):
+            if detect_role(f"{frame.label} {frame.id}") or _AUTO_SCALING_PATTERN.search(frame.label):
                 self._add_group(frame, machines)
         else:
             all_machines = {name for machine_names in self.hosts.values() for name in machine_names.names}
@@ -279,7 +279,7 @@ class _DiagramInterpreter:
         """Add a machine group, named after its members' role or the frame's title."""
         roles = {
             component.get("role")
-            for component in self.parts
+            for component in self.components
             if component.kind is model.Machine and component.name in machines
         }
         role_name = (
@@ -293,9 +293,9 @@ class _DiagramInterpreter:
             f"group-{frame.line}",
         )
         self.names[frame.id] = (name,)
-        technology = "autoscaling-group" if _SCALING.search(frame.label) else "pool"
+        technology = "autoscaling-group" if _AUTO_SCALING_PATTERN.search(frame.label) else "pool"
         fields = {"technology": technology, "machines": tuple(dict.fromkeys(machines))}
-        self.parts.append(PartialComponent(model.MachineGroup, name, fields, self._locate(frame)))
+        self.components.append(PartialComponent(model.MachineGroup, name, fields, self._locate(frame)))
 
     def _add_infrastructure(self, node: Node) -> None:
         if node.id in self.names:
@@ -305,7 +305,7 @@ class _DiagramInterpreter:
                 self._add_omni(node)
             case "discovery":
                 self.names[node.id] = ("discovery",)
-                self.parts.append(PartialComponent(model.Discovery, "discovery", {}, self._locate(node)))
+                self.components.append(PartialComponent(model.Discovery, "discovery", {}, self._locate(node)))
             case "overlay":
                 self._add_overlay(node)
             case "load-balancer":
@@ -344,24 +344,24 @@ class _DiagramInterpreter:
         self.names[box.id] = ("kubespan",)
         prefix = DesignProse(box.label).prefix()
         fields = {"claimed_prefix": prefix} if prefix else {}
-        self.parts.append(PartialComponent(model.Overlay, "kubespan", fields, self._locate(box)))
+        self.components.append(PartialComponent(model.Overlay, "kubespan", fields, self._locate(box)))
 
     def _add_omni(self, node: Node) -> None:
         self.names[node.id] = ("omni",)
         fields: dict[str, Any] = {
             "hosted": "self" if re.search(r"self[- ]?host", node.label, re.I) else "saas"
         }
-        if endpoint := _ENDPOINT.search(node.label):
+        if endpoint := _OMNI_ENDPOINT_PATTERN.search(node.label):
             fields["endpoint"] = f"https://{endpoint[1]}"
         omni_holds_keys = self.prose.omni_holds_keys()
         if omni_holds_keys is not None:
             fields["disk_encryption"] = omni_holds_keys
-        self.parts.append(PartialComponent(model.Orchestrator, "omni", fields, self._locate(node)))
+        self.components.append(PartialComponent(model.Orchestrator, "omni", fields, self._locate(node)))
 
     def _add_load_balancer(self, node: Node) -> None:
         """Add a load balancer whose targets follow its arrows. A virtual IP prefers control-plane nodes."""
         control_planes = {
-            component.name for component in self.parts if component.get("role") == "control-plane"
+            component.name for component in self.components if component.get("role") == "control-plane"
         }
         outgoing: list[str] = []
         incoming: list[str] = []
@@ -392,7 +392,7 @@ class _DiagramInterpreter:
         if ports or not control_planes & set(targets):
             fields["ports"] = ports or (443,)
         self.names[node.id] = (name,)
-        self.parts.append(PartialComponent(model.LoadBalancer, name, fields, self._locate(node)))
+        self.components.append(PartialComponent(model.LoadBalancer, name, fields, self._locate(node)))
 
     def _machines_at(self, id_: str) -> tuple[str, ...]:
         """Return the machines of a box, or all machines inside a frame."""
@@ -404,7 +404,7 @@ class _DiagramInterpreter:
 
     # -- arrows
 
-    def _edges(self) -> tuple[list[PartialComponent], tuple[model.DrawnEdge, ...]]:
+    def _convert_edges(self) -> tuple[list[PartialComponent], tuple[model.DrawnEdge, ...]]:
         links: list[PartialComponent] = []
         arrows: list[model.DrawnEdge] = []
         for edge in self.chart.edges:
@@ -435,7 +435,9 @@ class _DiagramInterpreter:
 
     def _edge_locations(self, edge: Edge) -> tuple[str, str] | None:
         """Return the sites or zones that an edge connects, if they differ."""
-        machines = {component.name: component for component in self.parts if component.kind is model.Machine}
+        machines = {
+            component.name: component for component in self.components if component.kind is model.Machine
+        }
         places = []
         for end in (edge.source, edge.target):
             for name in self.names.get(end, ())[:1]:

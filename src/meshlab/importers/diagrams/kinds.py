@@ -80,7 +80,9 @@ _BALANCERS: tuple[tuple[Any, re.Pattern[str]], ...] = (
     ("aws-nlb", re.compile(r"\bnlb\b|network load balancer", re.IGNORECASE)),
     ("dns", re.compile(r"\bdns\b|round robin", re.IGNORECASE)),
 )
-CHAINS = {name: re.compile(profiles.PROFILES[name].mentions, re.IGNORECASE) for name in profiles.CHAINS}
+BLOCKCHAIN_PATTERNS = {
+    name: re.compile(profiles.PROFILES[name].mentions, re.IGNORECASE) for name in profiles.CHAINS
+}
 CLUSTER = re.compile(
     r"\b(?:cluster|kubernetes|k8s|k3s|eks|aks|gke|rke2?|microk8s|openshift|okd)\b", re.IGNORECASE
 )
@@ -116,6 +118,6 @@ def classify_load_balancer(label: str) -> Any:
     return next((technology for technology, pattern in _BALANCERS if pattern.search(label)), "other")
 
 
-def chains_in(text: str) -> tuple[str, ...]:
+def find_blockchains(text: str) -> tuple[str, ...]:
     """Return the blockchains mentioned in a text."""
-    return tuple(chain for chain, pattern in CHAINS.items() if pattern.search(text))
+    return tuple(chain for chain, pattern in BLOCKCHAIN_PATTERNS.items() if pattern.search(text))

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.importers.configs.inventory import SLOW_SYNC
+from meshlab.importers.configs.inventory import HDD_FSYNC
 from meshlab.model.components import Disk
 from meshlab.model.distribution import Distribution
 
@@ -33,7 +33,7 @@ _SIZE_AFTER_CORES = re.compile(
 )
 _SIZE_BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
 _MEDIA = r"nvme|ssd|hdd|gp3|io2|ebs|(?:micro[- ]?)?sd(?:[- ]card)?|emmc|disks?|storage|volume|os"
-_SLOW = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
+_SLOW_MEDIUM_PATTERN = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
 _DISK = re.compile(
     rf"(?<![\w.])(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})\s*(?:(?!ram\b|mem|{_MEDIA})[a-z][\w.]*\s+)?({_MEDIA})\b"
     rf"|\b({_MEDIA})\s*[:=]?\s*(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})(?!\w)",
@@ -90,7 +90,7 @@ def find_addresses(text: str) -> list[str]:
     """Return the distinct host addresses in a text. "10.0.0.11/24" counts as 10.0.0.11."""
     hosts = []
     for match in _ADDRESS.finditer(text):
-        address = _address(match)
+        address = _validate_address(match)
         if address and not _is_range(match) and not ipaddress.ip_address(address).is_loopback:
             hosts.append(address)
     return list(dict.fromkeys(hosts))
@@ -111,7 +111,9 @@ def expand_short_address(text: str, ancestor_labels: Sequence[str]) -> str:
 def find_cidrs(text: str) -> list[str]:
     """Return the ranges in a text, such as "10.61.0.0/16"."""
     return [
-        f"{match[1]}/{match[2]}" for match in _ADDRESS.finditer(text) if _address(match) and _is_range(match)
+        f"{match[1]}/{match[2]}"
+        for match in _ADDRESS.finditer(text)
+        if _validate_address(match) and _is_range(match)
     ]
 
 
@@ -120,7 +122,7 @@ def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
     fields: dict[str, Any] = {}
     gaps: list[str] = []
     if latency := _LATENCY.search(text):
-        seconds = _number(latency[1]) / (1e3 if latency[2].lower() == "ms" else 1e6)
+        seconds = _parse_decimal(latency[1]) / (1e3 if latency[2].lower() == "ms" else 1e6)
         if _ROUND_TRIP.search(text):
             seconds /= 2
         elif not _ONE_WAY.search(text):
@@ -128,9 +130,9 @@ def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
         if seconds > 0:
             fields["latency"] = Distribution.lognormal(seconds, 0.2, source="drawn")
     if rate := _RATE.search(text):
-        fields["bandwidth"] = _number(rate[1]) * _SI_FACTORS[rate[2].upper()]
+        fields["bandwidth"] = _parse_decimal(rate[1]) * _SI_FACTORS[rate[2].upper()]
     if loss := _LOSS.search(text):
-        fields["loss"] = min(_number(loss[1] or loss[2]) / 100, 0.99)
+        fields["loss"] = min(_parse_decimal(loss[1] or loss[2]) / 100, 0.99)
     return {key: value for key, value in fields.items() if value}, tuple(gaps)
 
 
@@ -140,14 +142,14 @@ def _disks(text: str) -> Iterator[Disk]:
     for match in _DISK.finditer(text):
         count, size, medium = (match[1], match[2], match[3]) if match[2] else (match[5], match[6], match[4])
         sizes_and_media += [(_parse_bytes(size, binary=False), medium.lower())] * int(count or 1)
-    sizes_and_media.sort(key=lambda disk: bool(_SLOW.fullmatch(disk[1])))
+    sizes_and_media.sort(key=lambda disk: bool(_SLOW_MEDIUM_PATTERN.fullmatch(disk[1])))
     for i, (size, medium) in enumerate(sizes_and_media):
         kind: Any = medium if medium in ("nvme", "ssd", "hdd", "gp3", "io2") else "unknown"
         if size:
             disk = Disk(
                 name=f"disk{i}", size=size, medium=kind, system=medium == "os" or len(sizes_and_media) == 1
             )
-            yield replace(disk, fsync=SLOW_SYNC) if _SLOW.fullmatch(medium) else disk
+            yield replace(disk, fsync=HDD_FSYNC) if _SLOW_MEDIUM_PATTERN.fullmatch(medium) else disk
 
 
 def _parse_bytes(text: str, *, binary: bool) -> float:
@@ -155,14 +157,14 @@ def _parse_bytes(text: str, *, binary: bool) -> float:
     match = re.fullmatch(r"([\d.,]+)\s?([KMGTP])(i?)B?", text, re.IGNORECASE)
     assert match is not None
     base = 1024.0 if binary or match[3] else 1000.0
-    return _number(match[1]) * base ** (1 + "KMGTP".index(match[2].upper()))
+    return _parse_decimal(match[1]) * base ** (1 + "KMGTP".index(match[2].upper()))
 
 
-def _number(text: str) -> float:
+def _parse_decimal(text: str) -> float:
     return float(text.replace(",", "."))
 
 
-def _address(match: re.Match[str]) -> str:
+def _validate_address(match: re.Match[str]) -> str:
     try:
         return str(ipaddress.ip_address(match[1]))
     except ValueError:

@@ -65,7 +65,7 @@ class LocationHint:
     zone: str = ""
 
     @property
-    def exact(self) -> bool:
+    def is_specific(self) -> bool:
         """Whether the hint identifies a specific site."""
         return bool(self.region or self.name)
 

@@ -14,31 +14,39 @@ def slug(text: str) -> str:
     return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")
 
 
-_CONTROL = r"masters?|control[-_ ]?planes?|control|controllers?(?=[-_ ]?\d)|ctrl|cplane|cp|managers?"
-_WORKER = r"workers?|wrk|wkr?|agents?|minions?|compute|gpu"
-_EITHER = r"servers?|nodes?|bare-?metal|bm|vms?|hosts?|machines?"
-_NOUN = r"(?:[-_ ]?(?:nodes?|servers?|vms?|hosts?|machines?))"
-_WORD = rf"(?:{_CONTROL}|{_WORKER}|{_EITHER}){_NOUN}*"
+_CONTROL_PLANE_WORDS = (
+    r"masters?|control[-_ ]?planes?|control|controllers?(?=[-_ ]?\d)|ctrl|cplane|cp|managers?"
+)
+_WORKER_WORDS = r"workers?|wrk|wkr?|agents?|minions?|compute|gpu"
+_ROLE_NEUTRAL_WORDS = r"servers?|nodes?|bare-?metal|bm|vms?|hosts?|machines?"
+_NODE_SUFFIX = r"(?:[-_ ]?(?:nodes?|servers?|vms?|hosts?|machines?))"
+_MACHINE_TERM = rf"(?:{_CONTROL_PLANE_WORDS}|{_WORKER_WORDS}|{_ROLE_NEUTRAL_WORDS}){_NODE_SUFFIX}*"
 _NUMBER = r"(?:\d{1,4}|[a-h])"
 _NUMBERED_NAME = re.compile(
-    rf"(?<![\w.-])(?P<stem>(?:[a-z][a-z0-9]*[-_.]){{0,6}}{_WORD})(?P<gap>[-_ #]{{0,2}})(?P<number>{_NUMBER})"
+    rf"(?<![\w.-])(?P<stem>(?:[a-z][a-z0-9]*[-_.]){{0,6}}{_MACHINE_TERM})(?P<gap>[-_ #]{{0,2}})(?P<number>{_NUMBER})"
     r"(?P<rest>(?:[-_][a-z0-9]+)*)(?![\w-])",
     re.IGNORECASE,
 )
 _ADDRESS = re.compile(r"(?<![\w.-])\d{1,3}(?:\.\d{1,3}){3}(?:[/:]\d+)?(?![\w.-])")
-_IN_BRACKETS = re.compile(rf"\((?:k[38]s )?({_CONTROL}|{_WORKER}){_NOUN}*\)\s*$", re.IGNORECASE)
+_PARENTHESIZED_ROLE = re.compile(
+    rf"\((?:k[38]s )?({_CONTROL_PLANE_WORDS}|{_WORKER_WORDS}){_NODE_SUFFIX}*\)\s*$", re.IGNORECASE
+)
 _PLURAL = re.compile(r"(?:masters|workers|agents|nodes|servers|vms|hosts|machines)$", re.IGNORECASE)
-_UNNUMBERED = re.compile(rf"(?:the |a )?(?P<stem>(?:[a-z][a-z0-9]*[-_ ]){{0,3}}{_WORD})", re.IGNORECASE)
-_TO = r"\s*(?:\.{2,3}|…|\bto\b|\bthrough\b|[-–—])\s*"
-_RANGE_END = re.compile(rf"(?P<to>{_TO})(?:[a-z][\w .-]*?[-_ ]?)?(?P<last>\d{{1,4}})(?![\w.])", re.IGNORECASE)
-_BRACKETS = re.compile(r"[\[{](\d{1,4})(?:\.\.|-|–|…)(\d{1,4})[\]}]")
-_LIST = re.compile(
+_UNNUMBERED_NAME = re.compile(
+    rf"(?:the |a )?(?P<stem>(?:[a-z][a-z0-9]*[-_ ]){{0,3}}{_MACHINE_TERM})", re.IGNORECASE
+)
+_RANGE_SEPARATOR = r"\s*(?:\.{2,3}|…|\bto\b|\bthrough\b|[-–—])\s*"
+_RANGE_END = re.compile(
+    rf"(?P<to>{_RANGE_SEPARATOR})(?:[a-z][\w .-]*?[-_ ]?)?(?P<last>\d{{1,4}})(?![\w.])", re.IGNORECASE
+)
+_BRACKETED_RANGE = re.compile(r"[\[{](\d{1,4})(?:\.\.|-|–|…)(\d{1,4})[\]}]")
+_NEXT_LIST_NUMBER = re.compile(
     r"\s*(?:,|/|&|\+|\band\b)\s*(?:[a-z][\w-]*?[-_ ])?(\d{1,4})(?![\w.:]|\s*(?:v?cpus?|cores?|gi?b|ti?b|x\b))",
     re.I,
 )
-_COUNT = re.compile(
-    rf"(?<![\w.])(?:(?P<before>\d{{1,4}})\s*(?:[x×*]\s*)?(?P<a>(?:[a-z][a-z0-9]*[- ]){{0,3}}?{_WORD})(?!\w)"
-    rf"|(?P<b>{_WORD})\s*(?:[(\[]?\s*[x×*]\s*(?P<after>\d{{1,4}})|[(\[]\s*(?P<within>\d{{1,4}})\s*(?:nodes?|machines?|vms?)?\s*[)\]]))",
+_MACHINE_COUNT = re.compile(
+    rf"(?<![\w.])(?:(?P<before>\d{{1,4}})\s*(?:[x×*]\s*)?(?P<a>(?:[a-z][a-z0-9]*[- ]){{0,3}}?{_MACHINE_TERM})(?!\w)"
+    rf"|(?P<b>{_MACHINE_TERM})\s*(?:[(\[]?\s*[x×*]\s*(?P<after>\d{{1,4}})|[(\[]\s*(?P<within>\d{{1,4}})\s*(?:nodes?|machines?|vms?)?\s*[)\]]))",
     re.IGNORECASE,
 )
 _TITLE_CONTINUATION = re.compile(
@@ -55,11 +63,11 @@ BOTH_ROLES = re.compile(
     re.IGNORECASE,
 )
 """Descriptions of a control-plane node that also runs ordinary pods."""
-_SERVER = re.compile(r"\b(?:k3s|rke2)[-_ ]servers?\b(?![-_ ]?\d)|^\W*servers?\W*$", re.IGNORECASE)
+_K3S_SERVER_TITLE = re.compile(r"\b(?:k3s|rke2)[-_ ]servers?\b(?![-_ ]?\d)|^\W*servers?\W*$", re.IGNORECASE)
 """k3s and RKE2 call control-plane nodes "servers" and workers "agents"."""
-_NO_MACHINE = re.compile(r"\w control$|^(?:(?:host|local|dev\w*) machine|local ?host)$", re.IGNORECASE)
+_NON_NODE_TITLE = re.compile(r"\w control$|^(?:(?:host|local|dev\w*) machine|local ?host)$", re.IGNORECASE)
 """Titles that only resemble cluster nodes, such as "Access Control" and "Host machine"."""
-_PROGRAM = re.compile(r"\w[-_ ](?:managers?|agents?|servers?)$|^virtual[-_ ]nodes?$", re.IGNORECASE)
+_SOFTWARE_TITLE = re.compile(r"\w[-_ ](?:managers?|agents?|servers?)$|^virtual[-_ ]nodes?$", re.IGNORECASE)
 """Titles that usually denote software: "Cert Manager", "Cilium Agent", "Git Server"."""
 _CLUSTER_QUALIFIER = re.compile(
     r"(?<![a-z])(?:k[038]s|rke2?|kubernetes|talos|swarm|master|worker|control|edge|gpu|metal|physical|dedicated)(?![a-z])",
@@ -67,7 +75,8 @@ _CLUSTER_QUALIFIER = re.compile(
 )
 """Words that make such a title a machine after all, as in "k3s agent"."""
 _ROLE_LINE = re.compile(
-    rf"(?:k[38]s )?(?:(?:{_CONTROL}|{_WORKER}){_NOUN}*(?:\s*(?:[+/&,]|and)\s*|\s*$)){{1,2}}", re.IGNORECASE
+    rf"(?:k[38]s )?(?:(?:{_CONTROL_PLANE_WORDS}|{_WORKER_WORDS}){_NODE_SUFFIX}*(?:\s*(?:[+/&,]|and)\s*|\s*$)){{1,2}}",
+    re.IGNORECASE,
 )
 """A line that contains only roles, such as "Control Plane + Worker"."""
 _MAX_MACHINES_PER_LABEL = 1000
@@ -92,23 +101,23 @@ class MachineNames:
 
     names: tuple[str, ...]
     role: Role
-    counted: bool = False
-    several: bool = False
+    from_count: bool = False
+    count_unknown: bool = False
 
 
 def parse_machine_names(text: str) -> MachineNames | None:
     """Parse a numbered name, range, list or count from a label's title or an id."""
-    line = _clean_line(title(text))
-    range_match = _BRACKETS.search(line)
+    line = _clean_line(extract_title(text))
+    range_match = _BRACKETED_RANGE.search(line)
     if range_match:
         line = f"{line[: range_match.start()]}{range_match[1]}..{range_match[2]}{line[range_match.end() :]}"
-    count_match = _COUNT.search(line)
+    count_match = _MACHINE_COUNT.search(line)
     if count_match:
         return _expand_count(count_match)
     match = _NUMBERED_NAME.search(line)
     if match is None or _is_software(f"{match['stem']}{match['gap']}{match['number']}"):
         return None
-    if not role_of(f"{match['stem']}1") and _is_software(line[: match.start()]):
+    if not detect_role(f"{match['stem']}1") and _is_software(line[: match.start()]):
         return None  # "Ethereum node 1" is a blockchain node, and "DNS server 1" is a service.
     stem = match["stem"]
     prefix = line[: match.start()]
@@ -119,7 +128,7 @@ def parse_machine_names(text: str) -> MachineNames | None:
     suffix = line[match.end() :]
     if _HARDWARE_SUFFIX.fullmatch(suffix):
         return None  # "Node 1 NVMe" is a disk of node 1
-    role = role_of(f"{match['stem']}1")
+    role = detect_role(f"{match['stem']}1")
     range_match = re.fullmatch(r"-(\d{1,4})", match["rest"])
     if range_match and " " in match["gap"]:
         suffix = f"..{range_match[1]}"  # "worker 1-8", unlike the host worker-1-8
@@ -136,7 +145,7 @@ def parse_machine_names(text: str) -> MachineNames | None:
         ]
     else:
         numbers = [first_number]
-        while item := _LIST.match(suffix):
+        while item := _NEXT_LIST_NUMBER.match(suffix):
             numbers.append(item[1])
             suffix = suffix[item.end() :]
     return MachineNames(tuple(dict.fromkeys(f"{stem}{number}" for number in numbers)), role)
@@ -144,39 +153,41 @@ def parse_machine_names(text: str) -> MachineNames | None:
 
 def parse_unnumbered_name(text: str) -> MachineNames | None:
     """Parse a machine name without a number, such as "Master node" or "gateway-vm"."""
-    line = _clean_line(title(text)).strip(" .:-")
+    line = _clean_line(extract_title(text)).strip(" .:-")
     first_title, _, second_title = line.partition("/")
-    if second_title and role_of(first_title) == role_of(second_title) != "":
+    if second_title and detect_role(first_title) == detect_role(second_title) != "":
         line = first_title.strip()  # synonyms, as in "Control Plane / Master Node"
-    match = _UNNUMBERED.fullmatch(line)
-    if match is None or _is_software(line) or _NO_MACHINE.search(line):
+    match = _UNNUMBERED_NAME.fullmatch(line)
+    if match is None or _is_software(line) or _NON_NODE_TITLE.search(line):
         return None
-    if _PROGRAM.search(line) and not _CLUSTER_QUALIFIER.search(line):
+    if _SOFTWARE_TITLE.search(line) and not _CLUSTER_QUALIFIER.search(line):
         return None
     return MachineNames(
-        (_to_hostname(match["stem"]),), role_of(match["stem"]), several=_PLURAL.search(line) is not None
+        (_to_hostname(match["stem"]),),
+        detect_role(match["stem"]),
+        count_unknown=_PLURAL.search(line) is not None,
     )
 
 
 def parse_name_with_role(text: str) -> MachineNames | None:
     """Parse a name followed by a role, in parentheses ("Raspberry Pi (Worker)") or on its own line."""
     line, *others = (_clean_line(line) for line in text.split("\n"))
-    match = _IN_BRACKETS.search(line)
+    match = _PARENTHESIZED_ROLE.search(line)
     if match and (name := _to_hostname(line[: match.start()])):
-        return MachineNames((name,), role_of(f"{match[1]}1"))
+        return MachineNames((name,), detect_role(f"{match[1]}1"))
     role = next((other for other in others if _ROLE_LINE.fullmatch(other)), "")
     if not role or _is_software(line) or not re.search(r"\d", line):
         return None
     return MachineNames((_to_hostname(line),), primary_role(role))
 
 
-def title(text: str) -> str:
+def extract_title(text: str) -> str:
     """Return a label's first line, joined with the second if the title wraps."""
     first_line, _, rest = text.partition("\n")
     second_line = rest.split("\n", 1)[0]
     return (
         f"{first_line} {second_line.strip()}"
-        if role_of(first_line) and _TITLE_CONTINUATION.match(second_line.strip())
+        if detect_role(first_line) and _TITLE_CONTINUATION.match(second_line.strip())
         else first_line
     )
 
@@ -189,10 +200,10 @@ def parse_hostname(text: str) -> str:
     return _to_hostname(line)
 
 
-def role_of(text: str) -> Role:
+def detect_role(text: str) -> Role:
     """Return the role that a text mentions, or an empty string if it mentions both or neither."""
-    control = re.search(rf"(?<![a-z])(?:{_CONTROL})(?![a-z])", text, re.IGNORECASE)
-    worker = re.search(rf"(?<![a-z])(?:{_WORKER})(?![a-z])", text, re.IGNORECASE)
+    control = re.search(rf"(?<![a-z])(?:{_CONTROL_PLANE_WORDS})(?![a-z])", text, re.IGNORECASE)
+    worker = re.search(rf"(?<![a-z])(?:{_WORKER_WORDS})(?![a-z])", text, re.IGNORECASE)
     if bool(control) == bool(worker):
         return ""
     return "control-plane" if control else "worker"
@@ -200,24 +211,26 @@ def role_of(text: str) -> Role:
 
 def primary_role(text: str) -> Role:
     """Return the role in a text, treating "Control Plane + Worker" as control plane."""
-    if _NO_MACHINE.search(text.strip()):
+    if _NON_NODE_TITLE.search(text.strip()):
         return ""
-    return role_of(text) or ("control-plane" if BOTH_ROLES.search(text) or _SERVER.search(text) else "")
+    return detect_role(text) or (
+        "control-plane" if BOTH_ROLES.search(text) or _K3S_SERVER_TITLE.search(text) else ""
+    )
 
 
 def _expand_count(match: re.Match[str]) -> MachineNames | None:
     stem = match["a"] or match["b"]
     count = int(match["before"] or match["after"] or match["within"])
-    role = role_of(stem)
+    role = detect_role(stem)
     if not 1 <= count <= _MAX_MACHINES_PER_LABEL or _is_software(stem):
         return None
     name = re.sub(r"s$", "", _to_hostname(stem))
-    return MachineNames(tuple(f"{name}-{i}" for i in range(1, count + 1)), role, counted=True)
+    return MachineNames(tuple(f"{name}-{i}" for i in range(1, count + 1)), role, from_count=True)
 
 
-def _is_number_range(between: str, after: str) -> bool:
+def _is_number_range(separator: str, suffix: str) -> bool:
     """Return whether a separator denotes a range. A dash must be followed by a number or a numbered name."""
-    return between.strip() not in "-–—" or bool(re.match(r"\s*[-–—]\s*(?:\d|[a-z][\w-]*\d)", after, re.I))
+    return separator.strip() not in "-–—" or bool(re.match(r"\s*[-–—]\s*(?:\d|[a-z][\w-]*\d)", suffix, re.I))
 
 
 def _is_software(text: str) -> bool:

@@ -23,8 +23,8 @@ _NEGATION_BEFORE = (
 )
 _NEGATION_AFTER = r"\b(?:not|never|off|disabled|unused|removed|replaced|dropped|gone)\b"
 _VERSION = r"\s*(?:linux|os)?\s*(?:version|release)?\s*[-:=(|]?\s*v?(\d+\.\d+(?:\.\d+(?:-[a-z]+\.\d+)?)?)(?![\w.]*\d)"
-_SENTENCE = re.compile(r"(?<=[.;!?])\s+|\n\s*\n|\n\s*[-*#|]|\s+[-–—]\s+")
-_RANGE = r"\d+(?:\.\d+){3}/\d+"
+_SENTENCE_BOUNDARY = re.compile(r"(?<=[.;!?])\s+|\n\s*\n|\n\s*[-*#|]|\s+[-–—]\s+")
+_CIDR_REGEX = r"\d+(?:\.\d+){3}/\d+"
 _BOTH_ROLES = re.compile(
     rf"(?:^|[;|])[^;|]{{0,30}}?(?:{BOTH_ROLES.pattern})\W{{0,5}}(?:[;|]|$)", re.IGNORECASE
 )
@@ -41,7 +41,7 @@ class DesignProse:
         self.text = re.sub(r"\s+", " ", text)
         self.file = file
         self.sentences = [
-            re.sub(r"\s+", " ", part) for part in _SENTENCE.split(text) if part and part.strip()
+            re.sub(r"\s+", " ", part) for part in _SENTENCE_BOUNDARY.split(text) if part and part.strip()
         ]
 
     def affirms(self, pattern: str) -> bool:
@@ -118,8 +118,8 @@ class DesignProse:
 
     def _networks(self) -> Iterator[tuple[str, Any]]:
         for key, name in (("pods", r"\bpods?\b"), ("services", r"\bservices?\b")):
-            name_then_cidr = rf"{name}[^.;\n\d]{{0,30}}({_RANGE})"
-            cidr_pattern = rf"{name_then_cidr}|({_RANGE})\s+(?:for|as|is)[^.;\d]{{0,15}}{name}"
+            name_then_cidr = rf"{name}[^.;\n\d]{{0,30}}({_CIDR_REGEX})"
+            cidr_pattern = rf"{name_then_cidr}|({_CIDR_REGEX})\s+(?:for|as|is)[^.;\d]{{0,15}}{name}"
             match = re.search(cidr_pattern, self.text, re.IGNORECASE)
             if match and find_cidrs(match[1] or match[2]):
                 yield key, match[1] or match[2]

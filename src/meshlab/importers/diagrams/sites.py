@@ -11,7 +11,7 @@ from functools import cached_property
 
 from meshlab.importers.diagrams.label_fields import find_cidrs, parse_link_fields
 from meshlab.importers.diagrams.locations import LocationHint, as_letter, aws_places, parse_location
-from meshlab.importers.diagrams.names import role_of, slug
+from meshlab.importers.diagrams.names import detect_role, slug
 from meshlab.importers.diagrams.tree import Box, DiagramTree
 from meshlab.importers.mermaid import Subgraph
 from meshlab.importers.partial_spec import PartialComponent
@@ -83,7 +83,7 @@ class SiteResolver:
                     [f for f in a if f not in b][-1:]
                     for a, b in ((source_frames, target_frames), (target_frames, source_frames))
                 ]
-                if all(outermost) and not any(role_of(frame.label) for [frame] in outermost):
+                if all(outermost) and not any(detect_role(frame.label) for [frame] in outermost):
                     frame_ids |= {frame.id for [frame] in outermost}
         return frame_ids
 
@@ -97,7 +97,7 @@ class SiteResolver:
             return ""
         innermost_hint = hints[0][1]
         same_type_hints = [(frame, place) for frame, place in hints if place.place == innermost_hint.place]
-        specific_hint = next(((frame, place) for frame, place in same_type_hints if place.exact), None)
+        specific_hint = next(((frame, place) for frame, place in same_type_hints if place.is_specific), None)
         frame, place = specific_hint or same_type_hints[-1]
         if not place.region and label_hint.region and label_hint.place == place.place:
             place = label_hint

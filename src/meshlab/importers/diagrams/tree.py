@@ -32,14 +32,14 @@ class DiagramTree:
 
     def descendants(self, frame: Subgraph) -> list[Box]:
         """Return the boxes inside a frame, at any depth."""
-        return self._inside.get(frame.id, [])
+        return self._descendants_by_frame.get(frame.id, [])
 
     @cached_property
     def _frames(self) -> dict[str, Subgraph]:
         return {frame.id: frame for frame in self.chart.subgraphs}
 
     @cached_property
-    def _inside(self) -> dict[str, list[Box]]:
+    def _descendants_by_frame(self) -> dict[str, list[Box]]:
         by_frame: dict[str, list[Box]] = {}
         for box in self.boxes:
             for frame in self.ancestors(box):

@@ -10,7 +10,7 @@ from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import Problem
 
 _ID = r"\w(?:[\w-]*\w)?"
-_PART = re.compile(
+_ELEMENT = re.compile(
     rf"""(?P<what>group|service|junction)\s++(?P<id>{_ID})\s*+(?:\([^()\n]*\)|"[^"\n]*")?\s*+"""
     rf"""(?:\[(?P<label>[^\[\]\n]*|\s*+"[^"\n]*"\s*+)\])?(?:\s*+\bin\s++(?P<parent>{_ID}))?"""
 )
@@ -18,7 +18,7 @@ _EDGE = re.compile(
     rf"(?P<a>{_ID})(?P<a_group>\{{group\}})?\s*+:\s*+[LRTB]\s*+(?P<back><)?\s*+-(?:\[(?P<label>[^\[\]\n]*)\])?-"
     rf"\s*+(?P<head>>)?\s*+[LRTB]\s*+:\s*+(?P<b>{_ID})(?P<b_group>\{{group\}})?"
 )
-_NOT_DRAWN = re.compile(r"(?:title|accTitle|accDescr|align)\b.*")
+_IGNORED_STATEMENT = re.compile(r"(?:title|accTitle|accDescr|align)\b.*")
 
 
 def read(source: MermaidSource, file: str) -> Flowchart:
@@ -33,7 +33,7 @@ def read(source: MermaidSource, file: str) -> Flowchart:
         line = source.line(offset)
         statement = text.strip()
         offset += len(text) + 1
-        if element := _PART.fullmatch(statement):
+        if element := _ELEMENT.fullmatch(statement):
             label = render_label(element["label"] or ("" if element["what"] == "junction" else element["id"]))
             if element["what"] == "group":
                 groups.setdefault(
@@ -43,7 +43,7 @@ def read(source: MermaidSource, file: str) -> Flowchart:
                 nodes.setdefault(element["id"], Node(element["id"], label, element["parent"] or "", line))
         elif edge := _EDGE.fullmatch(statement):
             edges.append((edge, line))
-        elif statement and not _NOT_DRAWN.fullmatch(statement):
+        elif statement and not _IGNORED_STATEMENT.fullmatch(statement):
             problems.append(
                 Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}")
             )

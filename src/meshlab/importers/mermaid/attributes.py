@@ -10,10 +10,10 @@ from meshlab.importers.mermaid.shapes import MAX_LABEL_LENGTH, MermaidSyntaxErro
 _ATTRIBUTES = re.compile(r'@\{([^}"]*+(?>"[^"]*+"[^}"]*+)*+)\}')
 _QUOTED = re.compile(r'"[^"]*+"')
 _KEY = r""""?(\w+)"?[ \t]*+:[ \t]*+(?:"((?>[^"\\]|\\.)*+)"|'((?>[^']|'')*+)'"""
-_IN_ONE_LINE = re.compile(rf'{_KEY}|([^,"]*+))')
+_SINGLE_LINE_ATTRIBUTE = re.compile(rf'{_KEY}|([^,"]*+))')
 # A YAML block scalar continues while lines keep the indentation of its first line.
-_TEXT = r"[|>][-+]?[ \t]*+\n(?P<pad>[ \t]++)([^\n]*+(?>\n(?P=pad)[^\n]*+)*+)"
-_OVER_LINES = re.compile(rf"{_KEY}|{_TEXT}|([^\n]*+))")
+_BLOCK_SCALAR = r"[|>][-+]?[ \t]*+\n(?P<pad>[ \t]++)([^\n]*+(?>\n(?P=pad)[^\n]*+)*+)"
+_MULTILINE_ATTRIBUTE = re.compile(rf"{_KEY}|{_BLOCK_SCALAR}|([^\n]*+))")
 
 
 def parse_attributes(text: str, offset: int) -> tuple[int, str | None]:
@@ -27,7 +27,7 @@ def parse_attributes(text: str, offset: int) -> tuple[int, str | None]:
     if not match:
         raise MermaidSyntaxError("'@{' is not closed", offset)
     body = _QUOTED.sub(lambda quoted: quoted[0].replace("\n", "<br>"), match[1])
-    pattern = _OVER_LINES if "\n" in body else _IN_ONE_LINE
+    pattern = _MULTILINE_ATTRIBUTE if "\n" in body else _SINGLE_LINE_ATTRIBUTE
     values = {pair[1]: pair[pair.lastindex or 1] for pair in pattern.finditer(body)}
     if values.get("label", "").strip():
         return match.end(), render_label(

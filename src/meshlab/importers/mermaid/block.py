@@ -12,12 +12,12 @@ from meshlab.model.errors import Problem
 
 _ID = re.compile(r"[^()\[\n\-{}\s<>:=]++")
 _WIDTH = re.compile(r":\d++")
-_NOT_DRAWN = re.compile(
+_IGNORED_STATEMENT = re.compile(
     r"(?:columns[ \t]++\w++|space(?::\d++)?(?![^\s]))|(?:style|classDef|class|accTitle|accDescr)\b[^\n]*+"
 )
-_FRAME = re.compile(r"block(?::(?=[^\s\d])|(?::\d++)?(?![^\s]))")
+_COMPOSITE_BLOCK_START = re.compile(r"block(?::(?=[^\s\d])|(?::\d++)?(?![^\s]))")
 _END = re.compile(r"end(?![^\s])")
-_POINTER = re.compile(r'<\["[^"]*+"\]>[ \t]*+\([^)\n]*+\)')
+_BLOCK_ARROW = re.compile(r'<\["[^"]*+"\]>[ \t]*+\([^)\n]*+\)')
 """A block arrow, which takes the place of a block."""
 
 
@@ -32,7 +32,7 @@ class _BlockParser:
         self.text = source.text
         self.file = file
         self.nodes: dict[str, Node] = {}
-        self.frames: dict[str, Subgraph] = {}
+        self.subgraphs: dict[str, Subgraph] = {}
         self.edges: list[Edge] = []
         self.unread: list[Problem] = []
         self.open_subgraphs: list[str] = []
@@ -40,19 +40,19 @@ class _BlockParser:
     def run(self) -> Flowchart:
         begin = re.compile(r"block(?:-beta)?").match(self.text, self.source.begin)
         offset = begin.end() if begin else len(self.text)
-        while (offset := self._skip(offset)) < len(self.text):
+        while (offset := self._skip_whitespace(offset)) < len(self.text):
             offset = self._parse_statement(offset)
-        nodes = tuple(node for id_, node in self.nodes.items() if id_ not in self.frames)
-        frames = tuple(self.frames.values())
+        nodes = tuple(node for id_, node in self.nodes.items() if id_ not in self.subgraphs)
+        frames = tuple(self.subgraphs.values())
         return Flowchart("TD", nodes, frames, tuple(self.edges), tuple(self.unread)).normalize(self.file)
 
     def _parse_statement(self, offset: int) -> int:
         if _END.match(self.text, offset):
             self.open_subgraphs = self.open_subgraphs[:-1]
             return offset + len("end")
-        if ignored := _NOT_DRAWN.match(self.text, offset):
+        if ignored := _IGNORED_STATEMENT.match(self.text, offset):
             return ignored.end()
-        if frame := _FRAME.match(self.text, offset):
+        if frame := _COMPOSITE_BLOCK_START.match(self.text, offset):
             return self._open_subgraph(frame.end(), offset)
         id_, offset = self._parse_node(offset)
         while id_ and (arrow := parse_arrow(self.text, offset)):
@@ -60,7 +60,7 @@ class _BlockParser:
             if not target_id:
                 break
             if arrow.shown:
-                line = self.source.line(self._skip(arrow.begin))
+                line = self.source.line(self._skip_whitespace(arrow.begin))
                 self.edges.append(Edge(id_, target_id, arrow.label, arrow.both, arrow.dotted, line))
             id_ = target_id
             offset = end
@@ -74,7 +74,7 @@ class _BlockParser:
         if id_match:
             offset, label_text = self._label(id_match.end())
             title = title if label_text is None else label_text
-        self.frames.setdefault(
+        self.subgraphs.setdefault(
             id_, Subgraph(id_, title, self.open_subgraphs[-1] if self.open_subgraphs else "", line)
         )
         self.open_subgraphs.append(id_)
@@ -91,7 +91,7 @@ class _BlockParser:
                 Problem(self.file, self.source.line(offset), 0, f"expected a block at {rest!r}")
             )
             return "", max(end, offset + 1)
-        if pointer := _POINTER.match(self.text, match.end()):
+        if pointer := _BLOCK_ARROW.match(self.text, match.end()):
             return "", self._skip_width(pointer.end())
         end, label_text = self._label(match.end())
         parent = self.open_subgraphs[-1] if self.open_subgraphs else ""
@@ -111,7 +111,7 @@ class _BlockParser:
         width = _WIDTH.match(self.text, offset)
         return width.end() if width else offset
 
-    def _skip(self, offset: int) -> int:
+    def _skip_whitespace(self, offset: int) -> int:
         while self.text[offset : offset + 1].isspace():
             offset += 1
         return offset

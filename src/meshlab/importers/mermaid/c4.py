@@ -18,14 +18,14 @@ _ELEMENT = re.compile(
 _END = re.compile(r"\s*+\}")
 _LINE = re.compile(r"\s*+([^\n]*+)")
 _ARGUMENT = re.compile(r'\s*+(?>(\$\w++\s*+=))?+\s*+(?:"([^"]*+)"|([^,"]*+))[^,]*+(?:,|$)')
-_BOX = re.compile(
+_NODE_MACRO = re.compile(
     r"(?P<plain>Person|System(?:Db|Queue)?)(?:_Ext)?|(?:Container|Component)(?:Db|Queue)?(?:_Ext)?"
 )
-_FRAME = re.compile(r"(?P<machine>(?:Deployment_)?Node(?:_[LR])?)|(?:\w+_)?Boundary")
+_SUBGRAPH_MACRO = re.compile(r"(?P<machine>(?:Deployment_)?Node(?:_[LR])?)|(?:\w+_)?Boundary")
 _RELATION = re.compile(
     r"(?P<both>Bi)?Rel(?:_(?:Up|U|Down|D|Left|L|Right|R|(?P<back>Back)))?|(?P<numbered>RelIndex)"
 )
-_NOT_DRAWN = re.compile(r"(?:(?:title|accTitle|accDescr|accDescription|direction|Update\w+)\b.*)?")
+_IGNORED_STATEMENT = re.compile(r"(?:(?:title|accTitle|accDescr|accDescription|direction|Update\w+)\b.*)?")
 
 
 def read(source: MermaidSource, file: str) -> Flowchart:
@@ -38,7 +38,7 @@ class _C4Parser:
         self.source = source
         self.file = file
         self.nodes: dict[str, Node] = {}
-        self.frames: dict[str, Subgraph] = {}
+        self.subgraphs: dict[str, Subgraph] = {}
         self.edges: list[Edge] = []
         self.unread: list[Problem] = []
         self.open_subgraphs = [""]
@@ -55,17 +55,17 @@ class _C4Parser:
                 self.open_subgraphs.pop()
             elif line := _LINE.match(text, offset):
                 offset = line.end()
-                if not _NOT_DRAWN.fullmatch(line[1]):
-                    self._leave_out(line, line[1])
+                if not _IGNORED_STATEMENT.fullmatch(line[1]):
+                    self._report_unparsed(line, line[1])
         return Flowchart(
             "TD",
             tuple(self.nodes.values()),
-            tuple(self.frames.values()),
+            tuple(self.subgraphs.values()),
             tuple(self.edges),
             tuple(self.unread),
         ).normalize(self.file)
 
-    def _leave_out(self, match: re.Match[str], statement: str) -> None:
+    def _report_unparsed(self, match: re.Match[str], statement: str) -> None:
         line = self.source.line(match.end())
         self.unread.append(
             Problem(self.file, line, 0, f"unrecognised C4 statement: {statement.strip()[:200]!r}")
@@ -75,21 +75,21 @@ class _C4Parser:
         macro = element["what"]
         arguments = _parse_arguments(element["said"])
         line = self.source.line(element.start("what"))
-        if (box := _BOX.fullmatch(macro)) and arguments:
+        if (box := _NODE_MACRO.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 3 if box["plain"] else 4])
             self.nodes[arguments[0]] = Node(arguments[0], label, self.open_subgraphs[-1], line)
-        elif (frame := _FRAME.fullmatch(macro)) and arguments:
+        elif (frame := _SUBGRAPH_MACRO.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 4 if frame["machine"] else 2])
-            self.frames[arguments[0]] = Subgraph(arguments[0], label, self.open_subgraphs[-1], line)
+            self.subgraphs[arguments[0]] = Subgraph(arguments[0], label, self.open_subgraphs[-1], line)
         elif (relation := _RELATION.fullmatch(macro)) and len(arguments) > 1 + bool(relation["numbered"]):
             a, b, *label_parts = arguments[1:] if relation["numbered"] else arguments
             ends = (b, a) if relation["back"] else (a, b)
             self.edges.append(Edge(*ends, _label(label_parts[:2]), bool(relation["both"]), line=line))
-        elif not _NOT_DRAWN.fullmatch(macro):
-            self._leave_out(element, element[0])
+        elif not _IGNORED_STATEMENT.fullmatch(macro):
+            self._report_unparsed(element, element[0])
         if element["opens"]:
             self.open_subgraphs.append(
-                arguments[0] if arguments and arguments[0] in self.frames else self.open_subgraphs[-1]
+                arguments[0] if arguments and arguments[0] in self.subgraphs else self.open_subgraphs[-1]
             )
 
 

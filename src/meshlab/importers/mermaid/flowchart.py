@@ -22,35 +22,35 @@ _MAX_ERRORS = 1_000
 _DIRECTIONS = {"": "TD", "TB": "TD", "TD": "TD", "v": "TD", "BT": "BT", "^": "BT"}
 _DIRECTIONS |= {"LR": "LR", ">": "LR", "BR": "LR", "RL": "RL", "<": "RL"}
 _HEADER = re.compile(r"[\w-]++[ \t]*+([^\s;]*+)")
-_BETWEEN = re.compile(r"(?>[\s;]++|%%[^\n]*+)*+")
-_REST = r'(?>[^;\n"]++|"[^"]*+"|")*+'
+_STATEMENT_SEPARATOR = re.compile(r"(?>[\s;]++|%%[^\n]*+)*+")
+_REST_OF_STATEMENT = r'(?>[^;\n"]++|"[^"]*+"|")*+'
 _WORD_ENDS = r"(?=[\s;]|\Z)"
-_NOT_DRAWN = re.compile(
-    rf"(?:direction\s++(?:TB|TD|BT|LR|RL)\b|(?:classDef|class|linkStyle|click)[ \t]++(?![-=~.<&])){_REST}"
+_IGNORED_STATEMENT = re.compile(
+    rf"(?:direction\s++(?:TB|TD|BT|LR|RL)\b|(?:classDef|class|linkStyle|click)[ \t]++(?![-=~.<&])){_REST_OF_STATEMENT}"
     r"|acc(?:Title|Descr)[ \t]*+:[^\n]*+|accDescr\s*+\{[^}]*+\}"
 )
-_STYLE = re.compile(rf"style[ \t]++(?![-=~.<&])([^\s;]++){_REST}")
+_STYLE = re.compile(rf"style[ \t]++(?![-=~.<&])([^\s;]++){_REST_OF_STATEMENT}")
 _END = re.compile(rf"end{_WORD_ENDS}")
 _SUBGRAPH = re.compile(rf"subgraph{_WORD_ENDS}[ \t]?+")
 _TITLE = re.compile(r'[ \t]*+"([^"]*+)"[ \t]*+(?=[;\n]|\Z)|([^\n;]*+)')
-_FRAME_ID = re.compile(r'[ \t]*+(?:"([^"\n]*+)"[ \t]*+|([^\[\n;"]*+))(?=\[)')
+_SUBGRAPH_ID = re.compile(r'[ \t]*+(?:"([^"\n]*+)"[ \t]*+|([^\[\n;"]*+))(?=\[)')
 _STATEMENT_ENDS = re.compile(r"(?>:::[\w,-]++)?+[ \t]*+(?>%%[^\n]*+)?+(?=[;\n]|\Z)")
 # One lexer token of an id. A new token (after digits, a colon or a non-ASCII letter) may instead start an arrow
 # with a circle or cross tail.
-_RUN = r"(?:[0-9]++|(?>[A-Za-z0-9!#$%&'*+.`?\\/_]|-(?=[^\-.]))++|:(?!::)|,|[^\W\d_a-zA-Z])"
-_ID = re.compile(rf"{_RUN}(?>(?![xo](?:--|==|-\.)){_RUN})*+")
+_ID_TOKEN = r"(?:[0-9]++|(?>[A-Za-z0-9!#$%&'*+.`?\\/_]|-(?=[^\-.]))++|:(?!::)|,|[^\W\d_a-zA-Z])"
+_ID = re.compile(rf"{_ID_TOKEN}(?>(?![xo](?:--|==|-\.)){_ID_TOKEN})*+")
 _SPACE_BEFORE_SHAPE = re.compile(r"[ \t]++(?=[\[({])")
 _AND = re.compile(r"\s*+&\s*+")
 _CLASS = re.compile(r":::[\w-]++(?>,[\w-]++)*+")
 
 
 @dataclass
-class _Frame:
+class _OpenSubgraph:
     """A subgraph that is not closed yet; `members` in the order in which they are named."""
 
     id: str
     label: str
-    at: int
+    offset: int
     members: dict[str, None] = field(default_factory=dict)
 
 
@@ -60,7 +60,7 @@ class _NodeReference:
 
     id: str
     label: str | None
-    at: int
+    offset: int
 
 
 def read(source: MermaidSource, file: str) -> Flowchart:
@@ -77,10 +77,10 @@ class _FlowchartParser:
         self.nodes: dict[str, Node] = {}
         self.edges: list[Edge] = []
         self.edge_ids: set[str] = set()
-        self.frames: dict[str, _Frame] = {}
-        self.open = [_Frame("", "", 0)]
+        self.subgraphs: dict[str, _OpenSubgraph] = {}
+        self.open_subgraphs = [_OpenSubgraph("", "", 0)]
         self.parents: dict[str, str] = {}
-        self.closed = 0
+        self.closed_count = 0
 
     def read(self) -> Flowchart:
         header = _HEADER.match(self.text, self.source.begin)
@@ -88,52 +88,58 @@ class _FlowchartParser:
         offset = header.end()
         direction = _DIRECTIONS.get(header[1], "")
         if not direction:
-            self._leave_out(header.start(), "expected a direction, as in `flowchart TD`")
+            self._report_unparsed(header.start(), "expected a direction, as in `flowchart TD`")
             direction = "TD"
         while (offset := self._skip(offset)) < len(self.text):
             if len(self.unread) == _MAX_ERRORS:
-                self._leave_out(offset, "too many syntax errors; skipped the rest of the diagram")
+                self._report_unparsed(offset, "too many syntax errors; skipped the rest of the diagram")
                 break
             try:
                 offset = self._parse_statement(offset)
             except MermaidSyntaxError as error:
-                self._leave_out(error.at, str(error))
+                self._report_unparsed(error.at, str(error))
                 end = self.text.find("\n", error.at)
                 offset = end if end >= 0 else len(self.text)
-        while len(self.open) > 1:
-            self._leave_out(self.open[-1].at, f"subgraph {self.open[-1].label!r} has no `end`", "add one")
+        while len(self.open_subgraphs) > 1:
+            self._report_unparsed(
+                self.open_subgraphs[-1].offset,
+                f"subgraph {self.open_subgraphs[-1].label!r} has no `end`",
+                "add one",
+            )
             self._close()
         return self._chart(direction).normalize(self.file)
 
     def _chart(self, direction: str) -> Flowchart:
         parents = self.parents
         nodes = [
-            replace(n, parent=parents.get(n.id, "")) for n in self.nodes.values() if n.id not in self.frames
+            replace(n, parent=parents.get(n.id, ""))
+            for n in self.nodes.values()
+            if n.id not in self.subgraphs
         ]
-        frames = sorted(self.frames.items(), key=lambda item: item[1].at)
-        subgraphs = [Subgraph(n, f.label, parents.get(n, ""), self.source.line(f.at)) for n, f in frames]
+        frames = sorted(self.subgraphs.items(), key=lambda item: item[1].offset)
+        subgraphs = [Subgraph(n, f.label, parents.get(n, ""), self.source.line(f.offset)) for n, f in frames]
         return Flowchart(direction, tuple(nodes), tuple(subgraphs), tuple(self.edges), tuple(self.unread))
 
-    def _leave_out(self, offset: int, reason: str, hint: str = "") -> None:
+    def _report_unparsed(self, offset: int, reason: str, hint: str = "") -> None:
         statement = self.text[offset : offset + 200].split("\n", 1)[0].strip()
         self.unread.append(
             Problem(self.file, self.source.line(offset), 0, f"{reason}, in {statement!r}", hint)
         )
 
     def _skip(self, offset: int) -> int:
-        separator = _BETWEEN.match(self.text, offset)
+        separator = _STATEMENT_SEPARATOR.match(self.text, offset)
         return separator.end() if separator else offset
 
     def _parse_statement(self, offset: int) -> int:
         """Parse one statement and return its end offset."""
-        if ignored := _NOT_DRAWN.match(self.text, offset):
+        if ignored := _IGNORED_STATEMENT.match(self.text, offset):
             return ignored.end()
         if style := _STYLE.match(self.text, offset):
             if style[1] not in self.edge_ids:  # styling an unknown id creates a node
                 self._register_nodes([_NodeReference(style[1], None, offset)])
             return style.end()
         if end := _END.match(self.text, offset):
-            if len(self.open) == 1:
+            if len(self.open_subgraphs) == 1:
                 raise MermaidSyntaxError("`end` without a subgraph", offset)
             self._close()
             return end.end()
@@ -143,31 +149,35 @@ class _FlowchartParser:
 
     def _open_subgraph(self, begin: int, offset: int) -> int:
         """Parse `subgraph id [label]`, `subgraph id`, or a multi-word label without an id."""
-        if id_match := _FRAME_ID.match(self.text, offset):
+        if id_match := _SUBGRAPH_ID.match(self.text, offset):
             try:
                 end, title = parse_shape_label(self.text, id_match.end())
             except MermaidSyntaxError:  # the bracket is part of the label
                 end = offset
                 title = None
             if title is not None and (statement_end := _STATEMENT_ENDS.match(self.text, end)):
-                self.open.append(_Frame((id_match[1] or id_match[2] or "").strip(), title, begin))
+                self.open_subgraphs.append(
+                    _OpenSubgraph((id_match[1] or id_match[2] or "").strip(), title, begin)
+                )
                 return statement_end.end()
         match = _TITLE.match(self.text, offset)
         assert match is not None
         label_text = match[1] if match[1] is not None else match[2]
         name = label_text.removeprefix("`").removesuffix("`")
-        self.open.append(_Frame("" if re.search(r"\s", name) else name, render_label(label_text), begin))
+        self.open_subgraphs.append(
+            _OpenSubgraph("" if re.search(r"\s", name) else name, render_label(label_text), begin)
+        )
         return match.end()
 
     def _close(self) -> None:
         """Close the innermost subgraph. A node in several subgraphs belongs to the first one closed."""
-        frame = self.open.pop()
-        name = frame.id or f"subGraph{self.closed}"
-        self.closed += 1
+        frame = self.open_subgraphs.pop()
+        name = frame.id or f"subGraph{self.closed_count}"
+        self.closed_count += 1
         for member in frame.members:
             self.parents.setdefault(member, name)
-        self.frames.setdefault(name, frame)
-        self.open[-1].members[name] = None
+        self.subgraphs.setdefault(name, frame)
+        self.open_subgraphs[-1].members[name] = None
 
     def _parse_chain(self, begin: int) -> int:
         """Parse a chain of nodes and arrows, keeping everything before a syntax error."""
@@ -224,9 +234,9 @@ class _FlowchartParser:
             existing = self.nodes.get(node.id)
             if existing is None or node.label or (node.label == "" and existing.label == node.id):
                 label_text = node.id if node.label is None else node.label
-                self.nodes[node.id] = Node(node.id, label_text, line=self.source.line(node.at))
+                self.nodes[node.id] = Node(node.id, label_text, line=self.source.line(node.offset))
             if member:
-                self.open[-1].members[node.id] = None
+                self.open_subgraphs[-1].members[node.id] = None
 
     def _connect(self, sources: list[str], targets: list[str], arrow: MermaidArrow) -> None:
         line = self.source.line(arrow.begin)

@@ -23,8 +23,8 @@ class MermaidArrow:
 
 
 _ID = re.compile(r'([^\s"@\[\](){}|;]{1,100}+)@(?=\s*+[xo<]?[-=.~])')
-_LINE = re.compile(r"([xo<]?)(--+[-xo>]|==+[=xo>]|-?\.+-[xo>]?)|~~~+")
-_PIPES = re.compile(r'\s*+\|(?:\s*+"([^"]*+)"\s*+|([^|"\[\](){}]*+)|([^|\n]*+))\|')
+_ARROW_PATTERN = re.compile(r"([xo<]?)(--+[-xo>]|==+[=xo>]|-?\.+-[xo>]?)|~~~+")
+_PIPED_LABEL = re.compile(r'\s*+\|(?:\s*+"([^"]*+)"\s*+|([^|"\[\](){}]*+)|([^|\n]*+))\|')
 _OPENING = re.compile(r"([xo<]?)(--|==|-\.)\s*+")
 # An inline label runs to the arrow's second half, even across lines. Mermaid rejects the arrow's own symbol in
 # the label; it is accepted here if the arrow ends on the same line.
@@ -41,15 +41,15 @@ _HEADS = {"": "", "<": ">", "x": "x", "o": "o"}
 
 def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
     """Parse the arrow after a node, possibly on a later line. Return None if there is none."""
-    begin = offset = _skip(text, offset)
+    begin = offset = _skip_whitespace(text, offset)
     id_match = _ID.match(text, offset)
     if id_match:
-        offset = _skip(text, id_match.end())
-    if line := _LINE.match(text, offset):
+        offset = _skip_whitespace(text, id_match.end())
+    if line := _ARROW_PATTERN.match(text, offset):
         tail = line[1] or ""
         stroke = line[2] or ""
         end = line.end()
-        label_match = _PIPES.match(text, end, end + MAX_LABEL_LENGTH)
+        label_match = _PIPED_LABEL.match(text, end, end + MAX_LABEL_LENGTH)
         label = (label_match[1] or label_match[2] or label_match[3] or "") if label_match else ""
         end = label_match.end() if label_match else end
     elif (opening := _OPENING.match(text, offset)) and (
@@ -68,7 +68,7 @@ def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
     both = bool(tail) and stroke[-1] == _HEADS[tail]
     return MermaidArrow(
         begin,
-        _skip(text, end),
+        _skip_whitespace(text, end),
         render_label(label),
         both,
         "." in stroke,
@@ -77,7 +77,7 @@ def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
     )
 
 
-def _skip(text: str, offset: int) -> int:
+def _skip_whitespace(text: str, offset: int) -> int:
     while text[offset : offset + 1].isspace():
         offset += 1
     return offset

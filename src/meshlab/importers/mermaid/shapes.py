@@ -23,26 +23,26 @@ class MermaidSyntaxError(Exception):
 
 
 _QUOTED = r'(?>\s*+"([^"]*+)")?+'
-_PLAIN = r'([^\[\](){}|"]*+)'
-_LAZY = r'([^\[\](){}|"]*?)'
-_SLANTED = r'((?>[^\\/\[\](){}"]|[\\/](?!\]))*+)'
+_UNQUOTED_TEXT = r'([^\[\](){}|"]*+)'
+_NON_GREEDY_TEXT = r'([^\[\](){}|"]*?)'
+_PARALLELOGRAM_TEXT = r'((?>[^\\/\[\](){}"]|[\\/](?!\]))*+)'
 # Opening, text and closing; the longer opening comes first, as in mermaid's own lexer.
 _SHAPES = tuple(
     re.compile(rf"{opening}{_QUOTED}{text}{closing}")
     for opening, text, closing in (
-        (r"\(\(\(", _PLAIN, r"\)\)\)"),
-        (r"\(\(", _PLAIN, r"\)\)"),
-        (r"\(\[", _PLAIN, r"\]\)"),
-        (r"\(-", _LAZY, r"-\)"),
-        (r"\[\[", _PLAIN, r"\]\]"),
-        (r"\[\(", _PLAIN, r"\)\]"),
-        (r"\[[\\/]", _SLANTED, r"[\\/]\]"),
-        (r"\[\|[^|\n]*+\|", _PLAIN, r"\]"),
-        (r"\{\{", _PLAIN, r"\}\}"),
-        (r"\[", _PLAIN, r"\]"),
-        (r"\(", _PLAIN, r"\)"),
-        (r"\{", _PLAIN, r"\}"),
-        (r">", _PLAIN, r"\]"),
+        (r"\(\(\(", _UNQUOTED_TEXT, r"\)\)\)"),
+        (r"\(\(", _UNQUOTED_TEXT, r"\)\)"),
+        (r"\(\[", _UNQUOTED_TEXT, r"\]\)"),
+        (r"\(-", _NON_GREEDY_TEXT, r"-\)"),
+        (r"\[\[", _UNQUOTED_TEXT, r"\]\]"),
+        (r"\[\(", _UNQUOTED_TEXT, r"\)\]"),
+        (r"\[[\\/]", _PARALLELOGRAM_TEXT, r"[\\/]\]"),
+        (r"\[\|[^|\n]*+\|", _UNQUOTED_TEXT, r"\]"),
+        (r"\{\{", _UNQUOTED_TEXT, r"\}\}"),
+        (r"\[", _UNQUOTED_TEXT, r"\]"),
+        (r"\(", _UNQUOTED_TEXT, r"\)"),
+        (r"\{", _UNQUOTED_TEXT, r"\}"),
+        (r">", _UNQUOTED_TEXT, r"\]"),
     )
 )
 _AFTER_SHAPE = r"(?=[ \t]*+(?:$|[;&|]|:::|@\{|[xo<]?(?:--|==|-?\.+-)|~~~|\w+@))"

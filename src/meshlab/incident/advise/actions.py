@@ -14,7 +14,7 @@ from meshlab.model import Topology
 
 _SAFE_VALUE_PATTERN = re.compile(r"[\w/][\w.:@/+=-]{0,252}", re.ASCII)
 """Values come from logs. One that could be an option or escape a template's quotes counts as unknown."""
-_TALOS_NODE = "talosctl -n {address} "
+_TALOSCTL_NODE_PREFIX = "talosctl -n {address} "
 
 
 def build_advice(
@@ -72,7 +72,7 @@ def _collect_variables(finding: IncidentFinding, evidence: Evidence | None) -> d
 
 def _select_check(fault: FaultDefinition, values: Mapping[str, str]) -> str:
     """Return the first check whose variables are known. Only a check may fall back to talosconfig's nodes."""
-    untargeted = (template.replace(_TALOS_NODE, "talosctl ") for template in fault.check)
+    untargeted = (template.replace(_TALOSCTL_NODE_PREFIX, "talosctl ") for template in fault.check)
     return next(iter(_render_commands((*fault.check, *untargeted), values)), "")
 
 

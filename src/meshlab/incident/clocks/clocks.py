@@ -20,7 +20,7 @@ from meshlab.incident.clocks.dates import DateHints
 from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.clocks.solve import ClockSolver
 from meshlab.incident.clocks.streams import TimestampStream, TimestampStretch
-from meshlab.incident.clocks.zones import QUARTER_S, parse_zone
+from meshlab.incident.clocks.zones import QUARTER_HOUR_S, parse_zone
 from meshlab.incident.parse.records import LineRun, LocatedRecord
 from meshlab.incident.parse.timestamps import parse_utc_offset
 
@@ -158,7 +158,7 @@ class ClockAligner:
                 windows.append(observations.classified_lines.window)
             else:
                 windows.append(0.0 if shape.level == "debug" else observations.unclassified_lines.window)
-        is_relevant = run.matches.seconds[run.indices] % QUARTER_S < np.array(windows)[codes]
+        is_relevant = run.matches.seconds[run.indices] % QUARTER_HOUR_S < np.array(windows)[codes]
         for program, extractors in self._extractors_by_program.items():
             from_program = np.array([shape.program == program and not shape.kind for shape in shapes])[codes]
             if from_program.any():
@@ -173,7 +173,7 @@ class ClockAligner:
         """Pass a timestamped record to the matching extractors and to the duplicate line index."""
         record = entry.record
         observations = self._observations
-        into_quarter_s = reading.seconds % QUARTER_S
+        into_quarter_s = reading.seconds % QUARTER_HOUR_S
         if record.kind:
             extractors = self._extractors_by_kind.get(record.kind, ())
             if extractors or into_quarter_s < observations.classified_lines.window:

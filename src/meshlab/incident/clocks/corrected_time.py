@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     import numpy as np
 
-    Stamps = np.ndarray[Any, np.dtype[np.float64]]
+    TimestampArray = np.ndarray[Any, np.dtype[np.float64]]
 
 Interval = tuple[float, float]
 UNBOUNDED: Interval = (-math.inf, math.inf)
@@ -88,7 +88,9 @@ class ClockCorrections:
         low, high = correction.find_offset(timestamp) if correction.cuts else correction.intervals[0]
         return timestamp + low, timestamp + high + resolution
 
-    def correct_many(self, stream: str, timestamps: Stamps, resolutions: Stamps) -> tuple[Stamps, Stamps]:
+    def correct_many(
+        self, stream: str, timestamps: TimestampArray, resolutions: TimestampArray
+    ) -> tuple[TimestampArray, TimestampArray]:
         """Apply `correct` to an array of timestamps from one stream."""
         import numpy as np
 

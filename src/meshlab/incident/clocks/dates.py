@@ -69,18 +69,20 @@ class DateResolver:
     ) -> None:
         self.time_bases: dict[TimestampStream, TimeBase] = {}
         self._streams = streams
-        self._clock = clock
-        self._simultaneous: dict[TimestampStream, list[tuple[TimestampStream, ReadingPairs]]] = defaultdict(
-            list
+        self._get_clock_name = clock
+        self._simultaneous_readings: dict[TimestampStream, list[tuple[TimestampStream, ReadingPairs]]] = (
+            defaultdict(list)
         )
         for (stream, other), sampled in observations.simultaneous.items():
             if clock(stream) == clock(other) or not (stream.machine and other.machine):
-                self._simultaneous[stream].append((other, sampled.items))
-                self._simultaneous[other].append((stream, [(b, a) for a, b in sampled.items]))
-        self._linked: dict[TimestampStream, list[tuple[ClockReading, ClockReading]]] = defaultdict(list)
+                self._simultaneous_readings[stream].append((other, sampled.items))
+                self._simultaneous_readings[other].append((stream, [(b, a) for a, b in sampled.items]))
+        self._linked_readings: dict[TimestampStream, list[tuple[ClockReading, ClockReading]]] = defaultdict(
+            list
+        )
         for link in links:
-            self._linked[link.second.stretch.stream].append((link.first, link.second))
-            self._linked[link.first.stretch.stream].append((link.second, link.first))
+            self._linked_readings[link.second.stretch.stream].append((link.first, link.second))
+            self._linked_readings[link.first.stretch.stream].append((link.second, link.first))
         self._streams_by_format: dict[object, TimestampStream] = {}
         self._dated_periods: DatedPeriods
 
@@ -96,10 +98,10 @@ class DateResolver:
                 self._set_zone(
                     stream,
                     0.0,
-                    TimeBase(self._clock(stream), 0, "stated", "its timestamps include a time zone"),
+                    TimeBase(self._get_clock_name(stream), 0, "stated", "its timestamps include a time zone"),
                 )
         self._propagate([stream for stream in self._streams if stream in self.time_bases])
-        self._dated_periods = DatedPeriods(filter(self._is_dated, self._streams), self._clock)
+        self._dated_periods = DatedPeriods(filter(self._is_dated, self._streams), self._get_clock_name)
         streams_with_guessed_year = [
             stream
             for stream in self._iter_unresolved()
@@ -128,7 +130,7 @@ class DateResolver:
         """Correct a program that labels local time as UTC, using the host's timestamps. Return whether it did."""
         pairs = [
             (host, program_reading)
-            for other, shared in self._simultaneous[stream]
+            for other, shared in self._simultaneous_readings[stream]
             if other.host_added
             for program_reading, host in shared
         ]
@@ -136,7 +138,7 @@ class DateResolver:
         if pair is None or not stream.stretches[0].zone_s:
             return False
         reason = f"{pair[0].location} has two timestamps that differ by a time zone offset"
-        self._register(stream, TimeBase(self._clock(stream), 0, "found", reason))
+        self._register(stream, TimeBase(self._get_clock_name(stream), 0, "found", reason))
         return True
 
     def _iter_unresolved(self) -> Iterator[TimestampStream]:
@@ -151,7 +153,7 @@ class DateResolver:
     def _register(self, stream: TimestampStream, time_base: TimeBase) -> None:
         self.time_bases[stream] = time_base
         if stream.lacks != "date":
-            format_key = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
+            format_key = self._get_clock_name(stream), stream.lacks, stream.resolution, stream.host_added
             self._streams_by_format.setdefault(format_key, stream)
 
     def _assume_zone(self, stream: TimestampStream, reason: str, unknown: str = "") -> None:
@@ -161,7 +163,7 @@ class DateResolver:
             day_shift_s = 0.0
             reason = "unknown date"
             unknown = "date"
-        format_key = self._clock(stream), stream.lacks, stream.resolution, stream.host_added
+        format_key = self._get_clock_name(stream), stream.lacks, stream.resolution, stream.host_added
         similar = self._streams_by_format.get(format_key)
         if unknown == "zone" and similar is not None:
             time_base = self.time_bases[similar]._replace(
@@ -169,7 +171,9 @@ class DateResolver:
             )
             self._set_zone(stream, similar.stretches[-1].zone_s or 0.0, time_base)
         else:
-            time_base = TimeBase(self._clock(stream), len(self.time_bases) + 1, "assumed", reason, unknown)
+            time_base = TimeBase(
+                self._get_clock_name(stream), len(self.time_bases) + 1, "assumed", reason, unknown
+            )
             self._set_zone(stream, -day_shift_s, time_base)
         self._propagate([stream])
 
@@ -179,7 +183,7 @@ class DateResolver:
         """Apply a zone from the user or a file header."""
         if stream in self.time_bases or (day_shift_s := self._infer_day_shift(stream)) is None:
             return
-        self._set_zone(stream, -day_shift_s, TimeBase(self._clock(stream), 0, "given", reason))
+        self._set_zone(stream, -day_shift_s, TimeBase(self._get_clock_name(stream), 0, "given", reason))
         backward_jumps = 0
         for stretch in stream.stretches:
             local = stretch.low + stretch.shift
@@ -192,7 +196,7 @@ class DateResolver:
         while queue:
             stream = queue.pop(0)
             time_base = self.time_bases[stream]
-            for other, pairs in self._simultaneous[stream]:
+            for other, pairs in self._simultaneous_readings[stream]:
                 if other not in self.time_bases and (pair := self._infer_from_pairs(other, pairs)):
                     method = time_base.method if time_base.zone_group else "found"
                     reference = pair[0].location
@@ -256,7 +260,7 @@ class DateResolver:
 
     def _iter_dated_pairs(self, stream: TimestampStream) -> Iterator[tuple[ClockReading, ClockReading]]:
         """Yield (dated reading, this stream's reading) pairs for events shared with dated streams."""
-        return (pair for pair in self._linked[stream] if self._is_dated(pair[0].stretch.stream))
+        return (pair for pair in self._linked_readings[stream] if self._is_dated(pair[0].stretch.stream))
 
     def _is_dated(self, stream: TimestampStream) -> bool:
         return stream.lacks in ("", "zone") or (
@@ -264,9 +268,9 @@ class DateResolver:
         )
 
 
-def _to_utc(moment: ClockReading) -> float:
+def _to_utc(reading: ClockReading) -> float:
     """Return a reading in UTC, using the date and zone resolved so far."""
-    return moment.seconds + moment.stretch.shift
+    return reading.seconds + reading.stretch.shift
 
 
 def _make_fixed_zone(ahead_s: float) -> ZoneOffsetFunction:

@@ -14,14 +14,14 @@ from meshlab.incident.clocks.streams import TimestampStream, apply_year
 from meshlab.incident.parse.timestamps import DAY_S
 
 Span = tuple[float, float]
-_LATEST = datetime(9998, 1, 1, tzinfo=UTC).timestamp()
+_MAX_TIMESTAMP = datetime(9998, 1, 1, tzinfo=UTC).timestamp()
 
 
 class DatedPeriods:
     """The periods covered by dated logs, indexed by source, program and clock, and overall."""
 
     def __init__(self, streams: Iterable[TimestampStream], clock: Callable[[TimestampStream], str]) -> None:
-        self._clock = clock
+        self._get_clock_name = clock
         spans: dict[Hashable, list[Span]] = defaultdict(list)
         for stream in streams:
             for stretch in stream.stretches:
@@ -34,7 +34,7 @@ class DatedPeriods:
         yield "source", stream.source
         if stream.program:
             yield "program", stream.program
-        yield "clock", self._clock(stream)
+        yield "clock", self._get_clock_name(stream)
         yield "all"
 
     def guess_year(self, stream: TimestampStream) -> int | None:
@@ -97,7 +97,7 @@ def _merge_spans(spans: list[Span]) -> list[Span]:
 
 def get_year(instant: float) -> int:
     """Return the year of a Unix time, clamped to the supported range."""
-    return datetime.fromtimestamp(min(max(instant, 0.0), _LATEST), UTC).year
+    return datetime.fromtimestamp(min(max(instant, 0.0), _MAX_TIMESTAMP), UTC).year
 
 
 def infer_start_year(reading: ClockReading, instant: float) -> int:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Any, Generic, NamedTuple, TypeVar
 
 from meshlab.incident.clocks.streams import TimestampStream, TimestampStretch
-from meshlab.incident.clocks.zones import QUARTER_S
+from meshlab.incident.clocks.zones import QUARTER_HOUR_S
 
 UTC = "UTC"
 """The name of the reference clock, as served by NTP."""
@@ -147,7 +147,7 @@ class DuplicateLineIndex:
     """
 
     def __init__(self) -> None:
-        self.window = QUARTER_S
+        self.window = QUARTER_HOUR_S
         self._lines: dict[str, ClockReading | None] = {}
         self._lookups = 0
 
@@ -175,7 +175,7 @@ class DuplicateLineIndex:
         self._lines = {
             prefix: reading
             for prefix, reading in self._lines.items()
-            if reading is not None and reading.seconds % QUARTER_S < self.window
+            if reading is not None and reading.seconds % QUARTER_HOUR_S < self.window
         }
 
 
@@ -245,7 +245,7 @@ class ClockObservations:
     def add_line(self, text: str, reading: ClockReading, lines: DuplicateLineIndex) -> None:
         """Index a line. If another stream has it too, record both readings as simultaneous."""
         if (
-            reading.seconds % QUARTER_S < lines.window
+            reading.seconds % QUARTER_HOUR_S < lines.window
             and (other := lines.add_and_match(text, reading)) is not None
         ):
             self.add_simultaneous(other, reading)

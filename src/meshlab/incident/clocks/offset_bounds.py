@@ -25,10 +25,10 @@ class OffsetBoundBuilder:
     """Derive offset bounds once dates and zones are resolved."""
 
     def __init__(
-        self, time_bases: Mapping[TimestampStream, TimeBase], readings: Mapping[str, ClockHistory]
+        self, time_bases: Mapping[TimestampStream, TimeBase], histories: Mapping[str, ClockHistory]
     ) -> None:
         self._time_bases = time_bases
-        self._readings = readings
+        self._histories = histories
 
     def build_bounds(
         self, observations: ClockObservations, links: Sequence[ReadingLink]
@@ -49,7 +49,7 @@ class OffsetBoundBuilder:
 
     def _locate(self, reading: ClockReading) -> tuple[ClockKey, float]:
         time_base = self._time_bases[reading.stretch.stream]
-        return time_base.key, self._readings[time_base.clock].locate_reading(reading)
+        return time_base.key, self._histories[time_base.clock].locate_reading(reading)
 
     def _convert_link(self, link: ReadingLink) -> Iterator[OffsetBound]:
         key, position = self._locate(link.first)
@@ -65,7 +65,7 @@ class OffsetBoundBuilder:
     def _convert_step(self, reading: ClockReading, step_s: float) -> Iterator[OffsetBound]:
         """Yield the bounds from a logged step: the clock was off by `step_s` before and correct afterwards."""
         time_base = self._time_bases[reading.stretch.stream]
-        before, after = self._readings[time_base.clock].locate_logged_step(reading, step_s)
+        before, after = self._histories[time_base.clock].locate_logged_step(reading, step_s)
         link = ReadingLink(reading, reading, 0.0, 0.0, 3, False, f"its clock was stepped by {step_s:.3f} s")
         if not time_base.unknown:
             for position, offset_s in ((before, step_s), (after, 0.0)):

@@ -33,7 +33,7 @@ MAX_BACKWARD_JUMPS = 8
 """A stream with more backward jumps is treated as unordered."""
 MAX_GAPS = 8
 MAX_STRETCHES = 2_000
-_MARCH = move_to_year(60 * DAY_S, LEAP_YEAR)
+_MARCH_FIRST_TIMESTAMP = move_to_year(60 * DAY_S, LEAP_YEAR)
 """From 1 March, dates parsed in `LEAP_YEAR` need a shift that differs by one day in common years."""
 
 
@@ -111,7 +111,7 @@ class TimestampStream:
 
     source: str
     machine: str
-    names: set[str]
+    used_stretch_names: set[str]
     lacks: str = ""
     resolution: float = 0.0
     program: str = ""
@@ -119,12 +119,12 @@ class TimestampStream:
     year: int | None = None
     unordered: bool = False
     stretches: list[TimestampStretch] = field(default_factory=list)
-    current: TimestampStretch = field(init=False, repr=False)
-    last: float = math.inf
-    end: float = -math.inf
+    current_stretch: TimestampStretch = field(init=False, repr=False)
+    last_timestamp: float = math.inf
+    next_split_at: float = -math.inf
     pair_difference_s: float = 0.0
     pair_count: int = 0
-    _previous: TimestampStretch | None = None
+    _previous_stretch: TimestampStretch | None = None
 
     def sample_pair(self, difference_s: float) -> bool:
         """Count a line with two timestamps. Return True at powers of two, and when their difference changes."""
@@ -144,17 +144,17 @@ class TimestampStream:
         """
         if not self.stretches:
             return self._start_stretch(seconds, line, 0, 0)
-        current = self.current
-        delta_s = seconds - self.last
-        if 0 <= delta_s < MIN_GAP_S and seconds < self.end:
-            self.last = seconds
+        current = self.current_stretch
+        delta_s = seconds - self.last_timestamp
+        if 0 <= delta_s < MIN_GAP_S and seconds < self.next_split_at:
+            self.last_timestamp = seconds
             return current
         tolerance_s = (
             OUT_OF_ORDER_S if self.host_added else OUT_OF_ORDER_BY_PROGRAM_S.get(self.program, OUT_OF_ORDER_S)
         )
         if -tolerance_s <= delta_s < 0:
             return self._add_out_of_order(seconds)
-        previous_stretch = self._previous
+        previous_stretch = self._previous_stretch
         if previous_stretch is not None and abs(seconds - previous_stretch.high) <= tolerance_s:
             return previous_stretch
         rollover = self._detect_rollover(delta_s)
@@ -165,10 +165,10 @@ class TimestampStream:
                 self.unordered = True
                 return self._add_out_of_order(seconds)
             return self._start_stretch(seconds, line, current.backward_jumps + 1, current.rollovers)
-        current.record_gap(self.last, seconds)
-        if seconds >= self.end or (self.lacks and delta_s >= HOUR_S):
+        current.record_gap(self.last_timestamp, seconds)
+        if seconds >= self.next_split_at or (self.lacks and delta_s >= HOUR_S):
             return self._start_stretch(seconds, line, current.backward_jumps, current.rollovers)
-        self.last = seconds
+        self.last_timestamp = seconds
         return current
 
     def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[TimestampStretch], list[int]]:
@@ -183,9 +183,9 @@ class TimestampStream:
             stretch = self.read(seconds.item(index), lines.item(index))
             end = index + 1
             next_jump = jump_indices[bisect_right(jump_indices, index)]
-            if next_jump > end and stretch is self.current and self.last == seconds[index]:
-                end += int(seconds[end:next_jump].searchsorted(self.end))
-                self.last = seconds.item(end - 1)
+            if next_jump > end and stretch is self.current_stretch and self.last_timestamp == seconds[index]:
+                end += int(seconds[end:next_jump].searchsorted(self.next_split_at))
+                self.last_timestamp = seconds.item(end - 1)
             stretches.append(stretch)
             counts.append(end - index)
             index = end
@@ -200,13 +200,13 @@ class TimestampStream:
     def close(self) -> None:
         """Extend the current stretch to the last timestamp. More timestamps can still be added."""
         if self.stretches:
-            self.current.high = max(self.current.high, self.last)
+            self.current_stretch.high = max(self.current_stretch.high, self.last_timestamp)
 
     def _add_out_of_order(self, seconds: float) -> TimestampStretch:
-        current = self.current
+        current = self.current_stretch
         if self.unordered:
-            current.high = max(current.high, self.last)
-            self.last = seconds
+            current.high = max(current.high, self.last_timestamp)
+            self.last_timestamp = seconds
         current.low = min(current.low, seconds)
         return current
 
@@ -227,15 +227,17 @@ class TimestampStream:
     ) -> TimestampStretch:
         self.close()
         if len(self.stretches) >= MAX_STRETCHES:
-            self.last = seconds
-            return self.current
-        name = f"{self.source}:{line}" if self.source in self.names else self.source
-        while name in self.names:
+            self.last_timestamp = seconds
+            return self.current_stretch
+        name = f"{self.source}:{line}" if self.source in self.used_stretch_names else self.source
+        while name in self.used_stretch_names:
             name += "'"
-        self.names.add(name)
-        self._previous = self.stretches[-1] if self.stretches else None
-        self.current = TimestampStretch(self, name, line, seconds, seconds, backward_jumps, rollovers)
-        self.stretches.append(self.current)
-        self.end = _MARCH if self.lacks == "year" and seconds < _MARCH else math.inf
-        self.last = seconds
-        return self.current
+        self.used_stretch_names.add(name)
+        self._previous_stretch = self.stretches[-1] if self.stretches else None
+        self.current_stretch = TimestampStretch(self, name, line, seconds, seconds, backward_jumps, rollovers)
+        self.stretches.append(self.current_stretch)
+        self.next_split_at = (
+            _MARCH_FIRST_TIMESTAMP if self.lacks == "year" and seconds < _MARCH_FIRST_TIMESTAMP else math.inf
+        )
+        self.last_timestamp = seconds
+        return self.current_stretch

@@ -78,7 +78,9 @@ def select_best_evidence(constraints: Sequence[ClockAgreement]) -> dict[ClockKey
 
 
 def describe_contradictions(
-    placement: ClockPlacement, constraints: Sequence[ClockAgreement], widened: Sequence[WidenedCycle[Era]]
+    placement: ClockPlacement,
+    constraints: Sequence[ClockAgreement],
+    widened_cycles: Sequence[WidenedCycle[Era]],
 ) -> Iterator[str]:
     """Yield a message for each conflict, citing the lines and the resolution."""
     for key, cuts in sorted(placement.cuts.items()):
@@ -104,7 +106,7 @@ def describe_contradictions(
         find_linked_eras(constraint, placement.cuts): _cite_link(constraint.first_link)
         for constraint in constraints
     }
-    for cycle, excess_s in widened:
+    for cycle, excess_s in widened_cycles:
         lines = [
             citations_by_eras[pair]
             for a, b in cycle

@@ -27,7 +27,7 @@ _EPSILON_S = 1e-3
 def add_possible_steps(
     key: ClockKey,
     profiles: Mapping[ClockKey, OffsetProfile],
-    readings: Mapping[str, ClockHistory],
+    histories: Mapping[str, ClockHistory],
     constraints: Sequence[ClockAgreement],
 ) -> tuple[OffsetProfile, str]:
     """Return a profile that allows for unconfirmed steps, and a warning if the log suggests one."""
@@ -51,7 +51,7 @@ def add_possible_steps(
     clock_profile = _widen_for_small_steps(key, clock_profile, profiles, shared_constraints)
     if (
         not clock_profile.cuts
-        and readings[key[0]].has_backward_jump
+        and histories[key[0]].has_backward_jump
         and (offset_with_zero := _widen_to_zero(clock_profile.intervals[0]))
     ):
         clock_profile = OffsetProfile((offset_with_zero,))
@@ -67,11 +67,11 @@ def add_possible_steps(
         )
     other_clocks = (other for other in profiles if other[0] != key[0] and not other[1])
     other_log_ends = [
-        readings[other[0]].end % BACKWARD_STEP_SPACING + profiles[other].intervals[-1][1]
+        histories[other[0]].end % BACKWARD_STEP_SPACING + profiles[other].intervals[-1][1]
         for other in other_clocks
     ]
     low, high = clock_profile.intervals[-1]
-    for before, after in readings[key[0]].find_jumps_after(last_position):
+    for before, after in histories[key[0]].find_jumps_after(last_position):
         paused_at = before % BACKWARD_STEP_SPACING + low
         resumed_at = after % BACKWARD_STEP_SPACING + low
         if resumed_at < paused_at:
@@ -98,7 +98,7 @@ def _widen_for_small_steps(
     key: ClockKey,
     clock_profile: OffsetProfile,
     profiles: Mapping[ClockKey, OffsetProfile],
-    shared: Sequence[ClockAgreement],
+    shared_constraints: Sequence[ClockAgreement],
 ) -> OffsetProfile:
     """Widen a profile without steps to cover a small step that too few Raft votes support.
 
@@ -108,7 +108,7 @@ def _widen_for_small_steps(
         return clock_profile
     low, high = clock_profile.intervals[0]
     middle = sum(clock_profile.intervals[0]) / 2
-    for constraint in shared:
+    for constraint in shared_constraints:
         other_profile = profiles.get(constraint.other if constraint.clock == key else constraint.clock)
         if other_profile is None or other_profile.cuts or constraint.slack > TIGHT_SLACK_S:
             continue

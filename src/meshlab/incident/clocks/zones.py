@@ -10,10 +10,10 @@ from zoneinfo import ZoneInfo
 from meshlab.incident.parse.timestamps import parse_utc_offset
 from meshlab.model import InputError
 
-QUARTER_S = 900.0
+QUARTER_HOUR_S = 900.0
 """Every UTC offset is a multiple of a quarter hour."""
-EASTMOST_S = 14 * 3600.0
-WESTMOST_S = -12 * 3600.0
+MAX_UTC_OFFSET_S = 14 * 3600.0
+MIN_UTC_OFFSET_S = -12 * 3600.0
 
 ZoneOffsetFunction = Callable[[float, bool], float]
 """Maps a local time to its UTC offset in seconds. The flag selects the second occurrence of a repeated hour."""
@@ -31,7 +31,7 @@ def parse_zone(name: str) -> ZoneOffsetFunction | None:
         return None
     if re.fullmatch(r"Z|UTC|[+-]\d\d:?\d\d", name):
         offset_s = parse_utc_offset(name)
-        if WESTMOST_S <= offset_s <= EASTMOST_S and not offset_s % QUARTER_S:
+        if MIN_UTC_OFFSET_S <= offset_s <= MAX_UTC_OFFSET_S and not offset_s % QUARTER_HOUR_S:
             return lambda local, fold: offset_s
     else:
         try:
@@ -55,4 +55,4 @@ def _wrap_zone_info(zone_info: ZoneInfo) -> ZoneOffsetFunction:
 
 
 def round_to_quarter_hour(seconds: float) -> float:
-    return round(seconds / QUARTER_S) * QUARTER_S
+    return round(seconds / QUARTER_HOUR_S) * QUARTER_HOUR_S

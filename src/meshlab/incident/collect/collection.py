@@ -128,7 +128,7 @@ def collect(
             )
     unresponsive = (
         FetchResult(name, f"all of {name}", "", FetchOutcome.SILENT, why="the machine is unresponsive")
-        for name in sorted(sources.quiet)
+        for name in sorted(sources.unresponsive_machines)
     )
     order = {source.name: index for index, source in enumerate(artifact_sources)}
     results = sorted(collection.results, key=lambda entry: (order[entry.holder], entry.file))
@@ -153,11 +153,11 @@ class _CollectionRun:
         """List the artifacts of a source, fetch each one, and close the source."""
         response, outcome, reason = self._run_request(source.list_artifacts)
         if outcome is not FetchOutcome.GOT:
-            description = f"{'the rest' if response.parts else 'all'} of {source.name}"
+            description = f"{'the rest' if response.chunks else 'all'} of {source.name}"
             self.results.append(FetchResult(source.name, description, "", outcome, why=reason))
         with ThreadPoolExecutor(MAX_REQUESTS_PER_SOURCE) as pool:
             results = list(
-                pool.map(lambda artifact: self._fetch_and_save(source.name, artifact), response.parts)
+                pool.map(lambda artifact: self._fetch_and_save(source.name, artifact), response.chunks)
             )
         self.results.extend(results)
         self._background.run(partial(_close_source, source), CLOSE_TIMEOUT_S)
@@ -170,7 +170,7 @@ class _CollectionRun:
         name = sanitize_path(artifact.file)
         size = 0
         masked_counts = Counter[str]()
-        if any(response.parts):
+        if any(response.chunks):
             path = self._folder / name
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)
@@ -178,7 +178,9 @@ class _CollectionRun:
                     # Truncation may have removed the start of a secret, leaving the rest undetectable.
                     skip_bytes = MAX_SECRET_BYTES if response.truncated else 0
                     size = sum(
-                        map(file.write, _skip_prefix(skip_bytes, mask_secrets(response.parts, masked_counts)))
+                        map(
+                            file.write, _skip_prefix(skip_bytes, mask_secrets(response.chunks, masked_counts))
+                        )
                     )
             except Exception as error:  # for example, a full disk or malformed data
                 size, outcome, reason = 0, FetchOutcome.REFUSED, f"cannot be written: {_format_error(error)}"
@@ -193,7 +195,7 @@ class _CollectionRun:
             return StreamedResponse(), FetchOutcome.CUT_SHORT, "skipped: the time limit was reached"
         response = self._background.run(request, timeout_s, max_bytes)
         error = response.error
-        has_data = any(response.parts)
+        has_data = any(response.chunks)
         if response.ended and (error is None or (isinstance(error, ArtifactNotFoundError) and not has_data)):
             return response, FetchOutcome.GOT if has_data else FetchOutcome.EMPTY, _format_error(error)
         if error is None and self._background.stopped:
@@ -208,9 +210,9 @@ class _CollectionRun:
         )
 
 
-def _skip_prefix(skip_bytes: int, parts: Iterable[bytes]) -> Iterator[bytes]:
+def _skip_prefix(skip_bytes: int, chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Skip the first `skip_bytes` of a stream and the rest of the line they end in."""
-    for chunk in parts:
+    for chunk in chunks:
         if skip_bytes >= len(chunk):
             skip_bytes -= len(chunk)
             continue

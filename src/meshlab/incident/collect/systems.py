@@ -45,7 +45,7 @@ def open_live_sources(
     since: float,
     *,
     prometheus: str | Prometheus = "",
-    given: tuple[Path, ...] = (),
+    local_files: tuple[Path, ...] = (),
 ) -> Iterator[LiveSources]:
     """Yield the evidence sources of a cluster without connecting yet. Close connections on exit."""
     workspace = Workspace.locate(target, topology.name)
@@ -113,13 +113,13 @@ def open_live_sources(
             since,
             time.time(),
             talos=create_talos_client,
-            door=_memoize(create_api_client),
+            api_client=_memoize(create_api_client),
             etcd=(get_etcd_ca, lambda address: get_connections().reach.dial(address)),
             vault=lambda: read_vault_as_root if INIT_REPLY in get_connections().secret_store else None,
             aws=_memoize(create_aws_session),
             omni=create_omni_client if account is not None else None,
             prometheus=prometheus,
-            given=given,
+            local_files=local_files,
             journal=workspace.journal,
             maintenance=create_maintenance_client,
         )

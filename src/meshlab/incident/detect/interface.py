@@ -212,7 +212,7 @@ class Evidence:
         return {name: candidates.pop() for name, candidates in by_name.items() if len(candidates) == 1}
 
     @cached_property
-    def matched(self) -> tuple[SignatureMatch, ...]:
+    def signature_matches(self) -> tuple[SignatureMatch, ...]:
         """The rows that match a signature."""
         if self.matches is not None:
             return self.matches
@@ -230,7 +230,11 @@ class Evidence:
             (match.row.source, line, match.row.kind) for match in matches for line in match.lines
         }
         rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in excluded_lines)
-        return Evidence(rows, self.topology, self.names, self.matched) if len(rows) < len(self.rows) else self
+        return (
+            Evidence(rows, self.topology, self.names, self.signature_matches)
+            if len(rows) < len(self.rows)
+            else self
+        )
 
     @property
     def has_spec(self) -> bool:

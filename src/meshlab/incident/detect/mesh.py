@@ -73,11 +73,15 @@ def detect_down_tunnels(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 
 def _report_disconnections(
-    evidence: Evidence, latest: Mapping[Pair, Sequence[EvidenceRow]]
+    evidence: Evidence, latest_statuses: Mapping[Pair, Sequence[EvidenceRow]]
 ) -> Iterator[IncidentFinding]:
     """Yield the sites, machines and pairs that are disconnected according to one set of statuses."""
-    up_pairs = {pair for pair, rows in latest.items() if any(row.keys["state"] == "up" for row in rows)}
-    down_pairs = {pair: rows for pair, rows in latest.items() if pair not in up_pairs and _is_down(rows)}
+    up_pairs = {
+        pair for pair, rows in latest_statuses.items() if any(row.keys["state"] == "up" for row in rows)
+    }
+    down_pairs = {
+        pair: rows for pair, rows in latest_statuses.items() if pair not in up_pairs and _is_down(rows)
+    }
     for (left, right), pairs in _find_partitioned_sites(evidence, down_pairs, up_pairs):
         rows = [row for pair in pairs for row in down_pairs.pop(pair)]
         text = f"{len(pairs)} KubeSpan tunnels between {left} and {right} are down, and none is reported up"
@@ -112,7 +116,7 @@ def _report_disconnections(
         still_up = sorted(f"{left} to {right}" for left, right in up_pairs if {left, right} & set(pair))
         if still_up:
             text += f"; still up: {summarize_names(still_up)}"
-        nat = _describe_nat(latest, up_pairs, pair)
+        nat = _describe_nat(latest_statuses, up_pairs, pair)
         if nat:
             text += f"; {nat}"
         yield IncidentFinding(
@@ -127,7 +131,7 @@ def _report_disconnections(
 
 
 def _find_partitioned_sites(
-    evidence: Evidence, down: Iterable[Pair], up: Iterable[Pair]
+    evidence: Evidence, down_pairs: Iterable[Pair], up_pairs: Iterable[Pair]
 ) -> list[tuple[Pair, list[Pair]]]:
     """Return the pairs of sites that have no tunnel between them, with the affected machine pairs.
 
@@ -143,10 +147,10 @@ def _find_partitioned_sites(
             known_pairs, lambda pair: _sort_pair(site_by_machine[pair[0]], site_by_machine[pair[1]])
         )
 
-    connected_sites = group_by_sites(up)
+    connected_sites = group_by_sites(up_pairs)
     return [
         (sites, pairs)
-        for sites, pairs in group_by_sites(down).items()
+        for sites, pairs in group_by_sites(down_pairs).items()
         if sites[0] != sites[1]
         and sites not in connected_sites
         and all((side, side) in connected_sites for side in sites)
@@ -262,21 +266,23 @@ def _is_rotating_endpoints(row: EvidenceRow) -> bool:
     )
 
 
-def _describe_nat(latest: Mapping[Pair, Sequence[EvidenceRow]], up: set[Pair], pair: Pair) -> str:
+def _describe_nat(
+    latest_statuses: Mapping[Pair, Sequence[EvidenceRow]], up_pairs: set[Pair], pair: Pair
+) -> str:
     """Describe a neighbour that the two ends reach at different addresses, which indicates a NAT; else ""."""
     for near_machine, far_machine in (pair, pair[::-1]):
-        for far_pair in up:
+        for far_pair in up_pairs:
             neighbour = (
                 next((name for name in far_pair if name != far_machine), "")
                 if far_machine in far_pair
                 else ""
             )
             near_pair = _sort_pair(neighbour, near_machine)
-            if not neighbour or neighbour == near_machine or near_pair not in up:
+            if not neighbour or neighbour == near_machine or near_pair not in up_pairs:
                 continue
             endpoints = {
                 row.component: str(row.keys.get("endpoint", ""))
-                for row in (*latest[near_pair], *latest[far_pair])
+                for row in (*latest_statuses[near_pair], *latest_statuses[far_pair])
             }
             outside_endpoint = endpoints.get(near_machine, "")
             inside_endpoint = endpoints.get(far_machine, "")

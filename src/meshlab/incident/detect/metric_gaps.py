@@ -14,7 +14,7 @@ from meshlab.incident.detect.row_fields import collect_values, get_float
 from meshlab.incident.parse.parsers.prometheus import GAP_STEP_FACTOR
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model.units import humanize_duration
-from meshlab.prometheus.clusters import SampledSeries, is_infrastructure, mixed_clusters
+from meshlab.prometheus.clusters import SampledSeries, detect_mixed_clusters, is_infrastructure_metric
 
 _SCRAPE_METRICS = ("up", "scrape_duration_seconds", "scrape_samples_scraped")
 """Series that Prometheus generates itself. They continue when a scrape fails."""
@@ -55,14 +55,14 @@ def exclude_mixed_clusters(rows: Sequence[EvidenceRow]) -> tuple[tuple[EvidenceR
     """Leave out all metrics and their alerts if they come from several clusters. Return the rows and a note."""
     times: dict[str, list[float]] = {}
     for row in rows:
-        if "series" in row.keys and is_infrastructure(str(row.keys.get("metric"))):
+        if "series" in row.keys and is_infrastructure_metric(str(row.keys.get("metric"))):
             end = round(row.time + row.took) if row.dated else 0
             times.setdefault(str(row.keys["series"]), []).append(end)
     series = [
         SampledSeries(title.partition("{")[0], dict(re.findall(r'(\w+)="([^"]*)"', title)), ends)
         for title, ends in times.items()
     ]
-    mixed = mixed_clusters(series)
+    mixed = detect_mixed_clusters(series)
     if mixed is None:
         return tuple(rows), []
     remaining = tuple(row for row in rows if not row.keys.keys() & {"series", "alert"})

@@ -44,37 +44,39 @@ def detect_slow_network(evidence: Evidence) -> Iterator[IncidentFinding]:
             )
 
 
-def _find_common_endpoint(slow: Collection[Pair], normal: Collection[Pair]) -> tuple[str, list[Pair]]:
+def _find_common_endpoint(
+    slow_paths: Collection[Pair], normal_paths: Collection[Pair]
+) -> tuple[str, list[Pair]]:
     """Return the component with the most slow and fewest normal paths, and its slow paths.
 
     Return a single pair if no component stands out. Inbound and outbound paths are scored both together and
     separately, because only one direction may be slow.
     """
     candidates = []
-    for component in sorted({end for pair in slow for end in pair}):
+    for component in sorted({end for pair in slow_paths for end in pair}):
         for order, ends in enumerate(((0, 1), (1,), (0,))):
-            pairs = [pair for pair in slow if any(pair[end] == component for end in ends)]
-            normal_count = sum(any(pair[end] == component for end in ends) for pair in normal)
+            pairs = [pair for pair in slow_paths if any(pair[end] == component for end in ends)]
+            normal_count = sum(any(pair[end] == component for end in ends) for pair in normal_paths)
             candidates.append((len(pairs) - normal_count, -order, component, pairs))
     score, _, component, pairs = max(candidates, key=lambda candidate: candidate[:2])
     if score > 0:
         return component, pairs
-    pair = min(slow)
+    pair = min(slow_paths)
     return "--".join(pair), [pair]
 
 
 def _build_latency_finding(
     component: str,
-    slow: Mapping[Pair, Sequence[EvidenceRow]],
+    slow_paths: Mapping[Pair, Sequence[EvidenceRow]],
     rows_by_pair: Mapping[Pair, Sequence[EvidenceRow]],
 ) -> IncidentFinding:
-    rows = [row for pair_rows in slow.values() for row in pair_rows]
+    rows = [row for pair_rows in slow_paths.values() for row in pair_rows]
     peak_s = max(get_float(row, "high") for row in rows)
     usual_s = max(
-        (get_float(row, "high") for pair in slow for row in rows_by_pair[pair] if row.kind != "slow"),
+        (get_float(row, "high") for pair in slow_paths for row in rows_by_pair[pair] if row.kind != "slow"),
         default=0.0,
     )
-    path_names = summarize_names([f"{caller} and {callee}" for caller, callee in sorted(slow)])
+    path_names = summarize_names([f"{caller} and {callee}" for caller, callee in sorted(slow_paths)])
     text = f"network latency between {path_names} is up to {humanize_duration(round(peak_s, 3))}"
     text += f", and normally at most {humanize_duration(round(usual_s, 3))}" if usual_s > 0 else ""
     return IncidentFinding(

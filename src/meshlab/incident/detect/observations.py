@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from meshlab.incident.collect.observe.timeline_builder import LAG, UNRESPONSIVE_SYMPTOM_S
+from meshlab.incident.collect.observe.timeline_builder import LAG_SERIES, UNRESPONSIVE_SYMPTOM_S
 from meshlab.incident.detect.interface import IncidentFinding, TimeBounds
 from meshlab.model import Event, Interval, State, Timeline, Topology
 from meshlab.model.timeline import Span
@@ -130,7 +130,7 @@ def _is_falling_behind(interval: Interval, recording: Timeline) -> bool:
     lag_series = (
         series
         for series in recording.series
-        if (series.component, series.quantity) == (interval.component, LAG)
+        if (series.component, series.quantity) == (interval.component, LAG_SERIES)
     )
     lags = [
         lag

@@ -144,7 +144,7 @@ def detect_one_way_paths(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 
 def _find_loss_direction(
-    client: str, server: str, rows: Sequence[EvidenceRow], captured: set[str]
+    client: str, server: str, rows: Sequence[EvidenceRow], captured_hosts: set[str]
 ) -> tuple[str, str, str] | None:
     """Return the source and destination of the lost packets and the reason for that conclusion, or None."""
     packets_by_host: dict[str, tuple[list[EvidenceRow], list[EvidenceRow]]] = defaultdict(lambda: ([], []))
@@ -158,7 +158,7 @@ def _find_loss_direction(
                 client,
                 f"{server} responds each time, but {client} retries ({len(requests)} times)",
             )
-    if {client, server} <= captured and len(packets_by_host[client][0]) >= MIN_ATTEMPTS:
+    if {client, server} <= captured_hosts and len(packets_by_host[client][0]) >= MIN_ATTEMPTS:
         sent = len(packets_by_host[client][0])
         received = len(packets_by_host[server][0])
         if len(packets_by_host[server][1]) >= MIN_ATTEMPTS and not packets_by_host[client][1]:

@@ -96,29 +96,31 @@ class RecoveryIndex:
     """The lines that match `recovery` signatures. They close the findings of signatures and Python rules alike."""
 
     def __init__(self, evidence: Evidence) -> None:
-        lines = [match for match in evidence.matched if match.role == "recovery" and match.row.dated]
+        lines = [
+            match for match in evidence.signature_matches if match.role == "recovery" and match.row.dated
+        ]
         lines.sort(key=lambda match: match.row.time)
         self._lines = group_by(lines, lambda match: (match.fault.id, _resolve_component(match, evidence)))
 
-    def close(self, detected: IncidentFinding) -> IncidentFinding:
+    def close(self, finding: IncidentFinding) -> IncidentFinding:
         """End a finding at the first later recovery of its component whose named groups agree with its details."""
-        fault = get_fault_definition(detected)
-        last_seen_at = sum(detected.last) / 2
-        if fault is None or detected.recovery or not math.isfinite(last_seen_at):
-            return detected
-        lines = self._lines[fault.id, detected.component]
+        fault = get_fault_definition(finding)
+        last_seen_at = sum(finding.last) / 2
+        if fault is None or finding.recovery or not math.isfinite(last_seen_at):
+            return finding
+        lines = self._lines[fault.id, finding.component]
         for row, matcher, text, _ in lines[
             bisect_right(lines, last_seen_at, key=lambda match: match.row.time) :
         ]:
-            sets_end = detected.end is None or row.time < detected.last[1] + BURST_GAP_S
+            sets_end = finding.end is None or row.time < finding.last[1] + BURST_GAP_S
             if not (sets_end or fault.persistent):
                 break
             captured = patterns.extract_captures(matcher.signature, text)
-            if all(detected.details.get(name) == value for name, value in captured.items()):
+            if all(finding.details.get(name) == value for name, value in captured.items()):
                 return replace(
-                    detected, end=get_time_bounds(row) if sets_end else detected.end, recovery=row.evidence
+                    finding, end=get_time_bounds(row) if sets_end else finding.end, recovery=row.evidence
                 )
-        return detected
+        return finding
 
 
 def detect_signature_findings(
@@ -126,7 +128,9 @@ def detect_signature_findings(
 ) -> Iterator[IncidentFinding]:
     """Yield the findings of all signatures, ignoring each ``file:line`` in `excused`."""
     matches = (
-        match for match in evidence.matched if match.role != "harmless" and match.row.evidence not in excused
+        match
+        for match in evidence.signature_matches
+        if match.role != "harmless" and match.row.evidence not in excused
     )
     groups = group_by(
         matches, lambda match: (match.role, match.fault.id, _resolve_component(match, evidence))

@@ -125,7 +125,7 @@ _NONSPECIFIC_FAULTS = ("ended", "certificate-shown", "no-answer", "killed")
 
 def detect_findings(evidence: Evidence, rules: Sequence[Detector] = DETECTORS) -> tuple[IncidentFinding, ...]:
     """Return the findings of the signatures and of `rules` in time order, undated ones last."""
-    matches = [match for match in evidence.matched if match.role in ("fault", "harmless")]
+    matches = [match for match in evidence.signature_matches if match.role in ("fault", "harmless")]
     relevant_evidence = evidence.exclude_matches(
         match for match in matches if match.role == "harmless" or not match.fault.group
     )
@@ -183,11 +183,11 @@ def _is_specific(finding: IncidentFinding) -> bool:
     return (finding.fault or finding.kind) not in (*_NONSPECIFIC_FAULTS, "sealed")
 
 
-def sort_findings(detected: Iterable[IncidentFinding]) -> tuple[IncidentFinding, ...]:
+def sort_findings(findings: Iterable[IncidentFinding]) -> tuple[IncidentFinding, ...]:
     """Sort findings chronologically, with undated ones last."""
     return tuple(
         sorted(
-            detected,
+            findings,
             key=lambda finding: (
                 finding.start[0] == float("-inf"),
                 finding.start,

@@ -137,7 +137,7 @@ class _History:
     def __init__(self, evidence: Evidence, capture: Capture, baseline: Baseline) -> None:
         self._capture = capture
         self._baseline = baseline
-        self._rows = {match.row.evidence: match.row for match in evidence.matched}
+        self._rows = {match.row.evidence: match.row for match in evidence.signature_matches}
         self._rows |= {row.evidence: row for row in evidence.rows}
         self._failing = {place: check for check in capture.failing for place in check.proofs}
         self._checks: dict[tuple[str, str], StatusCheck] = {}

@@ -22,9 +22,11 @@ def find_blackouts(samples: WatchSamples) -> tuple[tuple[float, float], ...]:
     """Return the start and end of each blackout in seconds. One that ends at the horizon is ongoing."""
     now = samples.horizon  # read once: it scans all samples while the recording is running
     response_times = sorted(
-        sample.got
+        sample.received_at
         for sample in samples.items
-        if sample.probe == "machine" and sample.outcome in ("answered", "refused") and sample.got < now
+        if sample.probe == "machine"
+        and sample.outcome in ("answered", "refused")
+        and sample.received_at < now
     )
     edges = [0.0, *response_times, now]
     return tuple((start, end) for start, end in pairwise(edges) if end - start > MIN_BLACKOUT_S)

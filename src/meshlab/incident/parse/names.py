@@ -15,13 +15,17 @@ from meshlab.incident.parse.parsers.interface import LogRecord, as_object_list
 if TYPE_CHECKING:
     from meshlab.model import Topology
 
-_ADDRESS = re.compile(r"\d{1,3}(?:\.\d{1,3}){3}|(?=[0-9a-f:]*:[0-9a-f:]*:)[0-9a-f:]{3,39}")
-_HOST = re.compile(r"(?:\w+://)?\[?([^\]/,\s]+?)\]?(?::\d+)?(?:/.*)?$")
-_ID = re.compile(r"[0-9a-f]{9,16}$|i-[0-9a-f]{8,17}$|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$")
-_POD_HOST = re.compile(r"([a-z][a-z\d-]*-\d+)\.[a-z\d-]+(?:-internal$|-internal\.|\.[a-z\d-]+\.svc\b)")
+_IP_ADDRESS_PATTERN = re.compile(r"\d{1,3}(?:\.\d{1,3}){3}|(?=[0-9a-f:]*:[0-9a-f:]*:)[0-9a-f:]{3,39}")
+_HOST_PATTERN = re.compile(r"(?:\w+://)?\[?([^\]/,\s]+?)\]?(?::\d+)?(?:/.*)?$")
+_MACHINE_ID_PATTERN = re.compile(
+    r"[0-9a-f]{9,16}$|i-[0-9a-f]{8,17}$|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$"
+)
+_POD_DNS_NAME_PATTERN = re.compile(
+    r"([a-z][a-z\d-]*-\d+)\.[a-z\d-]+(?:-internal$|-internal\.|\.[a-z\d-]+\.svc\b)"
+)
 """The DNS name of a StatefulSet pod, such as ``vault-2.vault-internal``."""
-_VAULT_POD = re.compile(r"(?:[a-z][a-z\d]*-)*(?:vault|openbao|bao)(?:-[a-z]+)*-\d+$")
-_STATIC_POD = re.compile(r"(?:etcd|kube-(?:apiserver|controller-manager|scheduler))-(.+)")
+_VAULT_POD_PATTERN = re.compile(r"(?:[a-z][a-z\d]*-)*(?:vault|openbao|bao)(?:-[a-z]+)*-\d+$")
+_STATIC_POD_PATTERN = re.compile(r"(?:etcd|kube-(?:apiserver|controller-manager|scheduler))-(.+)")
 """A control-plane static pod. Its name ends with the node name."""
 _PLACEHOLDER_NAMES = frozenset(
     ("", "-", "<none>", "default", "127.0.0.1", "localhost", "::1", "0.0.0.0", "::")
@@ -62,7 +66,7 @@ _COMPONENT_BY_PROGRAM = {
     "omni": "omni",
 }
 """The fallback component for records whose machine is unknown."""
-_PROGRAM = re.compile(
+_PROGRAM_NAME_PATTERN = re.compile(
     r"(?<![a-z])(kube-apiserver|kube-controller-manager|kube-scheduler|kube-proxy|kubelet|etcd|vault|openbao|omni|coredns"
     r"|(?:kube-)?flannel|cilium(?:-operator)?|containerd|prometheus)(?![a-z])"
 )
@@ -91,11 +95,11 @@ class NameResolver:
         self._parents: dict[str, str] = {}
         self._declared_names: set[str] = set()
         self._components: set[str] = set()
-        self._resolved: dict[tuple[str, str, str], ResolvedName] = {}
+        self._resolution_cache: dict[tuple[str, str, str], ResolvedName] = {}
         self._hosts_by_file_owner: dict[str, set[str]] = defaultdict(set)
         self._self_names_by_file: dict[str, set[str]] = defaultdict(set)
         self._roots_by_short_name: dict[str, str] = {}
-        self._seen: set[tuple[str, ...]] = set()
+        self._seen_alias_groups: set[tuple[str, ...]] = set()
         self._vault_server_ids: set[str] = set()
         self._node_addresses: dict[str, str] = {}
         self._member_addresses: dict[str, str] = {}
@@ -159,7 +163,12 @@ class NameResolver:
             self.pod_nodes[name] = str(fields["node"])
         elif resource == "Nodename" and machine and fields.get("nodename"):
             self._node_names[machine] = str(fields["nodename"])
-        elif resource == "HostnameStatus" and machine and fields.get("hostname") and self._rank(machine):
+        elif (
+            resource == "HostnameStatus"
+            and machine
+            and fields.get("hostname")
+            and self._rank_identifier(machine)
+        ):
             self._node_names.setdefault(machine, str(fields["hostname"]))
         elif resource == "Member" and isinstance(addresses := fields.get("addresses"), list) and addresses:
             name = str(fields["id"])
@@ -170,7 +179,7 @@ class NameResolver:
 
     def static_pod_node(self, pod: str) -> str:
         """Return the node of a control-plane static pod, or an empty string for any other pod."""
-        static_pod_match = _STATIC_POD.fullmatch(pod)
+        static_pod_match = _STATIC_POD_PATTERN.fullmatch(pod)
         return (
             static_pod_match[1]
             if static_pod_match and self.pod_nodes.get(pod, static_pod_match[1]) == static_pod_match[1]
@@ -185,9 +194,9 @@ class NameResolver:
     def _observe_self_names(self, names: list[str], writer: str, file: str) -> None:
         """Link the names that a program reports for itself to the line's writer, or else to its file."""
         key = (writer, file, *names)
-        if key in self._seen:
+        if key in self._seen_alias_groups:
             return
-        self._seen.add(key)
+        self._seen_alias_groups.add(key)
         self._merge([*names, writer] if writer else names)
         if not writer and file:
             self._self_names_by_file[file].update(names)
@@ -196,11 +205,11 @@ class NameResolver:
         for group in _ALIAS_FIELD_GROUPS:
             if group[0] in fields:
                 names = tuple(str(fields.get(name) or "") for name in group)
-                if names not in self._seen:
-                    self._seen.add(names)
+                if names not in self._seen_alias_groups:
+                    self._seen_alias_groups.add(names)
                     self._merge(names)
         if fields.get("reason") == "Unhealthy" and fields.get("peer"):
-            static_pod_match = _STATIC_POD.fullmatch(str(fields.get("name")))
+            static_pod_match = _STATIC_POD_PATTERN.fullmatch(str(fields.get("name")))
             if static_pod_match:  # a static pod is probed at the address of its node
                 self._merge([static_pod_match[1], str(fields["peer"])])
         if "learner" in fields and fields.get("name") and "capture" not in fields:
@@ -213,9 +222,9 @@ class NameResolver:
     def _observe_vault_server(self, server: object, address: object) -> None:
         """Link a Vault Raft server to its address. Server IDs are arbitrary, and rarely host names."""
         key = str(server), str(address or "")
-        if key not in self._seen:
-            self._seen.add(key)
-            if not (_MACHINE_NAME.fullmatch(key[0]) or _VAULT_POD.fullmatch(key[0])):
+        if key not in self._seen_alias_groups:
+            self._seen_alias_groups.add(key)
+            if not (_MACHINE_NAME_PATTERN.fullmatch(key[0]) or _VAULT_POD_PATTERN.fullmatch(key[0])):
                 self._vault_server_ids.add(key[0])
             self._merge(key)
 
@@ -238,11 +247,11 @@ class NameResolver:
                 self._merge([file_owner, *roots])
         for names in self._self_names_by_file.values():
             roots = {self._find_root(_extract_host(name)) for name in names}
-            if len(roots) == 2 and len({self._rank(root) for root in roots}) == 2:
+            if len(roots) == 2 and len({self._rank_identifier(root) for root in roots}) == 2:
                 self._merge(roots)  # one program logged its name and its ID on different lines
         roots_by_short_name: dict[str, set[str]] = defaultdict(set)
         for name in {*self._parents, *self._parents.values(), *self._declared_names}:
-            if "." in name and not self._rank(name):
+            if "." in name and not self._rank_identifier(name):
                 roots_by_short_name[name.partition(".")[0]].add(self._find_root(name))
         self._roots_by_short_name = {
             short_name: roots.pop() for short_name, roots in roots_by_short_name.items() if len(roots) == 1
@@ -255,8 +264,8 @@ class NameResolver:
             first != second
             and first in established
             and second in established
-            and not self._rank(first)
-            and not self._rank(second)
+            and not self._rank_identifier(first)
+            and not self._rank_identifier(second)
         )
 
     def _merge(self, names: Iterable[str]) -> None:
@@ -270,7 +279,7 @@ class NameResolver:
             roots,
             key=lambda name: (
                 name not in self._declared_names,
-                self._rank(name),
+                self._rank_identifier(name),
                 name not in self._node_addresses,
                 name,
             ),
@@ -284,13 +293,13 @@ class NameResolver:
             name = parent
         return name
 
-    def _rank(self, name: str) -> int:
+    def _rank_identifier(self, name: str) -> int:
         """Rank an identifier by readability: machine name (0), pod name (1), address (2) or ID (3)."""
         if is_address(name):
             return 2
-        if name in self._vault_server_ids or _ID.match(name):
+        if name in self._vault_server_ids or _MACHINE_ID_PATTERN.match(name):
             return 3
-        return 1 if _VAULT_POD.fullmatch(name) else 0
+        return 1 if _VAULT_POD_PATTERN.fullmatch(name) else 0
 
     @property
     def machines(self) -> dict[str, tuple[str, ...]]:
@@ -299,12 +308,14 @@ class NameResolver:
         for name in self._parents:
             aliases.setdefault(self._find_root(name), []).append(name)
         return {
-            name: tuple(sorted(others)) for name, others in sorted(aliases.items()) if not self._rank(name)
+            name: tuple(sorted(others))
+            for name, others in sorted(aliases.items())
+            if not self._rank_identifier(name)
         }
 
     def is_name(self, component: str) -> bool:
         """Return whether an identifier is a human-readable name rather than an address or ID."""
-        return self._rank(component) < 2
+        return self._rank_identifier(component) < 2
 
     def find_address(self, component: str) -> str:
         """Return an address of a machine, or an empty string if none is known."""
@@ -321,11 +332,11 @@ class NameResolver:
 
     def replace_ids(self, text: str) -> str:
         """Replace the known member IDs in a text with machine names."""
-        return _MEMBER_ID.sub(lambda match: self._resolve_member_id(match[0]), text)
+        return _MEMBER_ID_PATTERN.sub(lambda match: self._resolve_member_id(match[0]), text)
 
     def _resolve_member_id(self, member: str) -> str:
         root = self._find_root(member)
-        return root if self._rank(root) < 2 else member
+        return root if self._rank_identifier(root) < 2 else member
 
     def resolve(self, subject: str, file: str = "", program: str = "") -> ResolvedName:
         """Resolve a subject to a component, falling back to the file name and then the program.
@@ -333,35 +344,37 @@ class NameResolver:
         Results are cached, so call this only after all evidence has been observed.
         """
         key = subject, file, program
-        if key not in self._resolved:
-            self._resolved[key] = self._resolve_uncached(*key)
-        return self._resolved[key]
+        if key not in self._resolution_cache:
+            self._resolution_cache[key] = self._resolve_uncached(*key)
+        return self._resolution_cache[key]
 
     def _resolve_uncached(self, subject: str, file: str, program: str) -> ResolvedName:
         name = _extract_host(subject).rpartition("/")[2]
-        static_pod_match = _STATIC_POD.fullmatch(name)
+        static_pod_match = _STATIC_POD_PATTERN.fullmatch(name)
         if static_pod_match and (
             any(
                 static_pod_match[1] in known
                 for known in (self._parents, self._declared_names, self._node_addresses)
             )
-            or _MACHINE_NAME.fullmatch(static_pod_match[1])
+            or _MACHINE_NAME_PATTERN.fullmatch(static_pod_match[1])
         ):
             name = static_pod_match[1]
         if name not in _PLACEHOLDER_NAMES:
             root = self._find_root(name)
             if root == name and name not in self._declared_names:
                 root = self._roots_by_short_name.get(name.partition(".")[0], name)
-            return ResolvedName(root, _METHOD_BY_RANK[self._rank(name)])
+            return ResolvedName(root, _METHOD_BY_RANK[self._rank_identifier(name)])
         owners = {
             self._find_root(_extract_host(self_name)) for self_name in self._self_names_by_file.get(file, ())
         }
         if len(owners) == 1:
             return ResolvedName(owners.pop(), "file")
         for known in sorted(self._declared_names | set(self._parents.values()), key=len, reverse=True):
-            if not self._rank(known) and re.search(rf"(?<![\w]){re.escape(known)}(?![\w]|-?\d)", file):
+            if not self._rank_identifier(known) and re.search(
+                rf"(?<![\w]){re.escape(known)}(?![\w]|-?\d)", file
+            ):
                 return ResolvedName(known, "file")
-        machine_match = _MACHINE_NAME.search(file)
+        machine_match = _MACHINE_NAME_PATTERN.search(file)
         if machine_match:
             return ResolvedName(machine_match[1], "file")
         program = program or infer_program(file)
@@ -370,27 +383,27 @@ class NameResolver:
 
 def infer_program(file: str) -> str:
     """Return the program in a file name such as ``kubelet-worker-1.log``, or an empty string."""
-    match = _PROGRAM.search(file.rpartition("/")[2])
+    match = _PROGRAM_NAME_PATTERN.search(file.rpartition("/")[2])
     return match[1] if match else ""
 
 
-_MACHINE_NAME = re.compile(
+_MACHINE_NAME_PATTERN = re.compile(
     r"(?<![a-z0-9])((?:master|worker|control-?plane|cp|node|server|talos)-\w*\d+)(?![\w])"
 )
-_MEMBER_ID = re.compile(r"(?<![\w.-])[0-9a-f]{8,16}(?![\w.-])")
+_MEMBER_ID_PATTERN = re.compile(r"(?<![\w.-])[0-9a-f]{8,16}(?![\w.-])")
 _METHOD_BY_RANK = ("name", "name", "address", "id")
 
 
 def _extract_host(name: str) -> str:
     """Strip the scheme, port and brackets: ``https://10.20.1.11:2379`` becomes ``10.20.1.11``."""
     name = name.split(",")[0].strip()
-    match = _HOST.match(name)
+    match = _HOST_PATTERN.match(name)
     if match is None or ("/" in name and "://" not in name):
         return name
-    pod = _POD_HOST.match(match[1])
+    pod = _POD_DNS_NAME_PATTERN.match(match[1])
     return pod[1] if pod else match[1]
 
 
 def is_address(name: str) -> bool:
     """Return whether a name looks like an IPv4 or IPv6 address."""
-    return bool(_ADDRESS.fullmatch(name))
+    return bool(_IP_ADDRESS_PATTERN.fullmatch(name))

@@ -104,28 +104,32 @@ class _ParserPool:
     """Worker processes that each parse one file at a time. One thread waits on each process."""
 
     def __init__(self, count: int, folder: Path, stack: ExitStack) -> None:
-        self._spools = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=".read-", dir=folder)))
-        self._submitted = 0
-        self._idle: SimpleQueue[Popen[bytes] | None] = SimpleQueue()
+        self._spool_folder = Path(
+            stack.enter_context(tempfile.TemporaryDirectory(prefix=".read-", dir=folder))
+        )
+        self._submitted_count = 0
+        self._idle_workers: SimpleQueue[Popen[bytes] | None] = SimpleQueue()
         self._threads = ThreadPoolExecutor(count, "meshlab-reads")
         processes = [_start_worker() for _ in range(count)]
         for started in filter(None, processes):
             stack.enter_context(started)
         stack.callback(self._threads.shutdown, cancel_futures=True)
         for process in processes:
-            self._idle.put(process)
+            self._idle_workers.put(process)
             if process is not None:
                 stack.callback(process.kill)
 
     def submit(self, source: EvidenceFile) -> Future[Path | None]:
         """Queue a file for parsing. The future holds the path of its spool file, or None on failure."""
-        self._submitted += 1
+        self._submitted_count += 1
         return self._threads.submit(
-            self._parse_in_worker, source.path.resolve(), self._spools.resolve() / str(self._submitted)
+            self._parse_in_worker,
+            source.path.resolve(),
+            self._spool_folder.resolve() / str(self._submitted_count),
         )
 
     def _parse_in_worker(self, path: Path, spool: Path) -> Path | None:
-        process = self._idle.get()
+        process = self._idle_workers.get()
         try:
             if process is not None and process.stdin and process.stdout:
                 with suppress(OSError):
@@ -133,7 +137,7 @@ class _ParserPool:
                     return spool if process.stdout.read(1) else None
             return None
         finally:
-            self._idle.put(process)
+            self._idle_workers.put(process)
 
 
 def _start_worker() -> Popen[bytes] | None:

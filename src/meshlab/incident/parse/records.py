@@ -46,17 +46,19 @@ _MAX_TAIL_LINES = 12
 """The last lines are kept too, because they hold the result: a ping's packet loss or a trace's root cause."""
 MIN_COLUMNAR_LINES = 32
 """Longer runs are faster to process as columns than line by line."""
-_FENCE = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
-_QUOTED = re.compile(r"(?:[>*-] +)*`*(?<=[ `])([^\s`].*?)`*$", re.S)
+_CODE_FENCE_PATTERN = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
+_MARKDOWN_QUOTE_PATTERN = re.compile(r"(?:[>*-] +)*`*(?<=[ `])([^\s`].*?)`*$", re.S)
 """A line quoted in Markdown: as a block quote, a list item or inline code."""
-_CONTINUATION = re.compile(
+_CONTINUATION_LINE_PATTERN = re.compile(
     r"\s|Caused by:|Trace\[\d+\]:|\.\.\. |\}|\)|\]|[\w$.]+(?:Exception|Error)\b(?::|$)"
     r"|goroutine \d|panic[:(]|\[signal SIG|created by |(?:[\w-]+\.)+[a-z]+/\S+$|[\w/@~%-]++\.[\w./@~%-]*+\(.*\)$"
 )
-_SECTION = re.compile(r"==== (START|END) logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====$")
+_SECTION_MARKER_PATTERN = re.compile(
+    r"==== (START|END) logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====$"
+)
 """``kubectl cluster-info dump`` writes these around the log of each container."""
-_JSON_START = re.compile(r"(?:[^{\"]{1,80}[:|] )?\{\"")
-_JSON_TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+(?:"|\\?\Z)|[-+.\w]++|:', re.S)
+_JSON_START_PATTERN = re.compile(r"(?:[^{\"]{1,80}[:|] )?\{\"")
+_JSON_TOKEN_PATTERN = re.compile(r'"(?>[^"\\]++|\\.)*+(?:"|\\?\Z)|[-+.\w]++|:', re.S)
 
 
 class LocatedRecord(NamedTuple):
@@ -137,7 +139,7 @@ class _PartialLine(NamedTuple):
     text: str
     wrappers: tuple[LogRecord, ...]
     reader: str
-    first: SourceLine
+    first_line: SourceLine
 
 
 class LineRun(NamedTuple):
@@ -204,7 +206,7 @@ class FileParser:
         }
         self._shapes = ShapeCache([reader.detect_shape for reader in self._fast_path_readers.values()])
         self._previous_readers = [self._readers[0]] * (MAX_WRAPPER_DEPTH + 2)  # one per wrapper depth
-        self._pending: LocatedRecord | None = None
+        self._pending_record: LocatedRecord | None = None
         self._pending_text = ""
         self._indent = ""
         self._pending_tail: deque[str] = deque(maxlen=_MAX_TAIL_LINES)
@@ -250,15 +252,15 @@ class FileParser:
                 record,
                 wrappers,
                 reader,
-                partial_line.first.number,
+                partial_line.first_line.number,
                 1,
-                partial_line.first.offset,
-                partial_line.first.length,
+                partial_line.first_line.offset,
+                partial_line.first_line.length,
             )
 
     def _can_start_run(self) -> bool:
         """Return whether a fast-path line here is certain not to continue the pending record."""
-        pending_record = self._pending
+        pending_record = self._pending_record
         return (
             pending_record is not None
             and pending_record.lines == 1
@@ -279,7 +281,7 @@ class FileParser:
         else:
             yield from map(run.build_record, range(run.begin, run.end - 1))
         last_record = run.build_record(run.end - 1)
-        self._pending, self._pending_text, self._pending_wrappers = (
+        self._pending_record, self._pending_text, self._pending_wrappers = (
             last_record,
             last_record.record.text,
             last_record.wrappers,
@@ -287,11 +289,13 @@ class FileParser:
         self._previous_readers[len(last_record.wrappers)] = self._fast_path_readers[last_record.reader]
 
     def _feed_line(self, line: SourceLine, text: str) -> Iterator[LocatedRecord]:
-        if text[-5:] == " ====" and (marker := _SECTION.search(text, max(0, len(text) - 500))):
+        if text[-5:] == " ====" and (marker := _SECTION_MARKER_PATTERN.search(text, max(0, len(text) - 500))):
             yield from self._handle_section_marker(line, text, marker)
             return
         if self._block is not None:
-            if not _FENCE.match(text) and self._block.try_append(line.text if self._block.raw else text):
+            if not _CODE_FENCE_PATTERN.match(text) and self._block.try_append(
+                line.text if self._block.raw else text
+            ):
                 self._block_lines.append(line)
                 if self._block.closed:
                     yield from self._close_block()
@@ -313,14 +317,16 @@ class FileParser:
         record = LogRecord(marker[0], fields=names if marker[1] == "START" else {})
         yield LocatedRecord(record, (), "kubernetes", line.number, 1, line.offset, line.length, form=SECTION)
 
-    def _handle_line(self, line: SourceLine, text: str, *, alone: bool = False) -> Iterator[LocatedRecord]:
-        if not text.strip() or _FENCE.match(text):
+    def _handle_line(
+        self, line: SourceLine, text: str, *, standalone: bool = False
+    ) -> Iterator[LocatedRecord]:
+        if not text.strip() or _CODE_FENCE_PATTERN.match(text):
             self.counts.blank += 1
             return
         if self._indent:  # the whole log is indented, as in a Markdown code block
             self._indent = self._indent if text.startswith(self._indent) else ""
             text = text[len(self._indent) :]
-        pending_record = self._pending
+        pending_record = self._pending_record
         if (
             pending_record is not None
             and pending_record.record.more
@@ -330,19 +336,21 @@ class FileParser:
             self._extend_pending(line, text)
             return
         results = self._parse_text(text) or (
-            self._parse_item(_salvage_pairs(text)) if alone and text[:1] == "{" else []
+            self._parse_item(_salvage_pairs(text)) if standalone and text[:1] == "{" else []
         )
         if results:
             yield from self._accept_line(line, text, results)
             return
-        if self._pending is not None and (
-            _CONTINUATION.match(text)
+        if self._pending_record is not None and (
+            _CONTINUATION_LINE_PATTERN.match(text)
             or _completes_json(self._pending_text, text)
             or _completes_quote(self._pending_text, text)
         ):
             self._extend_pending(line, text)
             return
-        block = None if alone else next(filter(None, (begin_block(text) for begin_block in LAYOUTS)), None)
+        block = (
+            None if standalone else next(filter(None, (begin_block(text) for begin_block in LAYOUTS)), None)
+        )
         if block is not None:
             yield from self._flush_pending()
             self._block = block
@@ -350,9 +358,9 @@ class FileParser:
             if block.closed:
                 yield from self._close_block()
             return
-        quote_match = _QUOTED.match(text)
+        quote_match = _MARKDOWN_QUOTE_PATTERN.match(text)
         results = self._parse_text(quote_match[1]) if quote_match else []
-        if not results and self._pending is None and text[:1].isspace():
+        if not results and self._pending_record is None and text[:1].isspace():
             results = self._parse_text(text.lstrip())
             if results:
                 self._indent = text[: -len(text.lstrip())]
@@ -389,7 +397,7 @@ class FileParser:
                 if joined_line is None:
                     self.counts.rows += 1
                     return
-                first_line = joined_line.first
+                first_line = joined_line.first_line
                 results = [self._parse_wrapped(joined_line.text, joined_line.wrappers, joined_line.reader)]
                 layers = joined_line.wrappers
                 text = joined_line.text
@@ -404,18 +412,18 @@ class FileParser:
         length = line.offset + line.length - first_line.offset
         for result in results[:-1]:
             yield LocatedRecord(*result, *position, first_line.offset, length)
-        self._pending = LocatedRecord(*results[-1], *position, first_line.offset, length)
+        self._pending_record = LocatedRecord(*results[-1], *position, first_line.offset, length)
         self._pending_text = text
         self._pending_wrappers = layers
 
     def _is_continuation(self, text: str) -> bool:
         """Return whether an unwrapped line continues the pending record."""
-        pattern = self._pending.record.more if self._pending else None
-        return bool(_CONTINUATION.match(text) or (pattern and pattern.match(text)))
+        pattern = self._pending_record.record.more if self._pending_record else None
+        return bool(_CONTINUATION_LINE_PATTERN.match(text) or (pattern and pattern.match(text)))
 
     def _has_pending_source(self, layers: tuple[LogRecord, ...]) -> bool:
         """Return whether the wrappers identify the same source as those of the pending record."""
-        return self._pending is not None and _make_source_key(layers) == _make_source_key(
+        return self._pending_record is not None and _make_source_key(layers) == _make_source_key(
             self._pending_wrappers
         )
 
@@ -441,7 +449,7 @@ class FileParser:
         return results[-1] if results else (wrappers[-1]._replace(text=text), wrappers[:-1], reader)
 
     def _extend_pending(self, line: SourceLine, text: str) -> None:
-        pending_record = self._pending
+        pending_record = self._pending_record
         assert pending_record is not None
         self.counts.rows += 1
         if len(self._pending_text) < _MAX_HEAD_CHARACTERS:
@@ -449,11 +457,13 @@ class FileParser:
         else:
             self._pending_tail.append(text[:_MAX_HEAD_CHARACTERS])
         length = line.offset + line.length - pending_record.offset
-        self._pending = pending_record._replace(lines=line.number - pending_record.line + 1, length=length)
+        self._pending_record = pending_record._replace(
+            lines=line.number - pending_record.line + 1, length=length
+        )
 
     def _flush_pending(self) -> Iterator[LocatedRecord]:
         """Yield the pending record, parsing it again if it gained continuation lines."""
-        pending_record, self._pending = self._pending, None
+        pending_record, self._pending_record = self._pending_record, None
         if pending_record is None:
             return
         if "\n" in self._pending_text:
@@ -490,7 +500,7 @@ class FileParser:
             if index in consumed and (line.length > 1 or line.text.strip() or block.raw):
                 self.counts.rows += 1
             else:
-                yield from self._handle_line(line, clean_line(line.text, line.number), alone=True)
+                yield from self._handle_line(line, clean_line(line.text, line.number), standalone=True)
 
     def _parse_block_record(
         self, record: BlockRecord, block_lines: list[SourceLine]
@@ -572,7 +582,7 @@ def _strip_colors(record: LogRecord) -> LogRecord:
 
 def _completes_json(previous: str, text: str) -> bool:
     """Return whether a line ends a JSON object that a terminal wrapped. The object may follow a source prefix."""
-    return text[-1:] == "}" and previous[-1:] != "}" and _JSON_START.match(previous) is not None
+    return text[-1:] == "}" and previous[-1:] != "}" and _JSON_START_PATTERN.match(previous) is not None
 
 
 def _completes_quote(previous: str, text: str) -> bool:
@@ -609,7 +619,7 @@ def _salvage_pairs(text: str) -> dict[str, object]:
     """Extract the complete scalar key-value pairs, at any depth, from truncated JSON."""
     if text.count('"') < 6:
         return {}
-    tokens = _JSON_TOKEN.findall(text)
+    tokens = _JSON_TOKEN_PATTERN.findall(text)
     pairs = {}
     for index in range(len(tokens) - 2):
         if tokens[index + 1] == ":" and tokens[index][0] == '"':

@@ -13,7 +13,7 @@ LEAP_YEAR = 2000
 """The placeholder for an unknown year. It is a leap year so that 29 February is valid."""
 
 DAY_S = 86400.0
-EARLIEST, LATEST = -70 * 365 * DAY_S, 1000 * 365 * DAY_S
+MIN_PLAUSIBLE_TIME, MAX_PLAUSIBLE_TIME = -70 * 365 * DAY_S, 1000 * 365 * DAY_S
 """The range of plausible Unix times, even for a wrong clock: about 1900 to 2970."""
 MAX_DURATION_S = 100 * 365 * DAY_S
 
@@ -36,7 +36,7 @@ class ParsedTimestamp(NamedTuple):
     lacks: str = ""
 
 
-_ISO_TIMESTAMP = re.compile(
+_ISO_TIMESTAMP_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\d[T ]\d\d):([0-5]\d):([0-5]\d|60)(?:[.,](\d{1,9}))?\s?(Z|UTC|[+-]\d\d:?\d\d)?", re.ASCII
 )
 _MONTH_NAMES = (
@@ -63,7 +63,7 @@ def parse_iso_timestamp(text: str, position: int = 0) -> ParsedTimestamp | None:
 
     Accepts ``2026-02-11T10:33:14.302Z``, ``… 10:33:14.302038``, ``…+0800`` and ``… +0000 UTC``.
     """
-    match = _ISO_TIMESTAMP.match(text, position)
+    match = _ISO_TIMESTAMP_PATTERN.match(text, position)
     if match is None:
         return None
     hour, minute, second, fraction, zone = match.groups()
@@ -153,14 +153,14 @@ def move_to_year(seconds: float, year: int) -> float:
     return start_s + seconds % DAY_S
 
 
-_CTIME = re.compile(
+_CTIME_PATTERN = re.compile(
     r"[A-Z][a-z]{2},? ([A-Z][a-z]{2}) +(\d{1,2}) (\d\d):(\d\d):(\d\d)(?: ([A-Z]{2,5}))? (\d{4})(?: ([A-Z]{2,5}))?"
 )
 
 
 def parse_ctime(text: str, position: int = 0) -> ParsedTimestamp | None:
     """Parse ``Tue Jul 14 08:09:05 2026``, with an optional time zone before or after the year."""
-    match = _CTIME.match(text, position)
+    match = _CTIME_PATTERN.match(text, position)
     if match is None:
         return None
     stamp = make_yearless_timestamp(match[1], match[2], parse_time_of_day(match[3], match[4], match[5]))
@@ -184,12 +184,12 @@ def _get_resolution(fraction: str | None) -> float:
     return _RESOLUTION_BY_DIGITS[min(len(fraction), 19)] if fraction else 1.0
 
 
-_UNITS = GO_UNITS | {"d": DAY_S, "w": 7 * DAY_S, "mo": 30 * DAY_S, "y": 365 * DAY_S}
+_SECONDS_PER_UNIT = GO_UNITS | {"d": DAY_S, "w": 7 * DAY_S, "mo": 30 * DAY_S, "y": 365 * DAY_S}
 
 
 def parse_log_duration(text: str) -> float | None:
     """Return the seconds of a Go or kubectl duration: ``2.903117442s``, ``1m8.5s``, ``4d4h41m``."""
-    return sum_duration(text, _UNITS)
+    return sum_duration(text, _SECONDS_PER_UNIT)
 
 
 def parse_signed_duration(text: str) -> float | None:
@@ -201,10 +201,14 @@ def parse_signed_duration(text: str) -> float | None:
 def parse_spelled_duration(text: str) -> float | None:
     """Return the seconds of ``35 minutes, 12 seconds, 487 ms``, or None if the text has no duration."""
     terms = re.findall(r"(\d+(?:\.\d+)?) ?(days?|hours?|minutes?|seconds?|ms|s|m|h)\b", text)
-    return sum(float(count) * _UNITS.get(name, _UNITS[name[0]]) for count, name in terms) if terms else None
+    return (
+        sum(float(count) * _SECONDS_PER_UNIT.get(name, _SECONDS_PER_UNIT[name[0]]) for count, name in terms)
+        if terms
+        else None
+    )
 
 
 def split_duration_unit(text: str) -> tuple[int, float] | None:
     """For a single-term duration such as ``271.5ms``, return the length of the number and the unit in seconds."""
     match = DURATION_TERM.fullmatch(text)
-    return (match.end(1), _UNITS[match[2]]) if match and match[2] in _UNITS else None
+    return (match.end(1), _SECONDS_PER_UNIT[match[2]]) if match and match[2] in _SECONDS_PER_UNIT else None

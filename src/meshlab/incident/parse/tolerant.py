@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from meshlab.incident.parse.parsers.interface import Item, LogRecord, Reader
 from meshlab.incident.parse.parsers.shapes import LineShape
-from meshlab.incident.parse.timestamps import EARLIEST, LATEST, MAX_DURATION_S
+from meshlab.incident.parse.timestamps import MAX_DURATION_S, MAX_PLAUSIBLE_TIME, MIN_PLAUSIBLE_TIME
 
 _MALFORMED_INPUT_ERRORS = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Raised by input such as a 5,000-digit number, a missing key, or a list in place of a string."""
@@ -51,6 +51,6 @@ class TolerantReader(Reader):
 
 
 def _drop_implausible_times(record: LogRecord) -> LogRecord:
-    if record.stamp is not None and not EARLIEST < record.stamp.seconds < LATEST:
+    if record.stamp is not None and not MIN_PLAUSIBLE_TIME < record.stamp.seconds < MAX_PLAUSIBLE_TIME:
         record = record._replace(stamp=None)
     return record if abs(record.took) < MAX_DURATION_S else record._replace(took=0.0)

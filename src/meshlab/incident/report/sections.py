@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from meshlab.incident.collect.observe.margin import compute_quorum_margins
-from meshlab.incident.collect.observe.timeline_builder import SPARE, get_overload_notes
+from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIES, get_overload_notes
 from meshlab.incident.detect.changes import CHANGES_COMPONENT
 from meshlab.incident.detect.interface import IncidentFinding
 from meshlab.incident.rank.simulation.explain import Cause, Explanation
@@ -505,7 +505,11 @@ def margin(incident: Incident) -> Section:
             meaning = "one failure from losing its quorum"
         else:
             meaning = f"{-one.spare} voter{'s' * (one.spare < -1)} short of quorum"
-        counted = (own for own in observed.series if (own.component, own.quantity) == (one.group, SPARE))
+        counted = (
+            own
+            for own in observed.series
+            if (own.component, own.quantity) == (one.group, SPARE_VOTERS_SERIES)
+        )
         samples = (pair for own in counted for pair in zip(own.evidence, own.values, strict=False))
         cited = [place for place, spare in samples if place and spare == one.spare][:1]
         rows.append(

@@ -33,8 +33,8 @@ def fold_lines(lines: Iterable[FoldableLine]) -> dict[int, str]:
             continue
         key = component, kind, file, text and _NUMBER_OR_ID.sub("#", text[:200])
         burst = bursts.get(key)
-        if burst is not None and abs(time - burst.last) <= BURST_GAP_S:
-            burst.last = time
+        if burst is not None and abs(time - burst.last_time) <= BURST_GAP_S:
+            burst.last_time = time
             burst.count += 1
         elif counts[key] < MAX_UNFOLDED_LINES:
             counts[key] += 1
@@ -49,13 +49,13 @@ def fold_lines(lines: Iterable[FoldableLine]) -> dict[int, str]:
 @dataclass(slots=True)
 class _Burst:
     index: int
-    first: float
-    last: float
+    first_time: float
+    last_time: float
     count: int = 1
 
     def __str__(self) -> str:
         return (
-            f" ({self.count} similar lines in {humanize_duration(self.last - self.first)})"
+            f" ({self.count} similar lines in {humanize_duration(self.last_time - self.first_time)})"
             if self.count > 1
             else ""
         )

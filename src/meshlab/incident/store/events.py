@@ -100,16 +100,16 @@ class SourceFiles:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder / SOURCES
-        self._open: dict[str, BinaryIO] = {}
+        self._open_files: dict[str, BinaryIO] = {}
 
     def read_bytes(self, file: str, offset: int, length: int) -> bytes:
         """Return the original bytes of a record."""
-        if file not in self._open:
-            if len(self._open) >= _MAX_OPEN_FILES:
-                self._open.pop(next(iter(self._open))).close()
-            self._open[file] = (self._folder / file).open("rb")
-        self._open[file].seek(offset)
-        return self._open[file].read(length)
+        if file not in self._open_files:
+            if len(self._open_files) >= _MAX_OPEN_FILES:
+                self._open_files.pop(next(iter(self._open_files))).close()
+            self._open_files[file] = (self._folder / file).open("rb")
+        self._open_files[file].seek(offset)
+        return self._open_files[file].read(length)
 
     def iter_records(self, batch: pa.RecordBatch, *, originals: bool = False) -> Iterator[StoredRecord]:
         """Yield the records of a batch with all columns. Without `originals`, read only the lines stored as shapes."""
@@ -129,7 +129,7 @@ class SourceFiles:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for file in self._open.values():
+        for file in self._open_files.values():
             file.close()
 
 

@@ -174,9 +174,9 @@ def _store_file(
         writer.add(make_entry(entry, file, clock, origin._replace(writer=machine) if machine else origin))
 
 
-def _get_wrapper_host(located: LocatedRecord) -> str:
+def _get_wrapper_host(entry: LocatedRecord) -> str:
     """Return the outermost wrapper's subject, which identifies the clock that wrote the line."""
-    return next((layer.of for layer in located.wrappers if layer.of), "")
+    return next((layer.of for layer in entry.wrappers if layer.of), "")
 
 
 def require_lines_in_window(ingested: IngestResult, within: tuple[float, float]) -> None:

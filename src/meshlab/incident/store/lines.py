@@ -14,12 +14,12 @@ from meshlab.incident.parse.blocks import clean_line, read_blocks
 from meshlab.incident.parse.records import OBJECT
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, read_batches
 
-MAX_QUOTE = 4_000
-SEVERITY = {"warning": 1, "error": 2, "critical": 3}
+MAX_QUOTE_LENGTH = 4_000
+SEVERITY_RANKS = {"warning": 1, "error": 2, "critical": 3}
 _MAX_CONTINUATION_LINES = 3
-_COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
+_RESULT_LAST_COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
 """Commands that print their result last."""
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
+_CONTROL_CHARACTER_PATTERN = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 
 
 def shorten(text: str, width: int) -> str:
@@ -59,7 +59,10 @@ def read_original_lines(folder: Path, locations: Iterable[str]) -> dict[str, str
                     break
     if quotes:
         quotes |= _summarize_records(folder, quotes)
-    return {location: _CONTROL.sub(" ", shorten(text, MAX_QUOTE)) for location, text in quotes.items()}
+    return {
+        location: _CONTROL_CHARACTER_PATTERN.sub(" ", shorten(text, MAX_QUOTE_LENGTH))
+        for location, text in quotes.items()
+    }
 
 
 def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
@@ -80,12 +83,12 @@ def _summarize_records(folder: Path, lines: dict[str, str]) -> dict[str, str]:
                 continue
             is_object = row["form"] == OBJECT and (row["lines"] > 1 or line.startswith(("{", "[{")))
             if is_object or line in ("{", "metadata:"):  # stores of earlier releases have no form
-                texts[location].setdefault(SEVERITY.get(row["level"], 0), []).append(row["text"])
+                texts[location].setdefault(SEVERITY_RANKS.get(row["level"], 0), []).append(row["text"])
             elif line.endswith((":", "=", "=<")):  # the error is on the following lines
                 texts[location][0] = [
                     " ".join((line, *_read_continuation(folder, row)[:_MAX_CONTINUATION_LINES]))
                 ]
-            elif row["program"] in _COMMANDS:
+            elif row["program"] in _RESULT_LAST_COMMANDS:
                 texts[location][0] = [" ".join((line, "…", *_read_continuation(folder, row)[-2:]))]
     return {location: "; ".join(dict.fromkeys(levels[max(levels)])) for location, levels in texts.items()}
 

@@ -7,7 +7,12 @@ from typing import NamedTuple
 
 from meshlab.incident.parse.names import NameResolver
 
-_PROGRAMS = {"cri": "containerd", "machined": "talos", "controller-runtime": "talos", "dmesg": "kernel"}
+_PROGRAM_BY_LOG_NAME = {
+    "cri": "containerd",
+    "machined": "talos",
+    "controller-runtime": "talos",
+    "dmesg": "kernel",
+}
 
 
 class LogOrigin(NamedTuple):
@@ -28,7 +33,7 @@ def infer_file_origin(metadata: Mapping[str, str]) -> LogOrigin:
     if not program and metadata.get("command", "").startswith("talosctl logs"):
         program = metadata.get("program", "")
     subject = machine or metadata.get("pod", "")
-    return LogOrigin(subject, subject, machine, _PROGRAMS.get(program, program))
+    return LogOrigin(subject, subject, machine, _PROGRAM_BY_LOG_NAME.get(program, program))
 
 
 def infer_section_origin(marker: Mapping[str, str], names: NameResolver) -> LogOrigin:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _SUBJECT_COLUMNS = ("of", "file", "program")
 _TIME_COLUMNS = ("stream", "seconds", "resolution", "took")
-_AGE = re.compile(r"\((\S+) ago\)$")
+_AGE_SUFFIX_PATTERN = re.compile(r"\((\S+) ago\)$")
 _HISTORY_UNCERTAINTY_S = 5.0
 """Assumed uncertainty of a time that is derived from an age in a ``.state`` file."""
 
@@ -97,7 +97,7 @@ def _resolve_talos_events(
             node, resolved_by = names.resolve(subject, file, program)
             directory, _, name = file.rpartition("/")
             if not math.isfinite(time):
-                if name.endswith(".state") and (age := _AGE.search(text)):
+                if name.endswith(".state") and (age := _AGE_SUFFIX_PATTERN.search(text)):
                     ages.append((row, node, file, text, directory, parse_log_duration(age[1])))
                 continue
             if name in ("apid.log", "machined.log"):

@@ -102,7 +102,7 @@ class EvidenceRow:
         values = {name: data[name] for name in cls.__dataclass_fields__ if name in data}
         if "t_lo" in values and values["t_lo"] is values.get("t_hi") is None:  # undated
             values["t_lo"], values["t_hi"] = -math.inf, math.inf
-        for name, expected_type in _TYPES.items():
+        for name, expected_type in _FIELD_TYPES.items():
             value = values.get(name, {} if name == "keys" else getattr(cls, name, MISSING))
             if value is MISSING:
                 raise ValueError(f"it has no {name}")
@@ -115,7 +115,7 @@ class EvidenceRow:
         return cls(**values)
 
 
-_TYPES: dict[str, type | tuple[type, ...]] = {
+_FIELD_TYPES: dict[str, type | tuple[type, ...]] = {
     **dict.fromkeys(("t_lo", "t_hi", "took"), (int, float)),
     **dict.fromkeys(("clock", "component", "kind", "text", "source", "raw", "severity", "actor"), str),
     "line": int,

@@ -32,7 +32,7 @@ _TALOS_FILES = {
     "TalosService": re.compile(r"\.state$|resources/services\.(?:v1alpha1\.talos\.dev\.)?yaml$", re.I),
     "TalosMachine": re.compile(r"resources/machinestatuses\.(?:runtime\.talos\.dev\.)?yaml$", re.I),
 }
-_PER_MACHINE = ("TalosService", "KubeSpanPeer")
+_PER_MACHINE_KINDS = ("TalosService", "KubeSpanPeer")
 
 
 class FileObjects:
@@ -200,17 +200,19 @@ def _assign_to_machine(record: Record, names: NameResolver, writer: str) -> Reco
     )
     metadata = {
         "name": node if node and named_after_machine else record.name,
-        "namespace": node if record.kind in _PER_MACHINE else "",
+        "namespace": node if record.kind in _PER_MACHINE_KINDS else "",
     }
     return replace(record, data={**record.data, "metadata": metadata, "spec": {"nodeName": node}})
 
 
-def _iter_machine_coverage(records: Sequence[Record], saved: set[str]) -> Iterator[Coverage]:
+def _iter_machine_coverage(records: Sequence[Record], saved_files: set[str]) -> Iterator[Coverage]:
     """Yield a read for each machine that reported its services or peers. A saved snapshot states its own reads."""
     files = {
         (record.kind, record.node): record.file
         for record in records
-        if record.kind in (*_PER_MACHINE, "TalosMachine") and record.node and record.file not in saved
+        if record.kind in (*_PER_MACHINE_KINDS, "TalosMachine")
+        and record.node
+        and record.file not in saved_files
     }
     for (kind, node), file in files.items():
         yield Coverage(kind, scope=node, source=file)

@@ -75,14 +75,14 @@ class StoredEntry(NamedTuple):
     writer: str = ""
 
 
-def make_entry(located: LocatedRecord, file: str, stream: str, origin: LogOrigin) -> StoredEntry:
+def make_entry(entry: LocatedRecord, file: str, stream: str, origin: LogOrigin) -> StoredEntry:
     """Return the row that is stored for a record."""
-    record = located.record
-    is_deferred = located.deferred_parser is not None
+    record = entry.record
+    is_deferred = entry.deferred_parser is not None
     timestamp = record.stamp
     subject = record.of
     program = record.program
-    for layer in reversed(located.wrappers):
+    for layer in reversed(entry.wrappers):
         if timestamp is None:
             timestamp = layer.stamp
         subject = subject or layer.of
@@ -90,10 +90,10 @@ def make_entry(located: LocatedRecord, file: str, stream: str, origin: LogOrigin
     seconds, resolution, lacks = timestamp if timestamp is not None else (None, 0.0, "")
     return StoredEntry(
         file,
-        located.line,
-        located.lines,
-        located.offset,
-        located.length,
+        entry.line,
+        entry.lines,
+        entry.offset,
+        entry.length,
         stream,
         seconds,
         resolution,
@@ -105,8 +105,8 @@ def make_entry(located: LocatedRecord, file: str, stream: str, origin: LogOrigin
         record.kind,
         "" if is_deferred else record.text,
         serialize_fields(record),
-        located.reader if is_deferred else "",
-        located.form,
+        entry.reader if is_deferred else "",
+        entry.form,
         origin.writer,
     )
 
@@ -218,7 +218,7 @@ class ParquetRowWriter(Generic[T]):
         self._file.add_key_value_metadata({"format": make_format_marker("evidence")})
         self._rows: list[T] = []
         self._batches: list[pa.RecordBatch] = []
-        self._count = 0
+        self._buffered_row_count = 0
 
     def add(self, row: T) -> None:
         """Append one row."""
@@ -244,8 +244,8 @@ class ParquetRowWriter(Generic[T]):
 
         typed_columns = [column.cast(field.type) for column, field in zip(columns, self._schema, strict=True)]
         self._batches.append(pa.record_batch(typed_columns, schema=self._schema))
-        self._count += len(columns[0])
-        while self._count >= _ROW_GROUP_SIZE:
+        self._buffered_row_count += len(columns[0])
+        while self._buffered_row_count >= _ROW_GROUP_SIZE:
             self._flush()
 
     def _flush(self) -> None:
@@ -254,7 +254,7 @@ class ParquetRowWriter(Generic[T]):
 
         buffered = pa.Table.from_batches(self._batches, self._schema)
         self._batches = buffered.slice(_ROW_GROUP_SIZE).to_batches()
-        self._count = max(0, self._count - _ROW_GROUP_SIZE)
+        self._buffered_row_count = max(0, self._buffered_row_count - _ROW_GROUP_SIZE)
         if buffered.num_rows:
             self._file.write_table(buffered.slice(0, _ROW_GROUP_SIZE).unify_dictionaries())
 

@@ -19,7 +19,7 @@ from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.fallback import guess_level
 from meshlab.incident.parse.records import OBJECT, SECTION
 from meshlab.incident.store.events import SourceFiles, reparse
-from meshlab.incident.store.lines import SEVERITY, shorten
+from meshlab.incident.store.lines import SEVERITY_RANKS, shorten
 from meshlab.incident.store.store import (
     compute_midpoints,
     is_in,
@@ -31,17 +31,17 @@ from meshlab.incident.store.store import (
 if TYPE_CHECKING:
     import numpy as np
 
-MAX_TEXT = 600
+MAX_TEXT_LENGTH = 600
 _MAX_CACHED = 100_000
-_VARIABLE = re.compile(
+_VARIABLE_TOKEN_PATTERN = re.compile(
     r"\{'name': '[^']*'(?:, 'namespace': '[^']*')?\}"  # an object reference
     r"|(?<![\w./@%+~?&-])(?!x509\b|[iI]/[oO]\b|input/output)"
     r"(?:[a-zA-Z_.@%+~?&-]*+[\d/][\w./@%+~?&=-]*+"  # a word with a digit or a slash
     r"|(?:[a-z]++-)+[bcdfghjklmnpqrstvwxz]{5}\b"  # a generated pod name without a digit
     r"|[a-f]{2}(?=:[\da-f]{2}\b)|(?<=:)[a-f]{2}\b)"  # a byte of a MAC address
 )
-_REPEATED = re.compile(r"<\*>(?:[\s,:;]++<\*>)+")
-_ZEROS = bytes.maketrans(b"123456789abcdef", b"0" * 15)
+_REPEATED_MASK_PATTERN = re.compile(r"<\*>(?:[\s,:;]++<\*>)+")
+_HEX_DIGITS_TO_ZERO = bytes.maketrans(b"123456789abcdef", b"0" * 15)
 """Messages that differ only in hexadecimal digits are masked once."""
 _ENTRY_COLUMNS = ("file", "line", "offset", "length", "program", "level", "kind", "text", "reader")
 
@@ -84,8 +84,10 @@ def mask_message(message: str) -> str:
     >>> mask_message("pod web-5d9c: dial tcp 10.0.0.7:2379: i/o timeout")
     'pod <*>: dial tcp <*>: i/o timeout'
     """
-    masked = _REPEATED.sub("<*>", _VARIABLE.sub("<*>", shorten(message, 10 * MAX_TEXT)))
-    return shorten(" ".join(masked.split()), MAX_TEXT)
+    masked = _REPEATED_MASK_PATTERN.sub(
+        "<*>", _VARIABLE_TOKEN_PATTERN.sub("<*>", shorten(message, 10 * MAX_TEXT_LENGTH))
+    )
+    return shorten(" ".join(masked.split()), MAX_TEXT_LENGTH)
 
 
 def build_templates(folder: Path) -> list[LogTemplate]:
@@ -114,7 +116,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             time,
         ) in _iter_template_lines(folder):
             data = sources.read_bytes(file, offset, length) if reader else text.encode()
-            shape = data.translate(_ZEROS)
+            shape = data.translate(_HEX_DIGITS_TO_ZERO)
             if (masked := cache.get(shape)) is None:
                 if len(cache) >= _MAX_CACHED:
                     cache.clear()
@@ -123,7 +125,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
             key = masked, level, program, file, node or subject, kind
             if (group := groups.get(key)) is None:
                 text = text or (reparse(reader, data, line).text if reader else "")
-                group = groups[key] = shorten(text, MAX_TEXT), array("d"), array("q")
+                group = groups[key] = shorten(text, MAX_TEXT_LENGTH), array("d"), array("q")
             group[1].append(time)
             group[2].append(line)
     return [
@@ -162,6 +164,6 @@ def _iter_template_lines(folder: Path) -> Iterator[tuple[Any, ...]]:
         previous_time = times[-1]
         skipped = is_marker | (np.asarray(batch["duplicate"]) > 0)
         skipped |= is_in(batch["level"], "debug") & is_in(batch["kind"], "")
-        skipped |= is_object & (~is_in(batch["level"], *SEVERITY) | is_in(batch["kind"], "state"))
+        skipped |= is_object & (~is_in(batch["level"], *SEVERITY_RANKS) | is_in(batch["kind"], "state"))
         selected = batch.append_column("time", times).filter(~skipped)
         yield from iter_values(selected, (*_ENTRY_COLUMNS, "node", "component", "time"))

@@ -34,18 +34,18 @@ if TYPE_CHECKING:
 
 ORIGIN = "derived from the evidence"
 PLACEHOLDER_ORIGIN = "the reference cluster: the evidence names no control-plane node"
-_INVENTORY = "inventory: "
+_INVENTORY_GAP_PREFIX = "inventory: "
 """The prefix of the gap (a recorded assumption) that marks a topology as derived.
 
 A gap is used because gaps are saved with the spec, while `origin` is not.
 """
 _HEAD_BYTES = 64 << 10
 _MAX_BYTES = 16 << 20
-_RESOURCE = re.compile(
+_TALOS_RESOURCE_PATTERN = re.compile(
     rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|SiderolinkStatuses)\.[\w.]*talos\.dev'
 )
 _CNI_LOG = re.compile(r"kube-system/.*\b(cilium|calico|flannel)\b")
-_MIN_UNLISTED = 3
+_MIN_MEMBERS_WITHOUT_LIST = 3
 """With etcd logs from fewer nodes and no member list, the logs are more likely an excerpt than a whole cluster."""
 
 
@@ -92,7 +92,10 @@ def derive_topology(
     plugins = {match[1] for source in ingested.sources if (match := _CNI_LOG.search(source.name))}
     versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **partial_spec.versions}
     partial_spec = replace(
-        partial_spec, parts=components, versions=versions, doubts=(_INVENTORY + basis, *partial_spec.doubts)
+        partial_spec,
+        parts=components,
+        versions=versions,
+        doubts=(_INVENTORY_GAP_PREFIX + basis, *partial_spec.doubts),
     )
     try:
         check_machine_limit([len(partial_spec.find_all(Machine))], ORIGIN)
@@ -107,7 +110,7 @@ def derive_topology(
 
 def is_derived(topology: Topology) -> bool:
     """Return whether a topology came from `derive_topology` and is complete enough to simulate."""
-    return any(gap.startswith(_INVENTORY) for component in topology for gap in component.gaps)
+    return any(gap.startswith(_INVENTORY_GAP_PREFIX) for component in topology for gap in component.gaps)
 
 
 def collect_assumptions(topology: Topology) -> dict[str, list[str]]:
@@ -116,17 +119,19 @@ def collect_assumptions(topology: Topology) -> dict[str, list[str]]:
     for component in topology:
         for gap in component.gaps:
             components_by_gap[gap].append(component.name)
-    return dict(sorted(components_by_gap.items(), key=lambda item: not item[0].startswith(_INVENTORY)))
-
-
-def _make_machine(name: str, role: str, address: str, where: str, *caveats: str) -> PartialComponent:
-    return PartialComponent(
-        Machine, name, {"role": role, **({"address": address} if address else {})}, where, caveats
+    return dict(
+        sorted(components_by_gap.items(), key=lambda item: not item[0].startswith(_INVENTORY_GAP_PREFIX))
     )
 
 
-def _get_control_plane_names(parts: Iterable[PartialComponent]) -> set[str]:
-    return {component.name for component in parts if component.get("role") == "control-plane"}
+def _make_machine(name: str, role: str, address: str, location: str, *caveats: str) -> PartialComponent:
+    return PartialComponent(
+        Machine, name, {"role": role, **({"address": address} if address else {})}, location, caveats
+    )
+
+
+def _get_control_plane_names(components: Iterable[PartialComponent]) -> set[str]:
+    return {component.name for component in components if component.get("role") == "control-plane"}
 
 
 def _infer_from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> PartialSpec:
@@ -186,7 +191,7 @@ def _read_talos_resources(source: EvidenceFile) -> list[dict[str, Any]]:
     """Return the objects of a file that starts with relevant Talos resources."""
     with source.path.open("rb") as file:
         head = file.read(_HEAD_BYTES)
-        if b"metadata" not in head[:1024] or not _RESOURCE.search(head, 0, 1024):
+        if b"metadata" not in head[:1024] or not _TALOS_RESOURCE_PATTERN.search(head, 0, 1024):
             return []
         content = (head + file.read(_MAX_BYTES)).decode("utf-8-sig", "replace").lstrip()
     documents = []
@@ -245,7 +250,7 @@ def _infer_from_logs(ingested: IngestResult, members: Sequence[str]) -> PartialS
     nodes = {*ingested.names.machines, *(source.about.get("machine") for source in ingested.sources)}
     if not members:
         members = [name for name, program in writers if program == "etcd" and name in nodes]
-        if len(members) < _MIN_UNLISTED:
+        if len(members) < _MIN_MEMBERS_WITHOUT_LIST:
             return PartialSpec()
     workers = (name for name, program in writers if program == "kubelet" and name in nodes)
     roles = dict.fromkeys(workers, "worker") | dict.fromkeys(members, "control-plane")
@@ -259,11 +264,11 @@ def _infer_from_logs(ingested: IngestResult, members: Sequence[str]) -> PartialS
 
 
 def _infer_raft_groups(
-    partial: PartialSpec, voters: Mapping[str, tuple[str, ...]]
+    partial_spec: PartialSpec, voters: Mapping[str, tuple[str, ...]]
 ) -> Iterator[PartialComponent]:
     etcd = voters.get("etcd", ())
     vault = voters.get("vault", ())
-    if etcd and _get_control_plane_names(partial.parts).issuperset(etcd):
+    if etcd and _get_control_plane_names(partial_spec.parts).issuperset(etcd):
         yield PartialComponent(RaftGroup, "etcd", {"voters": etcd})
     else:
         reason = (
@@ -272,5 +277,5 @@ def _infer_raft_groups(
         yield PartialComponent(
             RaftGroup, "etcd", doubts=(f"voters: {reason}; assuming one on each control-plane node",)
         )
-    if vault and {component.name for component in partial.find_all(Machine)}.issuperset(vault):
+    if vault and {component.name for component in partial_spec.find_all(Machine)}.issuperset(vault):
         yield PartialComponent(Workload, "vault-server", {"role": "vault", "machines": vault})

@@ -11,7 +11,7 @@ from contextlib import closing
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import ReachRule, Target
 
-PORT = 50000
+TALOS_API_PORT = 50000
 CACHE_TTL_S = 30.0
 """How long a reachable endpoint is reused before it is probed again."""
 CONNECT_TIMEOUT_S = 3.0
@@ -37,7 +37,7 @@ class EndpointAccess:
                 host = next(filter(self._is_reachable, self.hosts), "")
                 if not host:
                     raise NoRouteError(
-                        f"no endpoint accepts connections on port {PORT}: {', '.join(self.hosts)}"
+                        f"no endpoint accepts connections on port {TALOS_API_PORT}: {', '.join(self.hosts)}"
                     )
                 self._last_reachable = (host, self._clock())
             return host

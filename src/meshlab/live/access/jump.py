@@ -16,7 +16,7 @@ from collections.abc import Callable
 from meshlab.live.errors import NoRouteError
 from meshlab.live.target import ReachRule, Target
 
-PORTS = (2379, 50000, 6443)
+FORWARDED_PORTS = (2379, 50000, 6443)
 READY_TIMEOUT_S = 30.0
 RETRY_DELAY_S = 10.0
 """After a failure, callers get the cached error for this long."""
@@ -78,7 +78,7 @@ class JumpHostAccess:
 
     def _start_ssh(self, local_address: str, remote_address: str) -> subprocess.Popen[bytes]:
         """Start `ssh` and wait until it forwards the machine's ports."""
-        forwards = [f"-L{local_address}:{port}:{remote_address}:{port}" for port in PORTS]
+        forwards = [f"-L{local_address}:{port}:{remote_address}:{port}" for port in FORWARDED_PORTS]
         options = (
             "BatchMode=yes",
             "ControlPath=none",  # a shared connection would keep the ports open after this `ssh` exits
@@ -144,7 +144,7 @@ def _allocate_loopback_address(machine: str) -> str:
     number = int(ipaddress.ip_address(machine))
     for attempt in range(1, 250):
         address = str(_LOOPBACK[(number + attempt * 0x10000) % (_LOOPBACK.num_addresses - 2) + 1])
-        if all(_is_port_free(address, port) for port in PORTS):
+        if all(_is_port_free(address, port) for port in FORWARDED_PORTS):
             return address
     raise NoRouteError("no loopback address has free ports for the SSH tunnel")
 
@@ -162,4 +162,4 @@ def _is_port_free(address: str, port: int) -> bool:
 def _is_listening(address: str) -> bool:
     with socket.socket() as probe:
         probe.settimeout(1.0)
-        return probe.connect_ex((address, PORTS[-1])) == 0
+        return probe.connect_ex((address, FORWARDED_PORTS[-1])) == 0

@@ -85,14 +85,14 @@ class AccessRouter:
             return TalosClient(host, credentials, node=node, timeout_s=timeout_s, dial=self._target.dial)
         return TalosClient(machine, credentials, timeout_s=timeout_s, dial=self.dial, fingerprint=fingerprint)
 
-    def api_servers(self, masters: Iterable[str]) -> list[str]:
+    def api_servers(self, control_plane_addresses: Iterable[str]) -> list[str]:
         """Return the API server URLs of the control-plane nodes.
 
         Nodes behind a Talos endpoint are omitted. With no URLs, clients use the server in the kubeconfig.
         """
         return [
             f"https://{address}:6443"
-            for address in masters
+            for address in control_plane_addresses
             if self._target.get_reach_rule(address).by != "endpoint"
         ]
 

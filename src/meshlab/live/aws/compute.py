@@ -16,19 +16,19 @@ from meshlab.live.aws.objects import (
     ScheduledEvent,
     build_tag_specifications,
     parse_tags,
-    tag_list,
+    to_tag_list,
 )
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.volumes import Volume
 from meshlab.live.secret import Secret
 
-TALOS_OWNER = "540036508848"
+TALOS_AMI_OWNER_ID = "540036508848"
 STANDARD_FAMILIES = "acdhimrtz"
 """First letters of the instance types under the standard vCPU quota, except for `OTHER_FAMILIES`."""
 OTHER_FAMILIES = ("dl", "hpc", "inf", "mac", "trn")
 MAX_USER_DATA_BYTES = 16 * 1024
 ROOT_DEVICE = "/dev/xvda"
-_TAGGED_AT_LAUNCH = ("instance", "volume", "network-interface")
+_RESOURCE_TYPES_TAGGED_AT_LAUNCH = ("instance", "volume", "network-interface")
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ class LaunchSpec:
     termination_protection: bool = True
     tags: Mapping[str, str] | None = None
 
-    def data(self) -> dict[str, Any]:
+    def to_template_data(self) -> dict[str, Any]:
         """Return the settings as ``LaunchTemplateData``."""
         data: dict[str, Any] = {
             "ImageId": self.image,
@@ -74,13 +74,13 @@ class LaunchSpec:
         if self.profile:
             data["IamInstanceProfile"] = {"Name": self.profile}
         if self.tags:
-            data["TagSpecifications"] = launch_tags(self.tags)
+            data["TagSpecifications"] = build_launch_tags(self.tags)
         return data
 
 
-def launch_tags(tags: Mapping[str, str]) -> list[dict[str, Any]]:
+def build_launch_tags(tags: Mapping[str, str]) -> list[dict[str, Any]]:
     """Return the TagSpecifications for an instance, its volumes and its network interfaces."""
-    return [{"ResourceType": kind, "Tags": tag_list(tags)} for kind in _TAGGED_AT_LAUNCH]
+    return [{"ResourceType": kind, "Tags": to_tag_list(tags)} for kind in _RESOURCE_TYPES_TAGGED_AT_LAUNCH]
 
 
 def _build_device_mappings(
@@ -110,13 +110,15 @@ def find_talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Imag
         "ec2",
         "describe_images",
         "Images",
-        Owners=[TALOS_OWNER],
+        Owners=[TALOS_AMI_OWNER_ID],
         Filters=[{"Name": "name", "Values": [name]}, {"Name": "state", "Values": ["available"]}],
     )
     if len(rows) != 1:
         kind = ErrorKind.INVALID if rows else ErrorKind.NOT_FOUND
         raise AwsError(
-            kind, "TalosImage", f"expected one AMI named {name} (owner {TALOS_OWNER}), found {len(rows)}"
+            kind,
+            "TalosImage",
+            f"expected one AMI named {name} (owner {TALOS_AMI_OWNER_ID}), found {len(rows)}",
         )
     return Image(rows[0]["ImageId"], rows[0]["Name"], rows[0]["Architecture"], rows[0]["OwnerId"])
 
@@ -139,7 +141,7 @@ def get_quota(aws: AwsSession, service: str, code: str) -> float:
     return float(response["Quota"]["Value"])
 
 
-def is_standard(instance_type: str) -> bool:
+def is_standard_instance_type(instance_type: str) -> bool:
     """Return whether a type counts towards the vCPU quota for standard instances."""
     return instance_type[:1] in STANDARD_FAMILIES and not instance_type.startswith(OTHER_FAMILIES)
 
@@ -152,7 +154,7 @@ def get_architecture(aws: AwsSession, instance_type: str) -> str:
     return "arm64" if "arm64" in supported else "amd64"
 
 
-def nvme_instance_store(aws: AwsSession, instance_type: str) -> list[int]:
+def list_instance_store_sizes(aws: AwsSession, instance_type: str) -> list[int]:
     """Return the size in bytes of each NVMe instance store volume of an instance type."""
     info = _describe_instance_types(aws, [instance_type])[instance_type].get("InstanceStorageInfo", {})
     if info.get("NvmeSupport") == "unsupported":
@@ -168,7 +170,7 @@ def count_vcpus_in_use(aws: AwsSession, *, exclude_tag: tuple[str, str]) -> floa
         for item in _describe_instances(aws, Filters=states)
         if item.on_demand and item.tags.get(exclude_tag[0]) != exclude_tag[1]
     ]
-    types = [item.type for item in instances if is_standard(item.type)]
+    types = [item.type for item in instances if is_standard_instance_type(item.type)]
     type_info = _describe_instance_types(aws, sorted(set(types))) if types else {}
     return float(sum(type_info[kind]["VCpuInfo"]["DefaultVCpus"] for kind in types))
 
@@ -186,7 +188,7 @@ def create_launch_template(
         "ec2",
         "create_launch_template",
         LaunchTemplateName=name,
-        LaunchTemplateData=spec.data(),
+        LaunchTemplateData=spec.to_template_data(),
         ClientToken=token,
         TagSpecifications=build_tag_specifications("launch-template", tags),
     )["LaunchTemplate"]
@@ -212,7 +214,7 @@ def renew_launch_template(aws: AwsSession, template: str, spec: LaunchSpec, *, t
         "ec2",
         "create_launch_template_version",
         LaunchTemplateId=template,
-        LaunchTemplateData=spec.data(),
+        LaunchTemplateData=spec.to_template_data(),
         ClientToken=token,
     )["LaunchTemplateVersion"]
     number = int(version["VersionNumber"])
@@ -254,7 +256,9 @@ def run_instance(
     """
     if (template is None) == (spec is None):
         raise ValueError("launching an EC2 instance needs either a launch template or a launch spec")
-    params: dict[str, Any] = dict(spec.data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
+    params: dict[str, Any] = (
+        dict(spec.to_template_data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
+    )
     if volume is not None:
         params["BlockDeviceMappings"] = _build_device_mappings(volume, kms_key=kms_key)
     if user_data is not None:
@@ -273,7 +277,7 @@ def run_instance(
         ClientToken=token,
         SubnetId=subnet,
         PrivateIpAddress=private_ip,
-        TagSpecifications=launch_tags(tags),
+        TagSpecifications=build_launch_tags(tags),
         **params,
     )
     return parse_instance(response["Instances"][0])
@@ -328,9 +332,11 @@ def is_protected(aws: AwsSession, instance_id: str) -> bool:
     )
 
 
-def set_termination_protection(aws: AwsSession, instance_id: str, on: bool) -> None:
+def set_termination_protection(aws: AwsSession, instance_id: str, enabled: bool) -> None:
     """Enable or disable termination protection. Idempotent."""
-    aws.call("ec2", "modify_instance_attribute", InstanceId=instance_id, DisableApiTermination={"Value": on})
+    aws.call(
+        "ec2", "modify_instance_attribute", InstanceId=instance_id, DisableApiTermination={"Value": enabled}
+    )
 
 
 def terminate(aws: AwsSession, instance_id: str) -> None:

@@ -79,12 +79,12 @@ def list_records(aws: AwsSession, zone: str) -> list[DnsRecord]:
 
 def set_apex_addresses(aws: AwsSession, zone: PrivateZone, addresses: Sequence[str]) -> None:
     """Set the A record at the zone's apex to exactly these addresses. Idempotent."""
-    _change(aws, zone.id, "UPSERT", DnsRecord(zone.name, "A", TTL_S, tuple(addresses)))
+    _change_record(aws, zone.id, "UPSERT", DnsRecord(zone.name, "A", TTL_S, tuple(addresses)))
 
 
 def delete_record(aws: AwsSession, zone: str, record: DnsRecord) -> None:
     """Delete a record set, which must match the existing one exactly."""
-    _change(aws, zone, "DELETE", record)
+    _change_record(aws, zone, "DELETE", record)
 
 
 def delete_zone(aws: AwsSession, zone: str) -> None:
@@ -92,7 +92,7 @@ def delete_zone(aws: AwsSession, zone: str) -> None:
     aws.call("route53", "delete_hosted_zone", Id=zone)
 
 
-def _change(aws: AwsSession, zone: str, action: str, record: DnsRecord) -> None:
+def _change_record(aws: AwsSession, zone: str, action: str, record: DnsRecord) -> None:
     record_set = {
         "Name": record.name,
         "Type": record.type,

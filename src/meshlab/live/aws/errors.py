@@ -76,7 +76,7 @@ def _unpickle_error(kind: ErrorKind, code: str, message: str, request_id: str, o
     return AwsError(kind, code, message, request_id=request_id, operation=operation)
 
 
-_BY_CODE: dict[str, ErrorKind] = {
+_ERROR_KIND_BY_CODE: dict[str, ErrorKind] = {
     code: kind
     for kind, codes in {
         ErrorKind.THROTTLED: "RequestLimitExceeded Throttling ThrottlingException TooManyRequestsException "
@@ -109,10 +109,12 @@ _BY_CODE: dict[str, ErrorKind] = {
     }.items()
     for code in codes.split()
 }
-_PROFILE_UNKNOWN = re.compile(r"Invalid IAM Instance Profile name|has no associated IAM Roles")
-_SCALING_UNKNOWN = re.compile(r"not found|does not exist|Invalid Instance ID", re.IGNORECASE)
+_UNKNOWN_PROFILE_PATTERN = re.compile(r"Invalid IAM Instance Profile name|has no associated IAM Roles")
+_SCALING_NOT_FOUND_PATTERN = re.compile(r"not found|does not exist|Invalid Instance ID", re.IGNORECASE)
 """Auto Scaling has no error code of its own for a missing group, launch template or instance."""
-_SCALING_BUSY = re.compile(r"pending delete|not in InService or Standby|when attempting to assume role")
+_SCALING_BUSY_PATTERN = re.compile(
+    r"pending delete|not in InService or Standby|when attempting to assume role"
+)
 """Messages about transient Auto Scaling states.
 
 An account's first group creates a service-linked role, which cannot be assumed immediately.
@@ -126,15 +128,15 @@ def classify(code: str, message: str, status: int) -> ErrorKind:
     """
     if code == "LimitExceeded" and "InstanceSessionsPerInstanceProfile" in message:
         return ErrorKind.EXISTS  # the profile already has its role, which a stale read did not show
-    if code in _BY_CODE:
-        return _BY_CODE[code]
+    if code in _ERROR_KIND_BY_CODE:
+        return _ERROR_KIND_BY_CODE[code]
     if "NotFound" in code:
         return ErrorKind.NOT_FOUND
-    if code == "ValidationError" and _SCALING_BUSY.search(message):
+    if code == "ValidationError" and _SCALING_BUSY_PATTERN.search(message):
         return ErrorKind.NOT_READY
-    if code == "ValidationError" and _SCALING_UNKNOWN.search(message):
+    if code == "ValidationError" and _SCALING_NOT_FOUND_PATTERN.search(message):
         return ErrorKind.NOT_FOUND
-    if code in ("InvalidParameterValue", "ValidationError") and _PROFILE_UNKNOWN.search(message):
+    if code in ("InvalidParameterValue", "ValidationError") and _UNKNOWN_PROFILE_PATTERN.search(message):
         return ErrorKind.LAGGING  # IAM changes take up to about two minutes to propagate
     if status >= 500:
         return ErrorKind.UNKNOWN_OUTCOME

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
-from meshlab.live.aws.objects import KmsKey, parse_tags, tag_list
+from meshlab.live.aws.objects import KmsKey, parse_tags, to_tag_list
 from meshlab.live.aws.session import AwsSession
 
 UNSEAL_POLICY_NAME = "vault-unseal"
@@ -21,7 +21,7 @@ EC2_TRUST_POLICY = {
 }
 
 
-def unseal_policy(key_arn: str) -> dict[str, Any]:
+def build_unseal_policy(key_arn: str) -> dict[str, Any]:
     """Return the IAM policy that Vault's awskms seal needs for its key."""
     return {
         "Version": "2012-10-17",
@@ -86,7 +86,7 @@ def find_keys_by_tags(aws: AwsSession, tags: Mapping[str, str]) -> list[KmsKey]:
     """
     matches = []
     for row in aws.rows("kms", "list_keys", "Keys"):
-        actual_tags = key_tags(aws, row["KeyId"])
+        actual_tags = get_key_tags(aws, row["KeyId"])
         if all(actual_tags.get(name) == value for name, value in tags.items()):
             kms_key = find_key(aws, row["KeyId"])
             if kms_key is not None:
@@ -94,7 +94,7 @@ def find_keys_by_tags(aws: AwsSession, tags: Mapping[str, str]) -> list[KmsKey]:
     return matches
 
 
-def key_tags(aws: AwsSession, key_id: str) -> dict[str, str]:
+def get_key_tags(aws: AwsSession, key_id: str) -> dict[str, str]:
     """Return a key's tags; none if the key is gone or its policy hides them."""
     try:
         rows = aws.rows("kms", "list_resource_tags", "Tags", KeyId=key_id)
@@ -127,27 +127,27 @@ def create_role(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
         "create_role",
         RoleName=name,
         AssumeRolePolicyDocument=json.dumps(EC2_TRUST_POLICY),
-        Tags=tag_list(tags),
+        Tags=to_tag_list(tags),
     )
     return str(response["Role"]["Arn"])
 
 
 def allow_unseal(aws: AwsSession, role: str, key_arn: str) -> None:
     """Allow a role to use a key for Vault auto-unseal. Idempotent."""
-    document = json.dumps(unseal_policy(key_arn))
+    document = json.dumps(build_unseal_policy(key_arn))
     aws.call("iam", "put_role_policy", RoleName=role, PolicyName=UNSEAL_POLICY_NAME, PolicyDocument=document)
 
 
 def create_instance_profile(aws: AwsSession, name: str, tags: Mapping[str, str]) -> str:
     """Create an instance profile and return its ARN. Fails with EXISTS if the name is taken."""
-    response = aws.call("iam", "create_instance_profile", InstanceProfileName=name, Tags=tag_list(tags))
+    response = aws.call("iam", "create_instance_profile", InstanceProfileName=name, Tags=to_tag_list(tags))
     return str(response["InstanceProfile"]["Arn"])
 
 
 def put_role_in_profile(aws: AwsSession, profile: str, role: str) -> None:
     """Add a role to an instance profile, which can hold only one."""
     aws.call("iam", "add_role_to_instance_profile", InstanceProfileName=profile, RoleName=role)
-    aws.expect(profile)
+    aws.mark_created(profile)
 
 
 @dataclass(frozen=True)
@@ -156,7 +156,7 @@ class InstanceRoleAccess:
 
     association: str
     profile: str
-    hops: int
+    hop_limit: int
 
 
 def get_role_access(aws: AwsSession, instance_id: str) -> InstanceRoleAccess:
@@ -187,9 +187,9 @@ def disassociate_profile(aws: AwsSession, association: str) -> None:
     aws.call("ec2", "disassociate_iam_instance_profile", AssociationId=association)
 
 
-def set_hop_limit(aws: AwsSession, instance_id: str, hops: int) -> None:
+def set_hop_limit(aws: AwsSession, instance_id: str, hop_limit: int) -> None:
     """Set the IMDS hop limit, still requiring IMDSv2 tokens. Pods need a limit of 2."""
-    options = {"HttpTokens": "required", "HttpEndpoint": "enabled", "HttpPutResponseHopLimit": hops}
+    options = {"HttpTokens": "required", "HttpEndpoint": "enabled", "HttpPutResponseHopLimit": hop_limit}
     aws.call("ec2", "modify_instance_metadata_options", InstanceId=instance_id, **options)
 
 
@@ -204,14 +204,14 @@ class IamEntity:
     tags: Mapping[str, str]
 
 
-def role_and_profile(aws: AwsSession, name: str) -> list[IamEntity]:
+def find_role_and_profile(aws: AwsSession, name: str) -> list[IamEntity]:
     """Return the role and the instance profile of this name, if they exist."""
     entities = []
     for kind, operation, field in (
         ("role", "get_role", "Role"),
         ("instance profile", "get_instance_profile", "InstanceProfile"),
     ):
-        if reply := _read(aws, operation, **{f"{field}Name": name}):
+        if reply := _get_iam_entity(aws, operation, **{f"{field}Name": name}):
             row = reply[field]
             entities.append(IamEntity(kind, name, row[f"{field}Id"], row["CreateDate"], parse_tags(row)))
     return entities
@@ -219,16 +219,16 @@ def role_and_profile(aws: AwsSession, name: str) -> list[IamEntity]:
 
 def role_exists(aws: AwsSession, name: str) -> bool:
     """Whether there is a role of this name."""
-    return _read(aws, "get_role", RoleName=name) is not None
+    return _get_iam_entity(aws, "get_role", RoleName=name) is not None
 
 
-def roles_in_profile(aws: AwsSession, name: str) -> tuple[str, ...] | None:
+def list_profile_roles(aws: AwsSession, name: str) -> tuple[str, ...] | None:
     """Return the profile's role names (at most one), or None if the profile does not exist."""
-    response = _read(aws, "get_instance_profile", InstanceProfileName=name)
+    response = _get_iam_entity(aws, "get_instance_profile", InstanceProfileName=name)
     return None if response is None else tuple(r["RoleName"] for r in response["InstanceProfile"]["Roles"])
 
 
-def _read(aws: AwsSession, operation: str, **params: str) -> dict[str, Any] | None:
+def _get_iam_entity(aws: AwsSession, operation: str, **params: str) -> dict[str, Any] | None:
     try:
         return aws.call("iam", operation, **params)
     except AwsError as error:

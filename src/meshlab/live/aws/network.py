@@ -59,9 +59,9 @@ def create_subnet(aws: AwsSession, vpc: str, zone: str, cidr: str, tags: Mapping
     return parse_subnet(row)
 
 
-def set_public_addresses(aws: AwsSession, subnet: str, on: bool) -> None:
+def set_public_addresses(aws: AwsSession, subnet: str, enabled: bool) -> None:
     """Set whether new instances in the subnet get a public address. Idempotent."""
-    aws.call("ec2", "modify_subnet_attribute", SubnetId=subnet, MapPublicIpOnLaunch={"Value": on})
+    aws.call("ec2", "modify_subnet_attribute", SubnetId=subnet, MapPublicIpOnLaunch={"Value": enabled})
 
 
 def create_internet_gateway(aws: AwsSession, tags: Mapping[str, str]) -> Gateway:

@@ -181,11 +181,11 @@ def parse_tags(row: Mapping[str, Any]) -> dict[str, str]:
     }
 
 
-def tag_list(tags: Mapping[str, str]) -> list[dict[str, str]]:
+def to_tag_list(tags: Mapping[str, str]) -> list[dict[str, str]]:
     """Convert tags to the API's list of Key/Value pairs."""
     return [{"Key": key, "Value": value} for key, value in sorted(tags.items())]
 
 
 def build_tag_specifications(kind: str, tags: Mapping[str, str]) -> list[dict[str, Any]]:
     """Return the TagSpecifications for one resource type."""
-    return [{"ResourceType": kind, "Tags": tag_list(tags)}]
+    return [{"ResourceType": kind, "Tags": to_tag_list(tags)}]

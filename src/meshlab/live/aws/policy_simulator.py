@@ -29,7 +29,7 @@ def simulate(
     actions: Sequence[str],
     resources: Sequence[str],
     context: Mapping[str, str],
-    unrelated: Collection[str] = (),
+    unrelated_keys: Collection[str] = (),
 ) -> dict[str, bool | None]:
     """Return whether each action is allowed on any of the resources, given these condition keys.
 
@@ -52,7 +52,7 @@ def simulate(
             decisions = _simulate_batch(
                 aws,
                 pending_actions,
-                unrelated,
+                unrelated_keys,
                 PolicySourceArn=principal_arn,
                 ResourceArns=[resource],
                 ContextEntries=entries,
@@ -66,7 +66,7 @@ def simulate(
 
 
 def _simulate_batch(
-    aws: AwsSession, actions: list[str], unrelated: Collection[str], **params: Any
+    aws: AwsSession, actions: list[str], unrelated_keys: Collection[str], **params: Any
 ) -> dict[str, bool]:
     try:
         rows = aws.rows(
@@ -78,9 +78,9 @@ def _simulate_batch(
         # IAM rejects a batch whose actions "require different authorization information".
         if not (half := len(actions) // 2):
             return {}
-        first_half_decisions = _simulate_batch(aws, actions[:half], unrelated, **params)
-        return first_half_decisions | _simulate_batch(aws, actions[half:], unrelated, **params)
-    ignored_keys = {key.lower() for key in unrelated}
+        first_half_decisions = _simulate_batch(aws, actions[:half], unrelated_keys, **params)
+        return first_half_decisions | _simulate_batch(aws, actions[half:], unrelated_keys, **params)
+    ignored_keys = {key.lower() for key in unrelated_keys}
     decisions = {}
     for row in rows:
         resource_results = row.get("ResourceSpecificResults", ())

@@ -23,13 +23,15 @@ class NoPrice(LiveError):
     """The Pricing API has no single price for an item."""
 
 
-def pricing_session(target: Target) -> AwsSession | None:
+def create_pricing_session(target: Target) -> AwsSession | None:
     """Return a session for the Pricing API, or None if the target has no real AWS account."""
     has_aws = "aws" in target.clients.systems if target.clients is not None else target.real
     return AwsSession.for_target(replace(target, region=PRICING_REGION), attempts=2) if has_aws else None
 
 
-def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, RangeRow], tuple[str, ...]]:
+def fetch_topology_prices(
+    session: AwsSession, topology: Topology
+) -> tuple[dict[str, RangeRow], tuple[str, ...]]:
     """Return the regional prices of a topology's instance and volume types, and a note for each missing price."""
     machines = [machine for machine in topology.machines if get_billing_category(machine, topology) == "aws"]
     items = {
@@ -45,15 +47,15 @@ def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Ra
     for region, item in sorted(pair for pair in items if all(pair)):
         instance_types, volume_types = ([], [item]) if item in EBS_TYPES else ([item], [])
         try:
-            prices[make_price_key(item, region)] = live_prices(session, region, instance_types, volume_types)[
-                item
-            ]
+            prices[make_price_key(item, region)] = fetch_prices(
+                session, region, instance_types, volume_types
+            )[item]
         except NoPrice:
             notes.append(f"the AWS Pricing API has no single price for {item} in {region}")
     return prices, tuple(notes)
 
 
-def live_prices(
+def fetch_prices(
     session: AwsSession, region: str, instance_types: Iterable[str], volumes: Iterable[str] = ("gp3",)
 ) -> dict[str, RangeRow]:
     """Fetch On-Demand (Linux, shared tenancy) and EBS storage prices, keyed like ``data/prices.csv``.

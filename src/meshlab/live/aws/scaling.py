@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from meshlab.live.aws.objects import parse_tags, tag_list
+from meshlab.live.aws.objects import parse_tags, to_tag_list
 from meshlab.live.aws.session import AwsSession
 
-SUSPENDED = (
+SUSPENDED_PROCESSES = (
     "AZRebalance",
     "AlarmNotification",
     "HealthCheck",
@@ -29,12 +29,12 @@ class ScalingGroup:
     """An Auto Scaling group. `id` is its name, and `members` maps instance IDs to lifecycle states."""
 
     id: str
-    minimum: int
-    maximum: int
-    desired: int
+    min_size: int
+    max_size: int
+    desired_capacity: int
     template: str
     subnets: str
-    suspended: frozenset[str]
+    suspended_processes: frozenset[str]
     members: Mapping[str, str]
     deleting: bool
     tags: Mapping[str, str]
@@ -42,28 +42,30 @@ class ScalingGroup:
     created: datetime | None = None
 
     @property
-    def active(self) -> list[str]:
+    def active_processes(self) -> list[str]:
         """The scaling processes that should be suspended but are not."""
-        return [process for process in SUSPENDED if process not in self.suspended]
+        return [process for process in SUSPENDED_PROCESSES if process not in self.suspended_processes]
 
     @property
-    def pending(self) -> set[str]:
+    def pending_members(self) -> set[str]:
         """The members that are still being attached or launched."""
         return {instance_id for instance_id, state in self.members.items() if state.startswith("Pending")}
 
 
-def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
+def find_groups_by_tag(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
     """Return the groups that have a tag."""
     filters = [{"Name": f"tag:{key}", "Values": [value]}]
     return [
         ScalingGroup(
             id=row["AutoScalingGroupName"],
-            minimum=row["MinSize"],
-            maximum=row["MaxSize"],
-            desired=row["DesiredCapacity"],
+            min_size=row["MinSize"],
+            max_size=row["MaxSize"],
+            desired_capacity=row["DesiredCapacity"],
             template=row.get("LaunchTemplate", {}).get("LaunchTemplateId", ""),
             subnets=row.get("VPCZoneIdentifier", ""),
-            suspended=frozenset(entry["ProcessName"] for entry in row.get("SuspendedProcesses", ())),
+            suspended_processes=frozenset(
+                entry["ProcessName"] for entry in row.get("SuspendedProcesses", ())
+            ),
             members={entry["InstanceId"]: entry["LifecycleState"] for entry in row.get("Instances", ())},
             deleting=bool(row.get("Status")),
             tags=parse_tags(row),
@@ -78,33 +80,42 @@ def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
 
 def create(aws: AwsSession, name: str, template: str, subnet: str, tags: Mapping[str, str]) -> None:
     """Create an empty group. Fails with EXISTS if the name is taken."""
-    group_tags = [{**tag, "PropagateAtLaunch": False} for tag in tag_list(tags)]
+    group_tags = [{**tag, "PropagateAtLaunch": False} for tag in to_tag_list(tags)]
     aws.call(
-        "autoscaling", "create_auto_scaling_group", Tags=group_tags, **_settings(name, template, subnet, 0)
+        "autoscaling",
+        "create_auto_scaling_group",
+        Tags=group_tags,
+        **_build_group_settings(name, template, subnet, 0),
     )
 
 
-def update(aws: AwsSession, name: str, template: str, subnet: str, desired: int | None) -> None:
+def update(aws: AwsSession, name: str, template: str, subnet: str, desired_capacity: int | None) -> None:
     """Restore a group's settings, and set its desired capacity unless that is None.
 
     Lowering the capacity can terminate a Pending member despite suspended processes and scale-in protection.
     """
-    aws.call("autoscaling", "update_auto_scaling_group", **_settings(name, template, subnet, desired))
+    aws.call(
+        "autoscaling",
+        "update_auto_scaling_group",
+        **_build_group_settings(name, template, subnet, desired_capacity),
+    )
 
 
-def _settings(name: str, template: str, subnet: str, desired: int | None) -> dict[str, Any]:
+def _build_group_settings(
+    name: str, template: str, subnet: str, desired_capacity: int | None
+) -> dict[str, Any]:
     return {
         "AutoScalingGroupName": name,
         "LaunchTemplate": {"LaunchTemplateId": template, "Version": "$Default"},
         "VPCZoneIdentifier": subnet,
         "MinSize": 0,
         "MaxSize": 1,
-        **({} if desired is None else {"DesiredCapacity": desired}),
+        **({} if desired_capacity is None else {"DesiredCapacity": desired_capacity}),
         "NewInstancesProtectedFromScaleIn": True,
     }
 
 
-def suspend(aws: AwsSession, name: str, processes: Iterable[str] = SUSPENDED) -> None:
+def suspend(aws: AwsSession, name: str, processes: Iterable[str] = SUSPENDED_PROCESSES) -> None:
     """Suspend scaling processes. Idempotent."""
     aws.call("autoscaling", "suspend_processes", AutoScalingGroupName=name, ScalingProcesses=list(processes))
 
@@ -127,7 +138,7 @@ def detach(aws: AwsSession, group: ScalingGroup, instances: Iterable[str]) -> No
         "detach_instances",
         AutoScalingGroupName=group.id,
         InstanceIds=ids,
-        ShouldDecrementDesiredCapacity=group.desired - len(ids) >= group.minimum,
+        ShouldDecrementDesiredCapacity=group.desired_capacity - len(ids) >= group.min_size,
     )
 
 

@@ -28,7 +28,7 @@ from meshlab.single_flight import SingleFlightCache
 
 _READ_PREFIXES = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATE_PREFIXES = ("create_", "run_", "allocate_")
-_EC2_ID = re.compile(r"^[a-z]+(-[a-z]+)*-[0-9a-f]{8,17}$")
+_EC2_ID_PATTERN = re.compile(r"^[a-z]+(-[a-z]+)*-[0-9a-f]{8,17}$")
 _NAME_PARAMETERS = {
     "create_alias": "AliasName",
     "create_role": "RoleName",
@@ -37,11 +37,11 @@ _NAME_PARAMETERS = {
     "put_parameter": "Name",
 }
 """Calls that create a resource under a name of the caller's choice, and the parameter with that name."""
-_AMBIGUOUS = ("RoleName", "InstanceProfileName")
+_SHARED_NAME_PARAMETERS = ("RoleName", "InstanceProfileName")
 """A role and its instance profile share a name, but are created separately."""
-_SLOW_LAG = 4
+_NON_EC2_LAG_FACTOR = 4
 """IAM, KMS and other services may lag this many times longer than EC2: about two minutes by default."""
-_BOTO_VALUE = re.compile(r"value: .*?, type", re.DOTALL)
+_QUOTED_VALUE_PATTERN = re.compile(r"value: .*?, type", re.DOTALL)
 _SESSION_LOCKS: WeakKeyDictionary[Any, threading.Lock] = WeakKeyDictionary()
 """A boto3 Session is not thread-safe, and several `AwsSession` objects may share the user's."""
 
@@ -131,11 +131,11 @@ class AwsSession:
         self.region = region
         self.endpoint_url = endpoint_url
         self.settle_s = settle_s
-        self._patience_s = patience_s
+        self._throttle_timeout_s = patience_s
         self._read_timeout_s = read_timeout_s
         self._profile = profile
         self._credentials = credentials
-        self._bound = bound
+        self._bound_clients = bound
         self._attempts = attempts
         self._on_call = on_call
         self._clock = clock
@@ -191,12 +191,12 @@ class AwsSession:
     def __repr__(self) -> str:
         return f"AwsSession({self.region!r}, {self.endpoint_url or 'AWS'})"
 
-    def client(self, name: str, *, repeat: bool = True) -> Any:
+    def client(self, name: str, *, retry: bool = True) -> Any:
         """Return the cached boto3 client for a service. ``retry=False`` disables its retries."""
         with self._lock:
-            key = (name, repeat)
+            key = (name, retry)
             if key not in self._clients:
-                self._clients[key] = self._new_client(name, repeat)
+                self._clients[key] = self._create_client(name, retry)
             return self._clients[key]
 
     def close(self) -> None:
@@ -206,19 +206,19 @@ class AwsSession:
                 client.close()
             self._clients.clear()
 
-    def _new_client(self, name: str, repeat: bool) -> Any:
+    def _create_client(self, name: str, retry: bool) -> Any:
         from botocore.config import Config
 
         from meshlab.version import __version__
 
         config_options: dict[str, Any] = {
-            "retries": {"mode": "standard", "total_max_attempts": self._attempts if repeat else 1},
+            "retries": {"mode": "standard", "total_max_attempts": self._attempts if retry else 1},
             "connect_timeout": 10,
             "read_timeout": self._read_timeout_s,
             "user_agent_extra": f"meshlab/{__version__}",
         }
-        if self._bound is not None:
-            client = self._bound_client(self._bound.aws, name, Config(**config_options))
+        if self._bound_clients is not None:
+            client = self._create_bound_client(self._bound_clients.aws, name, Config(**config_options))
         else:
             if self.emulated:
                 # A dictionary without "http" keeps botocore from reading the proxies of the environment.
@@ -229,7 +229,7 @@ class AwsSession:
         client.meta.events.register("before-send", lambda **_: permission.check_allowed())
         return client
 
-    def _bound_client(self, session: Any, name: str, config: Any) -> Any:
+    def _create_bound_client(self, session: Any, name: str, config: Any) -> Any:
         """Create a client from the user's session, which supplies credentials, endpoint, proxy, CA and hooks."""
         if session is None:
             raise AwsError(ErrorKind.DENIED, "NotBound", describe_unbound("aws"))
@@ -290,12 +290,12 @@ class AwsSession:
         if self._read_cache is not None:
             self._read_cache = SingleFlightCache()
 
-    def expect(self, *names: str) -> None:
+    def mark_created(self, *names: str) -> None:
         """Mark resources as recently created, so that NotFound errors for them are retried."""
         for name in names:
             self._created_at[name] = self._clock()
 
-    def allowed(self, service: str, operation: str, **params: Any) -> bool:
+    def is_allowed(self, service: str, operation: str, **params: Any) -> bool:
         """Check permission for a call with DryRun, which changes nothing and does not check capacity.
 
         Raises
@@ -362,7 +362,7 @@ class AwsSession:
         )
 
     def _call(self, service: str, operation: str, params: dict[str, Any]) -> dict[str, Any]:
-        client = self.client(service, repeat=operation.startswith(_READ_PREFIXES) or "ClientToken" in params)
+        client = self.client(service, retry=operation.startswith(_READ_PREFIXES) or "ClientToken" in params)
         _require_token(client, operation, params)
         call_started_at = self._clock()
         backoff_s = 0.1
@@ -384,7 +384,7 @@ class AwsSession:
             self._report(
                 f"{service}.{operation}", metadata.get("RequestId", ""), params, "ok", attempt_started_at
             )
-            self.expect(*_new_names(operation, params, response))
+            self.mark_created(*_get_created_names(operation, params, response))
             if service != "ec2" and operation.startswith("delete_"):
                 for name in _iter_resource_names(params):
                     self._created_at.pop(name, None)
@@ -392,10 +392,10 @@ class AwsSession:
 
     def _get_retry_timeout_s(self, error: AwsError) -> float:
         if error.kind is ErrorKind.THROTTLED:
-            return self._patience_s
+            return self._throttle_timeout_s
         if error.kind is ErrorKind.LAGGING:
             within_ec2 = error.operation.startswith("ec2.") and "NotFound" in error.code
-            return self.settle_s * (1 if within_ec2 else _SLOW_LAG)
+            return self.settle_s * (1 if within_ec2 else _NON_EC2_LAG_FACTOR)
         return 0.0
 
     def _report(
@@ -426,7 +426,7 @@ class AwsSession:
             kind = ErrorKind.INVALID
             code = "ParamValidation"
             request_id = ""
-            message = _BOTO_VALUE.sub("value: (not shown), type", str(error))
+            message = _QUOTED_VALUE_PATTERN.sub("value: (not shown), type", str(error))
         except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError) as error:
             kind, code, message, request_id = ErrorKind.UNREACHABLE, type(error).__name__, str(error), ""
         except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError) as error:
@@ -436,13 +436,13 @@ class AwsSession:
         except exceptions.BotoCoreError as error:
             kind = ErrorKind.UNREACHABLE if is_read else ErrorKind.UNKNOWN_OUTCOME
             code, message, request_id = type(error).__name__, str(error), ""
-        if self._bound is not None and code in ("CredentialRetrievalError", "HTTPClientError"):
+        if self._bound_clients is not None and code in ("CredentialRetrievalError", "HTTPClientError"):
             # These quote the output of a credential process, or a rejected header.
             message = "details may contain credentials; call the boto3 session directly to see the message"
         raise AwsError(kind, code, message, request_id=request_id, operation=operation) from None
 
     def _references_new_resource(self, operation: str, params: dict[str, Any]) -> bool:
-        max_lag_s = max(self.settle_s, 1.0) * (1 if operation.startswith("ec2.") else _SLOW_LAG)
+        max_lag_s = max(self.settle_s, 1.0) * (1 if operation.startswith("ec2.") else _NON_EC2_LAG_FACTOR)
         return any(
             self._created_at.get(name, -math.inf) > self._clock() - max_lag_s
             for name in _iter_resource_names(params)
@@ -499,10 +499,10 @@ def _iter_strings(value: Any) -> Iterator[str]:
 
 def _iter_resource_names(params: dict[str, Any]) -> Iterator[str]:
     for key, value in params.items():
-        yield from [f"{key}={value}"] if key in _AMBIGUOUS else _iter_strings(value)
+        yield from [f"{key}={value}"] if key in _SHARED_NAME_PARAMETERS else _iter_strings(value)
 
 
-def _new_names(operation: str, params: dict[str, Any], response: dict[str, Any]) -> list[str]:
+def _get_created_names(operation: str, params: dict[str, Any], response: dict[str, Any]) -> list[str]:
     """Return the names under which later calls refer to what a successful call created."""
     if (key := _NAME_PARAMETERS.get(operation)) and not params.get("Overwrite"):
         return list(_iter_resource_names({key: params[key]}))
@@ -511,7 +511,7 @@ def _new_names(operation: str, params: dict[str, Any], response: dict[str, Any])
     if operation == "create_hosted_zone":
         return [response["HostedZone"]["Id"].rpartition("/")[2]]
     return (
-        [text for text in _iter_strings(response) if _EC2_ID.match(text)]
+        [text for text in _iter_strings(response) if _EC2_ID_PATTERN.match(text)]
         if operation.startswith(_CREATE_PREFIXES)
         else []
     )

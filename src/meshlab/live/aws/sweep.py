@@ -26,10 +26,10 @@ class _DescribeCall:
     operation: str
     key: str
     id_key: str
-    read: Callable[[Mapping[str, Any]], Any]
+    parse: Callable[[Mapping[str, Any]], Any]
 
 
-def _raw(row: Mapping[str, Any]) -> Mapping[str, Any]:
+def _keep_unparsed(row: Mapping[str, Any]) -> Mapping[str, Any]:
     return row
 
 
@@ -47,9 +47,9 @@ _DESCRIBE_CALLS = {
         "describe_launch_templates", "LaunchTemplates", "LaunchTemplateId", parse_launch_template
     ),
     "elastic-ip": _DescribeCall("describe_addresses", "Addresses", "AllocationId", parse_address),
-    "volume": _DescribeCall("describe_volumes", "Volumes", "VolumeId", _raw),
+    "volume": _DescribeCall("describe_volumes", "Volumes", "VolumeId", _keep_unparsed),
     "network-interface": _DescribeCall(
-        "describe_network_interfaces", "NetworkInterfaces", "NetworkInterfaceId", _raw
+        "describe_network_interfaces", "NetworkInterfaces", "NetworkInterfaceId", _keep_unparsed
     ),
     "instance": _DescribeCall("describe_instances", "Reservations", "InstanceId", parse_instance),
 }
@@ -90,7 +90,7 @@ def read(aws: AwsSession, kind: str, object_id: str) -> Any:
     return rows[0] if rows else None
 
 
-_PREFIXES = {
+_KIND_AND_FILTER_BY_ID_PREFIX = {
     "vpc": ("vpc", "vpc-id"),
     "subnet": ("subnet", "subnet-id"),
     "igw": ("internet-gateway", "internet-gateway-id"),
@@ -110,7 +110,7 @@ def find_existing_ids(aws: AwsSession, ids: Iterable[str]) -> list[str]:
     for resource_id in sorted(ids):
         ids_by_prefix.setdefault(resource_id.rpartition("-")[0], []).append(resource_id)
     existing_ids: list[str] = []
-    for prefix, (kind, filter_name) in _PREFIXES.items():
+    for prefix, (kind, filter_name) in _KIND_AND_FILTER_BY_ID_PREFIX.items():
         candidates = ids_by_prefix.get(prefix, [])
         for start in range(0, len(candidates), MAX_FILTER_VALUES):
             filters = [{"Name": filter_name, "Values": candidates[start : start + MAX_FILTER_VALUES]}]
@@ -128,7 +128,7 @@ def _describe(aws: AwsSession, kind: str, filters: list[dict[str, Any]]) -> list
     if kind == "instance":
         rows = [row for reservation in rows for row in reservation["Instances"]]
         rows = [row for row in rows if row["State"]["Name"] != "terminated"]
-    return [call.read(row) for row in sorted(rows, key=lambda row: str(row[call.id_key]))]
+    return [call.parse(row) for row in sorted(rows, key=lambda row: str(row[call.id_key]))]
 
 
 @dataclass(frozen=True)
@@ -147,7 +147,7 @@ class Leftovers:
         return bool(self.resources or self.interfaces or self.roles)
 
 
-def _ids(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> set[str]:
+def _find_ids_by_tag(aws: AwsSession, kind: str, tags: Mapping[str, str]) -> set[str]:
     id_key = _DESCRIBE_CALLS[kind].id_key
     return {item[id_key] if isinstance(item, Mapping) else item.id for item in find_by_tag(aws, kind, tags)}
 
@@ -170,7 +170,7 @@ def find_leftovers(
     )
     arns = sorted(row["ResourceARN"] for row in rows)
     kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_DESCRIBE_CALLS)
-    existing_ids = {kind: _ids(aws, kind, {name: value}) for kind in sorted(kinds)}
+    existing_ids = {kind: _find_ids_by_tag(aws, kind, {name: value}) for kind in sorted(kinds)}
     resources = []
     pending_keys = []
     for arn in arns:
@@ -189,7 +189,7 @@ def find_leftovers(
         row["NetworkInterfaceId"] for vpc in vpcs for row in find_by(aws, "network-interface", vpc_id=vpc)
     ]
     remaining_roles = [
-        r for r in roles if keys.role_exists(aws, r) or keys.roles_in_profile(aws, r) is not None
+        r for r in roles if keys.role_exists(aws, r) or keys.list_profile_roles(aws, r) is not None
     ]
     return Leftovers(
         tuple(resources), tuple(sorted(interfaces)), tuple(sorted(remaining_roles)), tuple(pending_keys)

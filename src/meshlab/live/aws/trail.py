@@ -12,7 +12,7 @@ from meshlab.live.aws.session import AwsSession
 MAX_FILTER_VALUES = 200
 """The limit per filter (EC2 API reference, `Filter`)."""
 _GLOBAL_SOURCES = ("iam.amazonaws.com", "route53.amazonaws.com")
-_FINISHED = ("Successful", "Failed", "Cancelled")
+_FINISHED_STATUSES = ("Successful", "Failed", "Cancelled")
 
 
 def find_reservations(
@@ -49,15 +49,15 @@ def list_instance_statuses(aws: AwsSession, ids: Iterable[str]) -> list[dict[str
     )
 
 
-def changes(aws: AwsSession, since: datetime, until: datetime) -> Iterator[dict[str, Any]]:
+def iter_write_events(aws: AwsSession, since: datetime, until: datetime) -> Iterator[dict[str, Any]]:
     """Yield the region's CloudTrail write events, then those of IAM and Route 53.
 
     Each group is ordered newest first. Events appear about 15 minutes late.
     """
-    yield from _events(aws, "ReadOnly", "false", StartTime=since, EndTime=until)
+    yield from _lookup_events(aws, "ReadOnly", "false", StartTime=since, EndTime=until)
     if aws.region != aws.global_region:
         with closing(aws.in_region(aws.global_region)) as global_session:
-            events = _events(global_session, "ReadOnly", "false", StartTime=since, EndTime=until)
+            events = _lookup_events(global_session, "ReadOnly", "false", StartTime=since, EndTime=until)
             yield from (event for event in events if event.get("EventSource") in _GLOBAL_SOURCES)
 
 
@@ -66,16 +66,16 @@ def iter_resource_changes(
 ) -> Iterator[dict[str, Any]]:
     """Yield the write events of one resource, newest first. IAM and Route 53 resources are global."""
     with closing(aws.in_region(aws.global_region)) if is_global else nullcontext(aws) as session:
-        events = _events(session, "ResourceName", resource, StartTime=since)
+        events = _lookup_events(session, "ResourceName", resource, StartTime=since)
         yield from (event for event in events if event.get("ReadOnly") != "true")
 
 
-def _events(aws: AwsSession, key: str, value: str, **window: datetime) -> Iterator[dict[str, Any]]:
+def _lookup_events(aws: AwsSession, key: str, value: str, **window: datetime) -> Iterator[dict[str, Any]]:
     attributes = [{"AttributeKey": key, "AttributeValue": value}]
     return aws.iter_rows("cloudtrail", "lookup_events", "Events", LookupAttributes=attributes, **window)
 
 
-def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
+def iter_scaling_activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
     """Yield the scaling activities that are unfinished or started since then, including those of deleted groups.
 
     AWS lists unfinished activities first, however old, and then the others, newest first.
@@ -84,6 +84,6 @@ def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
         "autoscaling", "describe_scaling_activities", "Activities", IncludeDeletedGroups=True
     )
     for activity in rows:
-        if activity["StartTime"] < since and activity["StatusCode"] in _FINISHED:
+        if activity["StartTime"] < since and activity["StatusCode"] in _FINISHED_STATUSES:
             return
         yield activity

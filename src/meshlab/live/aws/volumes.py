@@ -41,10 +41,10 @@ class Volume:
         }
 
     @classmethod
-    def with_defaults(cls, gib: int, kind: str, iops: int, throughput: int) -> Volume:
+    def with_defaults(cls, gib: int, volume_type: str, iops: int, throughput: int) -> Volume:
         """Create a volume, replacing an `iops` or `throughput` of 0 with the type's baseline."""
-        baseline = GP3_BASELINE if kind == "gp3" else dict.fromkeys(GP3_BASELINE, 0)
-        return cls(gib, kind, iops or baseline["iops"], throughput or baseline["throughput"])
+        baseline = GP3_BASELINE if volume_type == "gp3" else dict.fromkeys(GP3_BASELINE, 0)
+        return cls(gib, volume_type, iops or baseline["iops"], throughput or baseline["throughput"])
 
 
 def root_volume(aws: AwsSession, instance_id: str) -> tuple[str, Volume] | None:

@@ -43,11 +43,11 @@ class MachineIdResolver:
         with self._lock:
             if self._clock() >= self._expires_at:
                 with suppress(OmniError):  # the subsequent Talos call reports the error
-                    self._ids = self._read(timeout_s)
+                    self._ids = self._fetch_ids_by_address(timeout_s)
                 self._expires_at = self._clock() + CACHE_TTL_S
             return self._ids.get(address, address)
 
-    def _read(self, timeout_s: float) -> dict[str, str]:
+    def _fetch_ids_by_address(self, timeout_s: float) -> dict[str, str]:
         with OmniClient(self._endpoint, self._account, timeout_s=timeout_s) as omni:
             machines = omni.resources(types.MACHINE_STATUS, {types.LABEL_CLUSTER: self._cluster})
         machines.sort(

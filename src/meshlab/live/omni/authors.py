@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
 
 LOOKBACK = timedelta(days=30)
-_CHANGES = frozenset(("create", "update", "update_with_conflicts", "teardown", "destroy"))
+_WRITE_EVENT_TYPES = frozenset(("create", "update", "update_with_conflicts", "teardown", "destroy"))
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ def read_authors(client: OmniClient) -> dict[tuple[str, str], Author]:
     try:
         for line in client.audit_log((datetime.now(UTC) - LOOKBACK).date()):
             event = json.loads(line)
-            if event.get("event_type") not in _CHANGES:
+            if event.get("event_type") not in _WRITE_EVENT_TYPES:
                 continue
             session = event.get("event_data", {}).get("session", {})
             user = session.get("email") or session.get("user_id") or "Omni itself"

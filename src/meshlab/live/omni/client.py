@@ -124,9 +124,9 @@ class OmniClient:
 
     # --- logs
 
-    def audit_log(self, first: date) -> Iterator[bytes]:
+    def audit_log(self, start_date: date) -> Iterator[bytes]:
         """Stream the audit log as JSON lines, starting on `start_date` by Omni's clock."""
-        request = self._management.ReadAuditLogRequest(start_time=str(first))
+        request = self._management.ReadAuditLogRequest(start_time=str(start_date))
         return (item.audit_log for item in self._stream("ReadAuditLog", request))
 
     def machine_log(self, machine: str) -> Iterator[bytes]:

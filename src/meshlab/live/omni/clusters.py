@@ -38,14 +38,14 @@ class TemplateChange:
 
     kind: ResourceType
     id: str
-    wanted: template.DesiredResource | None
+    desired: template.DesiredResource | None
     existing: Resource | None
 
     @property
     def verb(self) -> Literal["create", "update", "delete"]:
         if self.existing is None:
             return "create"
-        return "update" if self.wanted else "delete"
+        return "update" if self.desired else "delete"
 
     def __str__(self) -> str:
         return f"{self.verb} {self.kind.plural} {self.id}"
@@ -63,7 +63,7 @@ def diff_template(
     """
     desired_resources = [*template.read(text), *extra_resources]
     if install_disks.uses_resources(client):
-        desired_resources = list(install_disks.as_resources(desired_resources))
+        desired_resources = list(install_disks.extract_disk_resources(desired_resources))
     cluster_name = desired_resources[0].id
     existing_resources = {
         (item.type, item.id): item
@@ -83,11 +83,11 @@ def diff_template(
             if current and item.kind is types.MACHINE_LABELS
             else item
         )
-        if current is None or not matches(desired, current):
+        if current is None or not is_up_to_date(desired, current):
             differences.append(TemplateChange(item.kind, item.id, desired, current))
     differences += [_plan_removal(item) for item in existing_resources.values()]
     if extra_resources:  # Omni does not release a machine that has lost its class label
-        class_members = {item.id for item in extra_resources if machine_labels.CLASS in item.labels}
+        class_members = {item.id for item in extra_resources if machine_labels.CLASS_LABEL in item.labels}
         allocated_nodes = client.resources(
             types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster_name, types.LABEL_BY_CLASS: ""}
         )
@@ -119,24 +119,24 @@ def list_cluster_resources(client: OmniClient, name: str) -> list[Resource]:
     return [*user_created, *([cluster] if cluster else [])]
 
 
-def matches(wanted: template.DesiredResource, existing: Resource) -> bool:
+def is_up_to_date(desired: template.DesiredResource, existing: Resource) -> bool:
     """Return whether a resource needs no update."""
     return (
         existing.phase == "running"
-        and (bool(existing.spec == wanted.spec) or _is_equivalent_patch(wanted, existing))
-        and dict(existing.labels) == dict(wanted.labels)
-        and dict(existing.annotations) == dict(wanted.annotations)
+        and (bool(existing.spec == desired.spec) or _is_equivalent_patch(desired, existing))
+        and dict(existing.labels) == dict(desired.labels)
+        and dict(existing.annotations) == dict(desired.annotations)
     )
 
 
-def _is_equivalent_patch(wanted: template.DesiredResource, existing: Resource) -> bool:
+def _is_equivalent_patch(desired: template.DesiredResource, existing: Resource) -> bool:
     """Compare patches as parsed YAML, because omnictl sorts and indents differently."""
-    if wanted.kind is not types.CONFIG_PATCH:
+    if desired.kind is not types.CONFIG_PATCH:
         return False
-    return bool(yaml_text.load_all(wanted.spec.data) == yaml_text.load_all(existing.spec.data))
+    return bool(yaml_text.load_all(desired.spec.data) == yaml_text.load_all(existing.spec.data))
 
 
-def sync(client: OmniClient, wanted: Sequence[TemplateChange], wait: Wait) -> None:
+def sync(client: OmniClient, changes: Sequence[TemplateChange], wait: Wait) -> None:
     """Apply the changes from `diff_template`.
 
     Raises
@@ -144,18 +144,20 @@ def sync(client: OmniClient, wanted: Sequence[TemplateChange], wait: Wait) -> No
     meshlab.live.omni.client.OmniError
         Omni refuses one of the changes; those before it were made.
     """
-    for change in wanted:
-        if change.wanted is not None:
-            _put(client, change.wanted, change.existing)
-    _remove(client, [change.existing for change in wanted if change.wanted is None and change.existing], wait)
+    for change in changes:
+        if change.desired is not None:
+            _create_or_update(client, change.desired, change.existing)
+    _remove(
+        client, [change.existing for change in changes if change.desired is None and change.existing], wait
+    )
 
 
-def _put(client: OmniClient, item: template.DesiredResource, existing: Resource | None) -> None:
+def _create_or_update(client: OmniClient, item: template.DesiredResource, existing: Resource | None) -> None:
     if existing is None:
         client.create(item.kind, item.id, item.spec, item.labels, item.annotations)
         return
     try:
-        if item.kind is types.MACHINE_LABELS and machine_labels.CLUSTER not in item.labels:
+        if item.kind is types.MACHINE_LABELS and machine_labels.CLUSTER_LABEL not in item.labels:
             install_disks.release(client, item.id)
         client.update(existing, item.spec, item.labels, item.annotations)
     except OmniError as error:
@@ -182,8 +184,10 @@ def release(
     Only the patches that `owned` accepts are deleted.
     """
     labels = client.find(types.MACHINE_LABELS, machine)
-    if labels is not None and labels.labels.get(machine_labels.CLUSTER) == cluster:
-        _put(client, machine_labels.strip_managed_labels(labels), labels)  # or its class would take it again
+    if labels is not None and labels.labels.get(machine_labels.CLUSTER_LABEL) == cluster:
+        _create_or_update(
+            client, machine_labels.strip_managed_labels(labels), labels
+        )  # or its class would take it again
     node = client.find(types.MACHINE_SET_NODE, machine)
     is_member = node is not None and node.labels.get(types.LABEL_CLUSTER) == cluster
     if is_member and not client.remove(types.MACHINE_SET_NODE, machine):
@@ -192,7 +196,7 @@ def release(
         types.CONFIG_PATCH, {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: machine}
     )
     patches += client.resources(
-        types.CONFIG_PATCH, {machine_labels.CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
+        types.CONFIG_PATCH, {machine_labels.CLUSTER_LABEL: cluster, types.LABEL_OWN_MACHINE: machine}
     )
     patch_ids = [patch.id for patch in patches if not patch.owner and owned(patch)]
     return [

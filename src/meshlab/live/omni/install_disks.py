@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 def uses_resources(client: OmniClient) -> bool:
     """Return whether this Omni takes the install disk as a resource."""
-    return bool(client.get(types.SYS_VERSION, "current").spec.backend_api_version >= types.INSTALL_DISK_API)
+    return bool(
+        client.get(types.SYS_VERSION, "current").spec.backend_api_version >= types.INSTALL_DISK_API_VERSION
+    )
 
 
 def get_patch_machine(patch: DesiredResource | Resource) -> str:
@@ -36,7 +38,7 @@ def get_disk_selection(item: DesiredResource | Resource) -> str:
     return str(install.get("diskSelector") or install.get("disk") or "")
 
 
-def user_volumes(item: DesiredResource | Resource) -> list[object]:
+def get_user_volumes(item: DesiredResource | Resource) -> list[object]:
     """Return the ``UserVolumeConfig`` documents of a config patch."""
     documents = yaml_text.load_all(getattr(item.spec, "data", ""))
     return [
@@ -46,16 +48,16 @@ def user_volumes(item: DesiredResource | Resource) -> list[object]:
     ]
 
 
-def as_resources(wanted: Iterable[DesiredResource]) -> Iterator[DesiredResource]:
+def extract_disk_resources(desired_resources: Iterable[DesiredResource]) -> Iterator[DesiredResource]:
     """Move the install disk out of each machine's patch into a resource, as omnictl 1.11 writes it."""
-    for item in wanted:
+    for item in desired_resources:
         documents = yaml_text.load_all(item.spec.data) if item.kind is types.CONFIG_PATCH else []
         disk = _get_install_section(documents).pop("disk", "")
         if not (disk and get_patch_machine(item)):
             yield item
             continue
         is_system_patch = types.LABEL_SYSTEM_PATCH in item.labels
-        annotations = {types.BY_TEMPLATE: ""} if is_system_patch else {}
+        annotations = {types.ANNOTATION_MANAGED_BY_TEMPLATE: ""} if is_system_patch else {}
         spec = types.INSTALL_DISK.spec_class(disk=disk)
         yield DesiredResource(types.INSTALL_DISK, get_patch_machine(item), spec, annotations=annotations)
         if not is_system_patch:
@@ -67,8 +69,12 @@ def as_resources(wanted: Iterable[DesiredResource]) -> Iterator[DesiredResource]
 def release(client: OmniClient, machine: str) -> None:
     """End the template's ownership of a selection. Like omnictl, keep the selection: it belongs to the machine."""
     existing = client.find(types.INSTALL_DISK, machine) if uses_resources(client) else None
-    if existing is not None and types.BY_TEMPLATE in existing.annotations:
-        annotations = {key: value for key, value in existing.annotations.items() if key != types.BY_TEMPLATE}
+    if existing is not None and types.ANNOTATION_MANAGED_BY_TEMPLATE in existing.annotations:
+        annotations = {
+            key: value
+            for key, value in existing.annotations.items()
+            if key != types.ANNOTATION_MANAGED_BY_TEMPLATE
+        }
         client.update(existing, existing.spec, annotations=annotations)
 
 

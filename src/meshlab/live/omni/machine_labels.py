@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.resources import Resource
 
-CLUSTER, NAME, CLASS = "meshlab/cluster", "meshlab/machine", "meshlab/class"
+CLUSTER_LABEL, NAME_LABEL, CLASS_LABEL = "meshlab/cluster", "meshlab/machine", "meshlab/class"
 """meshlab's label keys. `CLUSTER_LABEL` is set on every resource built here."""
 
 
-def _specs() -> Any:
+def _import_specs() -> Any:
     from meshlab.live._generated import omni_specs_pb2
 
     return omni_specs_pb2
@@ -31,20 +31,20 @@ def _specs() -> Any:
 
 def build_labels(cluster: str, machine: str, name: str, class_name: str = "") -> DesiredResource:
     """Build the MachineLabels resource for a machine UUID."""
-    values = {CLUSTER: cluster, NAME: name} | ({CLASS: class_name} if class_name else {})
-    return DesiredResource(types.MACHINE_LABELS, machine, _specs().MachineLabelsSpec(), values)
+    values = {CLUSTER_LABEL: cluster, NAME_LABEL: name} | ({CLASS_LABEL: class_name} if class_name else {})
+    return DesiredResource(types.MACHINE_LABELS, machine, _import_specs().MachineLabelsSpec(), values)
 
 
-def machine_class(cluster: str, name: str) -> DesiredResource:
+def build_machine_class(cluster: str, name: str) -> DesiredResource:
     """Build a machine class that selects machines by `CLASS_LABEL`."""
-    spec = _specs().MachineClassSpec(match_labels=[f"{CLASS} = {name}"])
-    return DesiredResource(types.MACHINE_CLASS, name, spec, {CLUSTER: cluster})
+    spec = _import_specs().MachineClassSpec(match_labels=[f"{CLASS_LABEL} = {name}"])
+    return DesiredResource(types.MACHINE_CLASS, name, spec, {CLUSTER_LABEL: cluster})
 
 
 def build_patch(cluster: str, machine: str, text: str) -> DesiredResource:
     """Build a machine-scoped config patch, which omnictl's template sync leaves alone."""
-    patch_labels = {CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
-    spec = _specs().ConfigPatchSpec(data=text)
+    patch_labels = {CLUSTER_LABEL: cluster, types.LABEL_OWN_MACHINE: machine}
+    spec = _import_specs().ConfigPatchSpec(data=text)
     return DesiredResource(
         types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, patch_labels, {"name": "meshlab"}
     )
@@ -56,7 +56,7 @@ def is_generated_patch(item: Resource) -> bool:
     return item.id == install_disk or item.id.endswith(("-meshlab", "-meshlab-registries"))
 
 
-def as_yaml(wanted: Iterable[DesiredResource]) -> str:
+def as_yaml(resources: Iterable[DesiredResource]) -> str:
     """Serialize resources for ``omnictl apply``."""
     documents = [
         {
@@ -72,7 +72,7 @@ def as_yaml(wanted: Iterable[DesiredResource]) -> str:
                 for field, value in item.spec.ListFields()
             },
         }
-        for item in wanted
+        for item in resources
     ]
     return yaml_text.dump_all(documents)
 
@@ -80,13 +80,15 @@ def as_yaml(wanted: Iterable[DesiredResource]) -> str:
 def list_managed(client: OmniClient, cluster: str) -> list[Resource]:
     """Return the labels, patches and classes that meshlab manages for a cluster."""
     kinds = (types.MACHINE_LABELS, types.CONFIG_PATCH, types.MACHINE_CLASS)
-    return [item for kind in kinds for item in client.resources(kind, {CLUSTER: cluster})]
+    return [item for kind in kinds for item in client.resources(kind, {CLUSTER_LABEL: cluster})]
 
 
-def merge_labels(wanted: DesiredResource, existing: Resource) -> DesiredResource:
+def merge_labels(desired: DesiredResource, existing: Resource) -> DesiredResource:
     """Merge meshlab's labels with those set by users, the image or Omni."""
     return replace(
-        wanted, labels={**_get_unmanaged_labels(existing), **wanted.labels}, annotations=existing.annotations
+        desired,
+        labels={**_get_unmanaged_labels(existing), **desired.labels},
+        annotations=existing.annotations,
     )
 
 
@@ -102,4 +104,8 @@ def strip_managed_labels(existing: Resource) -> DesiredResource:
 
 
 def _get_unmanaged_labels(existing: Resource) -> Mapping[str, str]:
-    return {key: value for key, value in existing.labels.items() if key not in (CLUSTER, NAME, CLASS)}
+    return {
+        key: value
+        for key, value in existing.labels.items()
+        if key not in (CLUSTER_LABEL, NAME_LABEL, CLASS_LABEL)
+    }

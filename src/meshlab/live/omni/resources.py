@@ -17,9 +17,9 @@ LABEL_WORKER = f"{PREFIX}role-worker"
 LABEL_SYSTEM_PATCH = f"{PREFIX}system-patch"
 LABEL_BY_CLASS = f"{PREFIX}managed-by-machine-set-node-controller"
 """Marks a node that Omni allocated from a machine class."""
-BY_TEMPLATE = f"{PREFIX}managed-by-cluster-templates"
-CLUSTER_LOCKED = f"{PREFIX}cluster-locked"
-LOCKED = f"{PREFIX}locked"
+ANNOTATION_MANAGED_BY_TEMPLATE = f"{PREFIX}managed-by-cluster-templates"
+ANNOTATION_CLUSTER_LOCKED = f"{PREFIX}cluster-locked"
+ANNOTATION_LOCKED = f"{PREFIX}locked"
 
 
 def _define_type(
@@ -53,7 +53,7 @@ CA_ROTATION_TYPES = {
 }
 """Rotation requests by CA. Each new resource version triggers a rotation."""
 ROTATION_STATUS = _define_type("ClusterSecretsRotationStatuses", "ClusterSecretsRotationStatusSpec")
-ROTATED = {ca: f"{PREFIX}rotate-{ca}-ca-version" for ca in CA_ROTATION_TYPES}
+ROTATION_VERSION_ANNOTATIONS = {ca: f"{PREFIX}rotate-{ca}-ca-version" for ca in CA_ROTATION_TYPES}
 """Annotations on `ROTATION_STATUS` with the last request version that Omni accepted, by CA."""
 LINK = _define_type("Links", "SiderolinkSpec")
 """A machine's SideroLink connection. Deleting it removes the machine from Omni."""
@@ -63,7 +63,7 @@ JOIN_TOKEN_STATUS = _define_type("JoinTokenStatuses", "JoinTokenStatusSpec")
 NODE_TOKEN_STATUS = _define_type("NodeUniqueTokenStatuses", "NodeUniqueTokenStatusSpec")
 """Whether a machine's own credential is on its disk or only in memory."""
 INSTALL_DISK = _define_type("MachineInstallDiskConfigs", "MachineInstallDiskConfigSpec")
-INSTALL_DISK_API = 3
+INSTALL_DISK_API_VERSION = 3
 """The API version (Omni 1.11) that has `INSTALL_DISK` and rejects ``machine.install.disk`` in patches."""
 CURRENT_USER = _define_type("CurrentUsers", "CurrentUserSpec", "virtual")
 ROLES = ("None", "InfraProvider", "Reader", "Auditor", "Operator", "Admin")

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _PURPOSES = {"Operator": "change clusters and machines", "Admin": "create a join token"}
 
 
-def check_role(client: OmniClient, needed: Literal["Operator", "Admin"]) -> CheckResult:
+def check_role(client: OmniClient, required_role: Literal["Operator", "Admin"]) -> CheckResult:
     """Compare the account's role with the needed one.
 
     ``CreateJoinToken`` needs Admin, and Operator suffices for every other call of a run. The role is read from
@@ -21,16 +21,16 @@ def check_role(client: OmniClient, needed: Literal["Operator", "Admin"]) -> Chec
     """
     role = client.get(types.CURRENT_USER, "current").spec.role
     detail = f"the Omni service account has the role {role}"
-    if role in types.ROLES[types.ROLES.index(needed) :]:
+    if role in types.ROLES[types.ROLES.index(required_role) :]:
         return CheckResult("omni.role", "pass", detail)
     # Below Operator, this permission means that an access policy exists, which may grant more for one cluster.
     is_inconclusive = role not in types.ROLES or (
-        needed == "Operator" and client.get(types.PERMISSIONS, "permissions").spec.can_create_clusters
+        required_role == "Operator" and client.get(types.PERMISSIONS, "permissions").spec.can_create_clusters
     )
     return CheckResult(
         "omni.role",
         "unknown" if is_inconclusive else "fail",
-        f"{detail}, but needs {needed} to {_PURPOSES[needed]}",
+        f"{detail}, but needs {required_role} to {_PURPOSES[required_role]}",
         "set OMNI_SERVICE_ACCOUNT_KEY to the key from `omnictl serviceaccount create NAME --use-user-role=false"
-        f" --role {needed}`",
+        f" --role {required_role}`",
     )

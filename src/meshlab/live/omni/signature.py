@@ -87,9 +87,9 @@ class ServiceAccount:
     @property
     def public_key(self) -> str:
         """The armored public key."""
-        return str(self._key().extract_certificate())
+        return str(self._parse_private_key().extract_certificate())
 
-    def _key(self) -> Any:
+    def _parse_private_key(self) -> Any:
         import pysequoia
 
         return pysequoia.Tsk.from_bytes(self.private_key.reveal().encode())
@@ -103,7 +103,7 @@ class ServiceAccount:
         timestamp = str(int(time.time() if now is None else now))
         headers = _collect_signed_headers([*metadata, ("x-sidero-timestamp", timestamp)])
         payload = json.dumps({"headers": headers, "method": method}, sort_keys=True)
-        signer, fingerprint = _signer(self.private_key.reveal())
+        signer, fingerprint = _load_signer(self.private_key.reveal())
         detached = pysequoia.SignatureMode.DETACHED
         signature = pysequoia.sign(signer, payload.encode(), mode=detached, armor=False)
         encoded = base64.b64encode(signature).decode()
@@ -115,7 +115,7 @@ class ServiceAccount:
 
 
 @lru_cache(maxsize=4)
-def _signer(private_key: str) -> tuple[Any, str]:
+def _load_signer(private_key: str) -> tuple[Any, str]:
     """Return a key's signer and fingerprint. Parsing and validating the key costs more than a signature."""
     import pysequoia
 
@@ -124,7 +124,7 @@ def _signer(private_key: str) -> tuple[Any, str]:
 
 
 @lru_cache(maxsize=64)
-def _certificate(public_key: str) -> Any:
+def _parse_certificate(public_key: str) -> Any:
     import pysequoia
 
     return pysequoia.Cert.from_bytes(public_key.encode())
@@ -169,7 +169,7 @@ def verify(
     if any(signed_headers.get(name) != actual_headers[name] for name in SIGNED_HEADERS):
         raise InvalidSignature("invalid signature")
     # Match by fingerprint only, as Omni does: omnictl sends the account's short name.
-    certificates = {name: _certificate(key) for name, key in keys.items()}
+    certificates = {name: _parse_certificate(key) for name, key in keys.items()}
     matches = [
         (name, cert) for name, cert in certificates.items() if cert.fingerprint.lower() == fingerprint.lower()
     ]

@@ -49,12 +49,12 @@ class OmniProxyChannel(Channel):
         self._account = account
         self._cluster = cluster
 
-    def build_metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
+    def build_metadata(self, path: str, node: str | None, extra_metadata: Metadata) -> list[tuple[str, str]]:
         """Return signed metadata that identifies the cluster and machine."""
-        is_multi_node = any(key == "nodes" for key, _ in more)
+        is_multi_node = any(key == "nodes" for key, _ in extra_metadata)
         node_header = [] if is_multi_node else [("node", self._resolve_machine(node or self.host))]
         cluster = [("cluster", self._cluster)] if self._cluster else []
-        headers = [("runtime", "Talos"), *cluster, *node_header, *more]
+        headers = [("runtime", "Talos"), *cluster, *node_header, *extra_metadata]
         return [*headers, *self._account.sign(path, headers)]
 
     def _resolve_machine(self, machine: str) -> str:
@@ -69,7 +69,7 @@ class OmniProxyChannel(Channel):
             return NoRouteError(f"Omni does not answer, so the state of {node or self.host} is unknown")
         auth_rejected = code == "UNAUTHENTICATED"
         return TalosError(
-            code, message, node or self.host, method, silent=unresponsive, distrust=auth_rejected
+            code, message, node or self.host, method, silent=unresponsive, certificate_rejected=auth_rejected
         )
 
     def reconnect_if_stalled(self, sent_at: float) -> None:

@@ -27,7 +27,7 @@ INSTALL_WEIGHT = 0
 CLUSTER_WEIGHT = 200
 SET_WEIGHT = 400
 MACHINE_WEIGHT = 400
-_ROLLING = 1
+_ROLLING_STRATEGY = 1
 
 
 class TemplateError(MeshlabError, ValueError):
@@ -123,7 +123,10 @@ def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
     cluster = next(document for document in documents if document["kind"] == "Cluster")
     name = str(cluster["name"])
     yield DesiredResource(
-        types.CLUSTER, name, _build_cluster_spec(specs_pb, cluster), annotations={types.BY_TEMPLATE: ""}
+        types.CLUSTER,
+        name,
+        _build_cluster_spec(specs_pb, cluster),
+        annotations={types.ANNOTATION_MANAGED_BY_TEMPLATE: ""},
     )
     yield from _build_patches(
         specs_pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name}
@@ -143,7 +146,7 @@ def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
         set_labels = {types.LABEL_CLUSTER: name, types.LABEL_MACHINE_SET: set_id}
         yield from _build_patches(specs_pb, document, SET_WEIGHT, set_id, set_labels)
         for machine in map(str, document.get("machines") or []):
-            node_annotations = {types.LOCKED: ""} if machine in locked_machines else {}
+            node_annotations = {types.ANNOTATION_LOCKED: ""} if machine in locked_machines else {}
             node_labels = labels | {types.LABEL_MACHINE_SET: set_id}
             yield DesiredResource(
                 types.MACHINE_SET_NODE, machine, specs_pb.MachineSetNodeSpec(), node_labels, node_annotations
@@ -153,16 +156,16 @@ def _build_resources(documents: list[Any]) -> Iterator[DesiredResource]:
             yield from _build_machine_patches(specs_pb, document, name)
 
 
-def _build_cluster_spec(pb: Any, document: Mapping[str, Any]) -> Any:
+def _build_cluster_spec(specs_pb: Any, document: Mapping[str, Any]) -> Any:
     settings = document.get("features") or {}
-    features = pb.ClusterSpec.Features(
+    features = specs_pb.ClusterSpec.Features(
         enable_workload_proxy=bool(settings.get("enableWorkloadProxy")),
         disk_encryption=bool(settings.get("diskEncryption")),
         use_embedded_discovery_service=bool(settings.get("useEmbeddedDiscoveryService")),
         disable_public_discovery_service=bool(settings.get("disablePublicDiscoveryService")),
         enable_node_audit_skip=bool(settings.get("enableNodeAuditSkip")),
     )
-    spec = pb.ClusterSpec(
+    spec = specs_pb.ClusterSpec(
         kubernetes_version=str(document["kubernetes"]["version"]).removeprefix("v"),
         talos_version=str(document["talos"]["version"]).removeprefix("v"),
         features=features,
@@ -184,37 +187,40 @@ def _parse_backup_interval_s(duration: object) -> int:
     return round(seconds)
 
 
-def _build_machine_set_spec(pb: Any, document: Mapping[str, Any]) -> Any:
-    spec = pb.MachineSetSpec(update_strategy=_ROLLING)
+def _build_machine_set_spec(specs_pb: Any, document: Mapping[str, Any]) -> Any:
+    spec = specs_pb.MachineSetSpec(update_strategy=_ROLLING_STRATEGY)
     if machine_class := document.get("machineClass"):
         size = str(machine_class["size"])
         allocation = {"machine_count": int(size)} if size.isdecimal() else {"allocation_type": "Unlimited"}
-        spec = pb.MachineSetSpec(
-            update_strategy=_ROLLING, machine_allocation={"name": machine_class.get("name"), **allocation}
+        spec = specs_pb.MachineSetSpec(
+            update_strategy=_ROLLING_STRATEGY,
+            machine_allocation={"name": machine_class.get("name"), **allocation},
         )
     for action in ("update", "delete", "upgrade"):
         settings = document.get(f"{action}Strategy") or {}
         if "type" in settings:
-            setattr(spec, f"{action}_strategy", _ROLLING if settings["type"] == "Rolling" else 0)
+            setattr(spec, f"{action}_strategy", _ROLLING_STRATEGY if settings["type"] == "Rolling" else 0)
         if "rolling" in settings:
             max_parallelism = int((settings["rolling"] or {}).get("maxParallelism") or 0)
             getattr(spec, f"{action}_strategy_config").rolling.max_parallelism = max_parallelism
     return spec
 
 
-def _build_machine_patches(pb: Any, document: Mapping[str, Any], cluster: str) -> Iterator[DesiredResource]:
+def _build_machine_patches(
+    specs_pb: Any, document: Mapping[str, Any], cluster: str
+) -> Iterator[DesiredResource]:
     name = str(document["name"])
     labels = {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: name}
     disk = (document.get("install") or {}).get("disk")
     if disk:
         patch = {"name": "install-disk", "inline": {"machine": {"install": {"disk": disk}}}}
         system_labels = labels | {types.LABEL_SYSTEM_PATCH: ""}
-        yield from _build_patches(pb, {"patches": [patch]}, INSTALL_WEIGHT, f"cm-{name}", system_labels)
-    yield from _build_patches(pb, document, MACHINE_WEIGHT, f"cm-{name}", labels)
+        yield from _build_patches(specs_pb, {"patches": [patch]}, INSTALL_WEIGHT, f"cm-{name}", system_labels)
+    yield from _build_patches(specs_pb, document, MACHINE_WEIGHT, f"cm-{name}", labels)
 
 
 def _build_patches(
-    pb: Any, document: Mapping[str, Any], weight: int, prefix: str, labels: Mapping[str, str]
+    specs_pb: Any, document: Mapping[str, Any], weight: int, prefix: str, labels: Mapping[str, str]
 ) -> Iterator[DesiredResource]:
     for number, patch in enumerate(document.get("patches") or []):
         name = str(patch.get("name") or patch.get("file") or "")
@@ -223,7 +229,9 @@ def _build_patches(
             raise TemplateError([f"{prefix}: patch {name} has no inline content (files are unsupported)"])
         data = inline if isinstance(inline, str) else _dump(inline)
         id = str(patch.get("idOverride") or f"{weight + number:03d}-{prefix}-{name}")
-        yield DesiredResource(types.CONFIG_PATCH, id, pb.ConfigPatchSpec(data=data), labels, {"name": name})
+        yield DesiredResource(
+            types.CONFIG_PATCH, id, specs_pb.ConfigPatchSpec(data=data), labels, {"name": name}
+        )
 
 
 def _dump(inline: Any) -> str:

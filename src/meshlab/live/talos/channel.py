@@ -52,7 +52,7 @@ class Channel(ABC):
         self._channel.close()
 
     @abstractmethod
-    def build_metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
+    def build_metadata(self, path: str, node: str | None, extra_metadata: Metadata) -> list[tuple[str, str]]:
         """Return the gRPC metadata for a method path such as ``/machine.MachineService/Version``."""
 
     @abstractmethod
@@ -191,9 +191,9 @@ class TalosChannel(Channel):
         """Drop a stalled connection, which also fails its other calls."""
         self._tunnel.drop_if_stalled(sent_at)
 
-    def build_metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
+    def build_metadata(self, path: str, node: str | None, extra_metadata: Metadata) -> list[tuple[str, str]]:
         """Return the metadata, including the node to proxy to, if any."""
-        return [("runtime", "Talos"), *([("node", node)] if node else []), *more]
+        return [("runtime", "Talos"), *([("node", node)] if node else []), *extra_metadata]
 
     def translate_error(self, error: Any, method: str, node: str | None) -> TalosError:
         """Convert a gRPC error, using the tunnel's error message if the connection failed."""
@@ -202,8 +202,13 @@ class TalosChannel(Channel):
         timed_out = code == "DEADLINE_EXCEEDED"
         if timed_out or (code == "UNAVAILABLE" and self._tunnel.problem):
             message = self._tunnel.problem or "no answer in time"
-        unresponsive = self._tunnel.silent or (timed_out and not self._tunnel.problem)
-        certificate_rejected = not unresponsive and self._tunnel.refused
+        unresponsive = self._tunnel.timed_out or (timed_out and not self._tunnel.problem)
+        certificate_rejected = not unresponsive and self._tunnel.certificate_rejected
         return TalosError(
-            code, message, node or self.host, method, silent=unresponsive, distrust=certificate_rejected
+            code,
+            message,
+            node or self.host,
+            method,
+            silent=unresponsive,
+            certificate_rejected=certificate_rejected,
         )

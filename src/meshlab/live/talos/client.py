@@ -24,7 +24,7 @@ from meshlab.live.talos.resources import (
 from meshlab.live.talos.talosconfig import Talosconfig
 
 ApplyMode = Literal["reboot", "auto", "no-reboot", "staged", "try"]
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
+BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 
 
 @dataclass(frozen=True)
@@ -173,7 +173,7 @@ class TalosClient:
 
     def boot_id(self, *, timeout_s: float | None = None) -> str:
         """Return the kernel's boot ID, which changes on every reboot."""
-        return self.read(BOOT_ID, timeout_s=timeout_s).decode().strip()
+        return self.read(BOOT_ID_PATH, timeout_s=timeout_s).decode().strip()
 
     def clock(self) -> Any:
         """Make the machine query its time server, and return both times as ``time.Time``."""
@@ -448,13 +448,13 @@ class TalosClient:
 
     def get(self, kind: ResourceType | str, id: str, namespace: str | None = None) -> Resource:
         """Return a resource, or fail with ``NOT_FOUND``."""
-        type_name, resolved_namespace = _type_and_namespace(kind, namespace)
+        type_name, resolved_namespace = _resolve_type_and_namespace(kind, namespace)
         request = self._cosi.GetRequest(namespace=resolved_namespace, type=type_name, id=id)
         return from_message(self._call(self._state, "Get", request).resource)
 
     def list(self, kind: ResourceType | str, namespace: str | None = None) -> list[Resource]:
         """Return all resources of a type, sorted by ID."""
-        type_name, resolved_namespace = _type_and_namespace(kind, namespace)
+        type_name, resolved_namespace = _resolve_type_and_namespace(kind, namespace)
         request = self._cosi.ListRequest(namespace=resolved_namespace, type=type_name)
         items = [from_message(item.resource) for item in self._stream(self._state, "List", request, None)]
         return sorted(items, key=lambda resource: resource.id)
@@ -471,7 +471,7 @@ class TalosClient:
 
         When watching a type, a ``bootstrapped`` event follows the initial state.
         """
-        type_name, resolved_namespace = _type_and_namespace(kind, namespace)
+        type_name, resolved_namespace = _resolve_type_and_namespace(kind, namespace)
         options = None if id is not None else self._cosi.WatchOptions(bootstrap_contents=True)
         request = self._cosi.WatchRequest(
             namespace=resolved_namespace, type=type_name, id=id, options=options, api_version=1
@@ -487,7 +487,7 @@ def _parse_change(cosi: Any, event: Any) -> ResourceChange:
     return ResourceChange(kind, from_message(event.resource), old)
 
 
-def _type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tuple[str, str]:
+def _resolve_type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tuple[str, str]:
     resource_type = find_type(kind) if isinstance(kind, str) else kind
     if resource_type is None and namespace is None:
         raise ValueError(f"unknown resource type {kind!r}; specify its namespace")

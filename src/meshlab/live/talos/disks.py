@@ -64,7 +64,7 @@ class BlockDevice:
         return (*disk_format, *(partition.label for partition in self.partitions))
 
     @property
-    def gaps(self) -> list[int]:
+    def free_range_sizes(self) -> list[int]:
         """The sizes of the unpartitioned ranges in bytes, less 1 MiB at each end for the GPT."""
         ordered = sorted(self.partitions, key=lambda partition: partition.offset)
         starts = [MIB, *(partition.offset + partition.size for partition in ordered)]

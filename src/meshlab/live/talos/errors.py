@@ -30,7 +30,7 @@ class TalosError(LiveError):
         method: str = "",
         *,
         silent: bool = False,
-        distrust: bool = False,
+        certificate_rejected: bool = False,
     ) -> None:
         call = f"{method}: " if method else ""
         super().__init__(f"{node}: {call}{message} ({code})")
@@ -39,7 +39,7 @@ class TalosError(LiveError):
         self.node = node
         self.method = method
         self.silent = silent
-        self.distrust = distrust
+        self.certificate_rejected = certificate_rejected
 
     @property
     def outcome_unknown(self) -> bool:

@@ -47,30 +47,30 @@ def build_documents(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeS
         "machine": _build_machine_section(bundle, cluster, node),
         "cluster": _build_cluster_section(bundle, cluster, node),
     }
-    if cluster.kubespan is not None and not get_minor(cluster.talos_version).mesh_document:
+    if cluster.kubespan is not None and not get_minor(cluster.talos_version).has_kubespan_document:
         v1alpha1_document["machine"]["network"]["kubespan"] = build_kubespan_config(cluster.kubespan)
     return [v1alpha1_document, *build_shared_documents(cluster), *build_node_documents(node)]
 
 
 def build_shared_documents(cluster: ClusterSettings) -> list[Document]:
     """Return the cluster-wide extra documents: ``KubeSpanConfig``, if this Talos version has it."""
-    if cluster.kubespan is None or not get_minor(cluster.talos_version).mesh_document:
+    if cluster.kubespan is None or not get_minor(cluster.talos_version).has_kubespan_document:
         return []
-    return [_document("KubeSpanConfig", **build_kubespan_config(cluster.kubespan))]
+    return [_build_document("KubeSpanConfig", **build_kubespan_config(cluster.kubespan))]
 
 
 def build_node_documents(node: NodeSettings) -> list[Document]:
     """Return a node's extra documents, such as its hostname, volumes and endpoints."""
     hostname = {"auto": "stable"} if node.hostname is None else {"auto": "off", "hostname": node.hostname}
-    documents = [_document("HostnameConfig", **hostname)]
+    documents = [_build_document("HostnameConfig", **hostname)]
     if node.extra_announced_endpoints:
         endpoints = list(node.extra_announced_endpoints)
-        documents.append(_document("KubeSpanEndpointsConfig", extraAnnouncedEndpoints=endpoints))
+        documents.append(_build_document("KubeSpanEndpointsConfig", extraAnnouncedEndpoints=endpoints))
     documents += [_build_user_volume(volume) for volume in node.user_volumes]
     return [*documents, *(dict(document) for document in node.extra_documents)]
 
 
-def _document(kind: str, **content: Any) -> Document:
+def _build_document(kind: str, **content: Any) -> Document:
     return {"apiVersion": "v1alpha1", "kind": kind, **content}
 
 
@@ -111,11 +111,11 @@ def _build_machine_section(bundle: SecretsBundle, cluster: ClusterSettings, node
         machine["nodeLabels"] = labels | dict(node.labels)
     if node.annotations:
         machine["nodeAnnotations"] = dict(node.annotations)
-    taint_config = taint_settings(node)
+    taint_config = build_taint_config(node)
     return machine | taint_config | {"kubelet": machine["kubelet"] | taint_config.get("kubelet", {})}
 
 
-def taint_settings(node: NodeSettings) -> Document:
+def build_taint_config(node: NodeSettings) -> Document:
     """Return the ``machine`` keys that set a node's taints.
 
     A worker can set its taints only when it registers, because of the NodeRestriction admission plugin.
@@ -168,7 +168,7 @@ def _build_cluster_section(bundle: SecretsBundle, cluster: ClusterSettings, node
             "image": f"registry.k8s.io/kube-apiserver:{version}",
             "certSANs": list(dict.fromkeys([*([host] if host else []), *cluster.api_cert_sans])),
             "disablePodSecurityPolicy": True,
-            "admissionControl": [_pod_security()],
+            "admissionControl": [_build_pod_security_config()],
             "auditPolicy": {
                 "apiVersion": "audit.k8s.io/v1",
                 "kind": "Policy",
@@ -178,18 +178,18 @@ def _build_cluster_section(bundle: SecretsBundle, cluster: ClusterSettings, node
         "controllerManager": {"image": f"registry.k8s.io/kube-controller-manager:{version}"},
         "proxy": {"image": f"registry.k8s.io/kube-proxy:{version}"},
         "scheduler": {"image": f"registry.k8s.io/kube-scheduler:{version}"},
-        "etcd": {"ca": encode_pair(bundle.etcd), **etcd_settings(cluster)},
+        "etcd": {"ca": encode_pair(bundle.etcd), **build_etcd_config(cluster)},
         "allowSchedulingOnControlPlanes": cluster.allow_scheduling_on_control_planes,
     }
 
 
-def build_accepted_cas(bundle: SecretsBundle, which: RotatableCA) -> Document:
+def build_accepted_cas(bundle: SecretsBundle, ca_name: RotatableCA) -> Document:
     """Return the ``acceptedCAs`` entry during a CA rotation, and otherwise an empty dict."""
-    secondary = bundle.secondary_cas.get(which)
+    secondary = bundle.secondary_cas.get(ca_name)
     return {"acceptedCAs": [{"crt": encode(secondary.authority.certificate)}]} if secondary else {}
 
 
-def etcd_settings(cluster: ClusterSettings) -> Document:
+def build_etcd_config(cluster: ClusterSettings) -> Document:
     """Return the user's etcd flags and advertised subnets."""
     content: Document = {}
     if cluster.etcd_extra_args:
@@ -199,7 +199,7 @@ def etcd_settings(cluster: ClusterSettings) -> Document:
     return content
 
 
-def _pod_security() -> Document:
+def _build_pod_security_config() -> Document:
     return {
         "name": "PodSecurity",
         "configuration": {
@@ -244,7 +244,7 @@ def _build_user_volume(volume: UserVolume) -> Document:
     for key, value in (("grow", volume.grow), ("minSize", volume.min_size), ("maxSize", volume.max_size)):
         if value is not None:
             provisioning[key] = value
-    return _document(
+    return _build_document(
         "UserVolumeConfig",
         name=volume.name,
         provisioning=provisioning,

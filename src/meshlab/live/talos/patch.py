@@ -20,16 +20,16 @@ def apply_patches(config: str, patches: list[str]) -> str:
     return yaml_text.dump_all(documents)
 
 
-def _identity(document: Mapping[str, Any]) -> tuple[str, str, str]:
+def _get_document_identity(document: Mapping[str, Any]) -> tuple[str, str, str]:
     if "kind" not in document:
         return ("v1alpha1", "", "")
     return (str(document.get("apiVersion")), str(document["kind"]), str(document.get("name") or ""))
 
 
 def _apply_patch_document(documents: list[Any], patch: Mapping[str, Any]) -> list[Any]:
-    patch_identity = _identity(patch)
+    patch_identity = _get_document_identity(patch)
     for index, document in enumerate(documents):
-        if _identity(document) == patch_identity:
+        if _get_document_identity(document) == patch_identity:
             if patch.get("$patch") == "delete":
                 return documents[:index] + documents[index + 1 :]
             return [*documents[:index], merge_values(document, patch), *documents[index + 1 :]]

@@ -40,7 +40,7 @@ class CertificateAndKey:
     key: Secret[str]
 
 
-def new_key(kind: KeyKind) -> Any:
+def generate_key(kind: KeyKind) -> Any:
     """Make a private key: ECDSA P-256, Ed25519 or RSA 4096."""
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
@@ -162,7 +162,7 @@ def get_renewal_time(pem: str) -> datetime:
     )
 
 
-def _subject(organizations: Sequence[str], common_name: str) -> x509.Name:
+def _build_subject(organizations: Sequence[str], common_name: str) -> x509.Name:
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
@@ -172,7 +172,7 @@ def _subject(organizations: Sequence[str], common_name: str) -> x509.Name:
     return x509.Name(attributes)
 
 
-def _key_usage(*, sign_certificates: bool, encipher: bool = False) -> x509.KeyUsage:
+def _build_key_usage(*, sign_certificates: bool, encipher: bool = False) -> x509.KeyUsage:
     from cryptography import x509
 
     return x509.KeyUsage(
@@ -195,7 +195,7 @@ def _signature_hash(key: Any) -> Any:
     return None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
 
 
-def _pem(certificate: x509.Certificate) -> str:
+def _to_pem(certificate: x509.Certificate) -> str:
     from cryptography.hazmat.primitives import serialization
 
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
@@ -208,9 +208,9 @@ def create_ca(
     from cryptography import x509
     from cryptography.x509.oid import ExtendedKeyUsageOID
 
-    key = new_key(kind)
+    key = generate_key(kind)
     now = datetime.now(UTC)
-    name = _subject([organization] if organization else [], common_name)
+    name = _build_subject([organization] if organization else [], common_name)
     key_id = os.urandom(20)
     certificate = (
         x509.CertificateBuilder()
@@ -221,7 +221,7 @@ def create_ca(
         .not_valid_before(now - BACKDATE)
         .not_valid_after(now + lifetime)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .add_extension(_key_usage(sign_certificates=True), critical=True)
+        .add_extension(_build_key_usage(sign_certificates=True), critical=True)
         .add_extension(
             x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]),
             critical=False,
@@ -229,7 +229,7 @@ def create_ca(
         .add_extension(x509.SubjectKeyIdentifier(key_id), critical=False)
         .sign(key, _signature_hash(key))
     )
-    return CertificateAndKey(_pem(certificate), key_pem(key, name=f"{organization or common_name} CA key"))
+    return CertificateAndKey(_to_pem(certificate), key_pem(key, name=f"{organization or common_name} CA key"))
 
 
 def issue(
@@ -266,7 +266,7 @@ def issue(
     kind: KeyKind = "ed25519" if isinstance(ca_key, ed25519.Ed25519PrivateKey) else "ecdsa"
     if not isinstance(ca_key, (ed25519.Ed25519PrivateKey, ec.EllipticCurvePrivateKey)):
         kind = "rsa"
-    key = new_key(kind)
+    key = generate_key(kind)
     now = now or datetime.now(UTC)
     usages = {
         "server": [ExtendedKeyUsageOID.SERVER_AUTH],
@@ -277,14 +277,14 @@ def issue(
     sans += [x509.DNSName(name) for name in dict.fromkeys(names)]
     builder = (
         x509.CertificateBuilder()
-        .subject_name(_subject(organizations, common_name))
+        .subject_name(_build_subject(organizations, common_name))
         .issuer_name(ca.subject)
         .public_key(key.public_key())
         .serial_number(int.from_bytes(os.urandom(16), "big") >> 1)
         .not_valid_before(now - BACKDATE)
         .not_valid_after(now + lifetime)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_key_usage(sign_certificates=False, encipher=kind == "rsa"), critical=True)
+        .add_extension(_build_key_usage(sign_certificates=False, encipher=kind == "rsa"), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(_authority_key_identifier(ca), critical=False)
     )
@@ -294,11 +294,11 @@ def issue(
         builder = builder.add_extension(x509.SubjectAlternativeName(sans), critical=critical)
     certificate = builder.sign(ca_key, _signature_hash(ca_key))
     return CertificateAndKey(
-        _pem(certificate), key_pem(key, name=f"key of {common_name or ','.join(organizations)}")
+        _to_pem(certificate), key_pem(key, name=f"key of {common_name or ','.join(organizations)}")
     )
 
 
-def self_signed(
+def issue_maintenance_certificate(
     common_name: str, *, addresses: Sequence[str] = (), names: Sequence[str] = ()
 ) -> CertificateAndKey:
     """Create a server certificate from a throwaway CA, like that of a machine in maintenance mode."""
@@ -321,14 +321,14 @@ def _authority_key_identifier(ca: x509.Certificate) -> x509.AuthorityKeyIdentifi
     return x509.AuthorityKeyIdentifier(key_id, None, None)
 
 
-def organizations(certificate: x509.Certificate) -> list[str]:
+def get_organizations(certificate: x509.Certificate) -> list[str]:
     """Return the subject's organizations, which the Talos API treats as roles."""
     from cryptography.x509.oid import NameOID
 
     return [str(part.value) for part in certificate.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
 
 
-def extended_usages(certificate: x509.Certificate) -> list[str]:
+def get_extended_key_usages(certificate: x509.Certificate) -> list[str]:
     """Return the extended key usages as dotted OIDs."""
     from cryptography import x509
 

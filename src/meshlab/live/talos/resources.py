@@ -425,13 +425,13 @@ def from_message(message: Any, kinds: Mapping[str, ResourceType] = TALOS_TYPES) 
         owner=metadata.owner,
         labels=dict(metadata.labels),
         annotations=dict(metadata.annotations),
-        created=_time(metadata, "created"),
-        updated=_time(metadata, "updated"),
+        created=_read_timestamp(metadata, "created"),
+        updated=_read_timestamp(metadata, "updated"),
         spec=spec,
         yaml=message.spec.yaml_spec,
         finalizers=tuple(metadata.finalizers),
     )
 
 
-def _time(metadata: Any, name: str) -> datetime | None:
+def _read_timestamp(metadata: Any, name: str) -> datetime | None:
     return getattr(metadata, name).ToDatetime(tzinfo=UTC) if metadata.HasField(name) else None

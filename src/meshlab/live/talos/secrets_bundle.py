@@ -83,14 +83,16 @@ class SecretsBundle:
     service_account_key: Secret[str]
     secondary_cas: Mapping[RotatableCA, SecondaryCA] = field(default_factory=dict)
 
-    def get_issuing_ca(self, which: RotatableCA) -> CertificateAndKey:
+    def get_issuing_ca(self, ca_name: RotatableCA) -> CertificateAndKey:
         """Return the CA that currently issues certificates."""
-        return self.os if which == "os" else self.kubernetes
+        return self.os if ca_name == "os" else self.kubernetes
 
-    def get_trusted_cas(self, which: RotatableCA) -> str:
+    def get_trusted_cas(self, ca_name: RotatableCA) -> str:
         """Return the PEM bundle of trusted CAs, starting with the issuing CA."""
-        secondary = self.secondary_cas.get(which)
-        return self.get_issuing_ca(which).certificate + (secondary.authority.certificate if secondary else "")
+        secondary = self.secondary_cas.get(ca_name)
+        return self.get_issuing_ca(ca_name).certificate + (
+            secondary.authority.certificate if secondary else ""
+        )
 
     @classmethod
     def generate(cls) -> SecretsBundle:
@@ -105,7 +107,7 @@ class SecretsBundle:
             kubernetes=pki.create_ca("ecdsa", organization="kubernetes"),
             aggregator=pki.create_ca("ecdsa", common_name="front-proxy"),
             os=pki.create_ca("ed25519", organization="talos"),
-            service_account_key=pki.key_pem(pki.new_key("rsa"), name="service account key"),
+            service_account_key=pki.key_pem(pki.generate_key("rsa"), name="service account key"),
         )
 
     def to_yaml(self) -> Secret[str]:
@@ -280,39 +282,39 @@ The new CA is first only trusted, then issues while the old one is still trusted
 """
 
 
-def get_rotation_stage(bundle: SecretsBundle, which: RotatableCA) -> RotationStage:
+def get_rotation_stage(bundle: SecretsBundle, ca_name: RotatableCA) -> RotationStage:
     """Return the last completed stage, or ``alone`` if no rotation is in progress."""
-    secondary = bundle.secondary_cas.get(which)
+    secondary = bundle.secondary_cas.get(ca_name)
     if secondary is None:
         return "alone"
     return "issuing" if secondary.former else "accepted"
 
 
-def advance_rotation(bundle: SecretsBundle, which: RotatableCA, stage: RotationStage) -> SecretsBundle:
+def advance_rotation(bundle: SecretsBundle, ca_name: RotatableCA, stage: RotationStage) -> SecretsBundle:
     """Return the bundle at the next rotation stage. Raise `ValueError` if `stage` is out of order."""
-    current_stage = get_rotation_stage(bundle, which)
+    current_stage = get_rotation_stage(bundle, ca_name)
     next_index = (ROTATION_STAGES.index(current_stage) + 1) % len(ROTATION_STAGES)
     if ROTATION_STAGES.index(stage) != next_index:
         raise ValueError(f"CA rotation cannot move from stage {current_stage} to {stage}")
     secondary_cas = dict(bundle.secondary_cas)
-    current_secondary = secondary_cas.pop(which, None)
+    current_secondary = secondary_cas.pop(ca_name, None)
     if stage == "accepted":
-        secondary_cas[which] = SecondaryCA(_new_authority(which), former=False)
+        secondary_cas[ca_name] = SecondaryCA(_create_ca(ca_name), former=False)
     elif stage == "issuing":
         assert current_secondary is not None
-        secondary_cas[which] = SecondaryCA(bundle.get_issuing_ca(which), former=True)
+        secondary_cas[ca_name] = SecondaryCA(bundle.get_issuing_ca(ca_name), former=True)
         issuing_ca = current_secondary.authority
-        bundle = replace(bundle, os=issuing_ca) if which == "os" else replace(bundle, kubernetes=issuing_ca)
+        bundle = replace(bundle, os=issuing_ca) if ca_name == "os" else replace(bundle, kubernetes=issuing_ca)
     return replace(bundle, secondary_cas=secondary_cas)
 
 
-def get_newest_ca(bundle: SecretsBundle, which: RotatableCA) -> CertificateAndKey:
+def get_newest_ca(bundle: SecretsBundle, ca_name: RotatableCA) -> CertificateAndKey:
     """Return the newest CA, which may not be issuing yet."""
-    secondary = bundle.secondary_cas.get(which)
-    return secondary.authority if secondary and not secondary.former else bundle.get_issuing_ca(which)
+    secondary = bundle.secondary_cas.get(ca_name)
+    return secondary.authority if secondary and not secondary.former else bundle.get_issuing_ca(ca_name)
 
 
-def _new_authority(which: RotatableCA) -> CertificateAndKey:
-    if which == "os":
+def _create_ca(ca_name: RotatableCA) -> CertificateAndKey:
+    if ca_name == "os":
         return pki.create_ca("ed25519", organization="talos")
     return pki.create_ca("ecdsa", organization="kubernetes")

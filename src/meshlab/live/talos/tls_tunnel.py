@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import SocketListener, abort, open_streams, relay_streams
 from meshlab.live.talos import pki
 from meshlab.live.talos.fingerprint import fingerprint
@@ -36,7 +36,7 @@ def tls_context(config: Talosconfig | None) -> ssl.SSLContext:
         context.verify_mode = ssl.CERT_NONE
         return context
     context.load_verify_locations(cadata=config.ca)
-    load_pair(context, config.certificate.encode(), pki.standard_key_pem(config.key).reveal_bytes())
+    load_key_pair(context, config.certificate.encode(), pki.standard_key_pem(config.key).reveal_bytes())
     return context
 
 
@@ -68,19 +68,21 @@ class _TunnelState:
     connect_timeout_s: float
     fingerprint: str = ""
     problem: str = ""
-    silent: bool = False
-    refused: bool = False
+    timed_out: bool = False
+    certificate_rejected: bool = False
     listener: SocketListener | None = None
     last_received_at: float = -math.inf
 
     def record_activity(self) -> None:
         self.last_received_at = time.monotonic()
 
-    def record_outcome(self, problem: str, *, silent: bool = False, refused: bool = False) -> None:
+    def record_outcome(
+        self, problem: str, *, timed_out: bool = False, certificate_rejected: bool = False
+    ) -> None:
         """Record a connection's outcome. It remains visible while the next attempt is in progress."""
         self.problem = problem
-        self.silent = silent
-        self.refused = refused
+        self.timed_out = timed_out
+        self.certificate_rejected = certificate_rejected
 
 
 class TlsTunnel:
@@ -110,7 +112,7 @@ class TlsTunnel:
         self._state = _TunnelState(host, port, context, server_name, connect_timeout_s, fingerprint)
         loop = _SharedLoop.get()
         loop.call_soon_threadsafe(_listen, self._state, _create_listening_socket(self._path))
-        self._finalizer = weakref.finalize(self, _finish, self._state, loop, self._directory)
+        self._finalizer = weakref.finalize(self, _close_tunnel, self._state, loop, self._directory)
 
     @property
     def target(self) -> str:
@@ -123,14 +125,14 @@ class TlsTunnel:
         return self._state.problem
 
     @property
-    def silent(self) -> bool:
+    def timed_out(self) -> bool:
         """Whether the last connection timed out."""
-        return self._state.silent
+        return self._state.timed_out
 
     @property
-    def refused(self) -> bool:
+    def certificate_rejected(self) -> bool:
         """Whether the last connection failed because either side rejected the other's certificate."""
-        return self._state.refused
+        return self._state.certificate_rejected
 
     def drop_if_stalled(self, since: float) -> None:
         """Close all connections unless data has arrived after the monotonic time `since`.
@@ -143,8 +145,8 @@ class TlsTunnel:
         def drop() -> None:
             if state.listener is not None and state.last_received_at < since:
                 if not state.problem:  # report the interrupted calls as timed out, not refused
-                    state.record_outcome("no answer in time", silent=True)
-                state.listener.drop()
+                    state.record_outcome("no answer in time", timed_out=True)
+                state.listener.drop_connections()
 
         loop.call_soon_threadsafe(drop)
 
@@ -153,11 +155,11 @@ class TlsTunnel:
         self._finalizer()
 
 
-def _finish(state: _TunnelState, loop: asyncio.AbstractEventLoop, directory: str) -> None:
+def _close_tunnel(state: _TunnelState, loop: asyncio.AbstractEventLoop, directory: str) -> None:
     def stop() -> None:
         if state.listener is not None:
             state.listener.close()
-            state.listener.drop()
+            state.listener.drop_connections()
 
     if loop.is_running():
         loop.call_soon_threadsafe(stop)
@@ -176,11 +178,11 @@ def _create_listening_socket(path: str) -> socket.socket:
     return server_socket
 
 
-def _listen(state: _TunnelState, listening: socket.socket) -> None:
-    async def serve(accepted: socket.socket, _: object) -> None:
-        await _relay_connection(state, *await open_streams(accepted))
+def _listen(state: _TunnelState, listening_socket: socket.socket) -> None:
+    async def serve(client_socket: socket.socket, _: object) -> None:
+        await _relay_connection(state, *await open_streams(client_socket))
 
-    state.listener = SocketListener(listening, serve)
+    state.listener = SocketListener(listening_socket, serve)
 
 
 async def _relay_connection(
@@ -195,12 +197,13 @@ async def _relay_connection(
                 )
         except TimeoutError:
             state.record_outcome(
-                f"no answer from {state.host}:{state.port} within {state.connect_timeout_s:g} s", silent=True
+                f"no answer from {state.host}:{state.port} within {state.connect_timeout_s:g} s",
+                timed_out=True,
             )
             return
         except ssl.SSLCertVerificationError as error:
             message = f"the certificate of {state.host}:{state.port} is refused: {error.verify_message}"
-            state.record_outcome(message, refused=True)
+            state.record_outcome(message, certificate_rejected=True)
             return
         except ssl.SSLError as error:
             state.record_outcome(f"TLS with {state.host}:{state.port} failed: {error.reason}")
@@ -210,15 +213,15 @@ async def _relay_connection(
             return
         state.record_activity()
         mismatch = _check_fingerprint(state, remote_writer.get_extra_info("ssl_object"))
-        state.record_outcome(mismatch, refused=bool(mismatch))
-        if state.refused:
+        state.record_outcome(mismatch, certificate_rejected=bool(mismatch))
+        if state.certificate_rejected:
             return
         _enable_keepalive(remote_writer.get_extra_info("socket"))
 
         def on_error(error: BaseException) -> None:
             if isinstance(error, ssl.SSLError):
                 message = f"TLS with {state.host}:{state.port} failed: {error}"
-                state.record_outcome(message, refused="ALERT" in (error.reason or ""))
+                state.record_outcome(message, certificate_rejected="ALERT" in (error.reason or ""))
 
         await relay_streams((reader, writer), (remote_reader, remote_writer), on_error, state.record_activity)
     finally:

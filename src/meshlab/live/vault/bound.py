@@ -21,7 +21,7 @@ class BoundVaultClient(VaultClient):
         self._dial = None
         # hvac builds the requests; the session below hands them to the user's adapter.
         self._session = _ForwardingSession(client.adapter)
-        self._client = hvac.Client(url=_PLACEHOLDER, token="", session=self._session, timeout=timeout_s)
+        self._client = hvac.Client(url=_PLACEHOLDER_URL, token="", session=self._session, timeout=timeout_s)
 
     def health(self) -> Health:
         """Return the state of the server behind the client's URL."""
@@ -37,7 +37,7 @@ class BoundVaultClient(VaultClient):
         raise VaultError("invalid", "the Vault token passed to bind() is never revoked", self.name)
 
 
-_PLACEHOLDER = "vault:"
+_PLACEHOLDER_URL = "vault:"
 """The base URL of forwarded requests; the user's adapter supplies the real one."""
 
 
@@ -54,7 +54,7 @@ class _ForwardingSession(requests.Session):
         }
         try:
             result = self._adapter.request(
-                method, url.removeprefix(_PLACEHOLDER), raise_exception=False, **forwarded_options
+                method, url.removeprefix(_PLACEHOLDER_URL), raise_exception=False, **forwarded_options
             )
         except (requests.ConnectionError, requests.Timeout):
             raise

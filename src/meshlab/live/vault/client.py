@@ -225,7 +225,7 @@ class VaultClient:
             data = response
         else:
             code = response.status_code
-            data = _json(response)
+            data = _decode_json(response)
         if code == 500 and "errors" in data:  # an error from Vault itself, so it is reachable
             raise VaultError("failed", "; ".join(map(str, data["errors"] or ()))[:300], self.name)
         if "initialized" not in data:
@@ -560,7 +560,7 @@ def _describe_cause(error: BaseException) -> str:
     return text[:200]
 
 
-def _json(response: requests.Response) -> dict[str, Any]:
+def _decode_json(response: requests.Response) -> dict[str, Any]:
     try:
         data = response.json()
     except ValueError:

@@ -16,7 +16,7 @@ NEEDS_MORE_INPUT: list[Span] = [(-1, -1)]
 """Sentinel result: the buffer ended before the secret could be delimited."""
 
 _DATA_KEYS = (b"data", b"stringData")
-_LINE = re.compile(rb"(?P<indent>[ -]*)(?P<key>[\w.\"'-]+):(?:[ \t]+(?P<value>[^\r\n]+))?")
+_YAML_ENTRY_PATTERN = re.compile(rb"(?P<indent>[ -]*)(?P<key>[\w.\"'-]+):(?:[ \t]+(?P<value>[^\r\n]+))?")
 BLOCK_SCALAR_HEADER = re.compile(rb"[|>][-+\d]*\s*$")
 """The indicator that starts a multi-line YAML string."""
 
@@ -76,15 +76,17 @@ class _JsonScanner:
     """Scans JSON objects with a given quote sequence. Quotes are escaped if the JSON is nested in a string."""
 
     def __init__(self, quote: bytes) -> None:
-        self._string, self._key, self._pair, self._token = _compile_json_patterns(quote)
+        self._string_pattern, self._key_pattern, self._pair_pattern, self._token_pattern = (
+            _compile_json_patterns(quote)
+        )
 
     def iter_entries(self, data: bytes, offset: int) -> Iterator[_MappingEntry]:
         """Yield an object's entries, starting with the one at `offset`."""
-        while key := self._key.match(data, offset):
+        while key := self._key_pattern.match(data, offset):
             begin = end = key.end()
             is_scalar = data[begin : begin + 1] not in (b"{", b"[")
             depth = 0
-            for token in self._token.finditer(data, begin):
+            for token in self._token_pattern.finditer(data, begin):
                 if token["secret"]:
                     return  # A nested Secret gets its own scan.
                 if token["edge"] in (b"{", b"["):
@@ -106,14 +108,14 @@ class _JsonScanner:
         if len(data) - offset < 200:
             yield _MappingEntry(b"")
 
-    def find_value_spans(self, data: bytes, member: _MappingEntry) -> list[Span] | None:
+    def find_value_spans(self, data: bytes, entry: _MappingEntry) -> list[Span] | None:
         """Return the value spans of a string map, or None if the entry is not a string map."""
-        offset = member.begin + 1
+        offset = entry.begin + 1
         spans: list[Span] = []
-        while pair := self._pair.match(data, offset, member.end):
+        while pair := self._pair_pattern.match(data, offset, entry.end):
             spans.append(pair.span("value"))
             offset = pair.end()
-        return spans if data[offset : member.end].strip() == b"}" else None
+        return spans if data[offset : entry.end].strip() == b"}" else None
 
 
 @lru_cache(8)
@@ -130,14 +132,14 @@ def _compile_json_patterns(quote: bytes) -> tuple[re.Pattern[bytes], ...]:
 
 def _iter_yaml_entries(data: bytes, offset: int) -> Iterator[_MappingEntry]:
     """Yield a mapping's entries, starting with the line at `offset`."""
-    first_line = _LINE.match(data, offset)
+    first_line = _YAML_ENTRY_PATTERN.match(data, offset)
     if first_line is None:
         return
     indent_width = len(first_line["indent"])
     entry_line: re.Match[bytes] | None = first_line
     while (end := data.find(b"\n", offset)) >= 0:
         offset = end + 1
-        line = _LINE.match(data, offset)
+        line = _YAML_ENTRY_PATTERN.match(data, offset)
         is_blank = data[offset : offset + indent_width + 1].strip(b" ") in (b"", b"\n", b"\r")
         if is_blank or data.startswith(b"#", offset):
             continue
@@ -161,15 +163,15 @@ def _make_yaml_entry(line: re.Match[bytes], end: int) -> _MappingEntry:
     )
 
 
-def _find_yaml_value_spans(data: bytes, member: _MappingEntry) -> list[Span]:
+def _find_yaml_value_spans(data: bytes, entry: _MappingEntry) -> list[Span]:
     """Return the value spans of a string map, with one span per line for multi-line values."""
     spans: list[Span] = []
     indent_width = None
-    offset = member.begin
-    while offset < member.end:
-        end = data.find(b"\n", offset, member.end)
-        end = member.end if end < 0 else end
-        line = _LINE.match(data, offset, end)
+    offset = entry.begin
+    while offset < entry.end:
+        end = data.find(b"\n", offset, entry.end)
+        end = entry.end if end < 0 else end
+        line = _YAML_ENTRY_PATTERN.match(data, offset, end)
         if line and indent_width is None:
             indent_width = len(line["indent"])
         if line and len(line["indent"]) == indent_width:

@@ -71,7 +71,7 @@ class SecretPattern(NamedTuple):
 
 
 _KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
-_VALUE = (
+_ASSIGNED_VALUE_PATTERN = (
     rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)(?P<quote>\\*[\"'])?"
     rb"(?P<secret>(?(quote)(?:(?!(?<!\\)(?P=quote))[^\n])+|[^\s\"'&]*[^\s\"'&,;)}\]]))"
 )
@@ -248,32 +248,38 @@ SECRET_PATTERNS = (
         "password",
         (b"passwd", b"password", b"passphrase"),
         _KEY_SEPARATOR,
-        re.compile(rb"(?i:passwd|password|passphrase)" + _VALUE),
+        re.compile(rb"(?i:passwd|password|passphrase)" + _ASSIGNED_VALUE_PATTERN),
         _is_passphrase,
     ),
     SecretPattern(
         "secret",
         (b"secret",),
         rb"(?:[-_]?key)?" + _KEY_SEPARATOR,
-        re.compile(rb"(?i:secret)(?P<key>(?i:[-_]?key))?" + _VALUE),
+        re.compile(rb"(?i:secret)(?P<key>(?i:[-_]?key))?" + _ASSIGNED_VALUE_PATTERN),
         _is_secret,
     ),
     SecretPattern(
         "secret",
         (b"api", b"access", b"account", b"encryption", b"preshared", b"private"),
         rb"[-_]?key" + _KEY_SEPARATOR,
-        re.compile(rb"(?i:api|access|account|encryption|preshared|private)(?i:[-_]?key)" + _VALUE),
+        re.compile(
+            rb"(?i:api|access|account|encryption|preshared|private)(?i:[-_]?key)" + _ASSIGNED_VALUE_PATTERN
+        ),
         _is_literal_value,
     ),
     SecretPattern(
         "token",
         (b"token",),
         _KEY_SEPARATOR,
-        re.compile(rb"(?<!initial-cluster-)(?i:token)" + _VALUE),
+        re.compile(rb"(?<!initial-cluster-)(?i:token)" + _ASSIGNED_VALUE_PATTERN),
         _is_literal_value,
     ),
     SecretPattern(
-        "password", (b"auth",), _KEY_SEPARATOR, re.compile(rb"\b(?i:auth)" + _VALUE), _is_random_token
+        "password",
+        (b"auth",),
+        _KEY_SEPARATOR,
+        re.compile(rb"\b(?i:auth)" + _ASSIGNED_VALUE_PATTERN),
+        _is_random_token,
     ),  # registry auth
     SecretPattern(
         "password",  # in a pod's environment
@@ -281,7 +287,7 @@ SECRET_PATTERNS = (
         rb":? *\\*\"?[a-z0-9_.-]*(?:passw|passphrase|secret|token|_key)",
         re.compile(
             rb"(?i:name)\\*\"?: *\\*\"?[\w.-]*(?i:passw|passphrase|secret|token|_key)\w*\\*\"?,?\s*\\*\"?value"
-            + _VALUE
+            + _ASSIGNED_VALUE_PATTERN
         ),
         lambda match: not _PLACEHOLDER_PATTERN.match(match["secret"]),
     ),

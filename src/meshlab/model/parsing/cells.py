@@ -13,18 +13,23 @@ from meshlab.model.units import UNITS
 MISSING = frozenset({"", "-", "\u2013", "\u2014", "n/a", "#n/a", "na", "nan", "null", "none", "undefined"})
 """Lower-case spellings of an empty cell."""
 
-_AMOUNT = re.compile(
+_AMOUNT_PATTERN = re.compile(
     r"([$€£]|USD|EUR|GBP)?\s*([+-]?(?:\d|[.,]\d)(?:[\d.,]|[\s'\u2019_](?=\d{3}))*)([eE][+-]?\d+)?\s*(\D.*)?"
 )
-_GROUPED = {mark: re.compile(rf"[+-]?[1-9]\d{{0,2}}(?:[{mark}]\d{{2,3}})*[{mark}]\d{{3}}") for mark in ".,"}
-_NUMERIC_DATE = re.compile(r"(\d{1,2})([/.-])(\d{1,2})\2(\d{4}|\d{2})(?!\d)")
-_SIZES = {unit.lower(): scale for unit, scale in UNITS["size"].items()}
-_SIZES |= {unit[:-1]: scale for unit, scale in _SIZES.items() if unit != "b"} | {"byte": 1.0, "bytes": 1.0}
-_PREFIXES = {prefix: prefix[0] for prefix in ("kilo", "mega", "giga", "tera")}
-_PREFIXES |= {prefix: f"{prefix[0]}i" for prefix in ("kibi", "mebi", "gibi", "tebi")}
-_SIZES |= {
-    spelling + word: _SIZES[symbol]
-    for prefix, symbol in _PREFIXES.items()
+_THOUSANDS_PATTERNS = {
+    mark: re.compile(rf"[+-]?[1-9]\d{{0,2}}(?:[{mark}]\d{{2,3}})*[{mark}]\d{{3}}") for mark in ".,"
+}
+_NUMERIC_DATE_PATTERN = re.compile(r"(\d{1,2})([/.-])(\d{1,2})\2(\d{4}|\d{2})(?!\d)")
+_BYTES_PER_UNIT = {unit.lower(): scale for unit, scale in UNITS["size"].items()}
+_BYTES_PER_UNIT |= {unit[:-1]: scale for unit, scale in _BYTES_PER_UNIT.items() if unit != "b"} | {
+    "byte": 1.0,
+    "bytes": 1.0,
+}
+_PREFIX_SYMBOLS = {prefix: prefix[0] for prefix in ("kilo", "mega", "giga", "tera")}
+_PREFIX_SYMBOLS |= {prefix: f"{prefix[0]}i" for prefix in ("kibi", "mebi", "gibi", "tebi")}
+_BYTES_PER_UNIT |= {
+    spelling + word: _BYTES_PER_UNIT[symbol]
+    for prefix, symbol in _PREFIX_SYMBOLS.items()
     for spelling in (prefix, symbol)
     for word in ("byte", "bytes")
 }
@@ -38,7 +43,7 @@ def parse_amount(text: str, decimal: str = ".") -> tuple[float, str]:
     >>> parse_amount("1.234,5 GB"), parse_amount("$12/month"), parse_amount("1,234", ",")
     ((1234.5, 'GB'), (12.0, '$/month'), (1.234, ''))
     """
-    match = _AMOUNT.fullmatch(text.strip().lstrip("'").replace("\u2212", "-")[:200])
+    match = _AMOUNT_PATTERN.fullmatch(text.strip().lstrip("'").replace("\u2212", "-")[:200])
     if not match:
         raise ValueError(f"{text[:60]!r} is not a number")
     digits = re.sub(r"[\s'\u2019_]", "", match[2])
@@ -47,7 +52,7 @@ def parse_amount(text: str, decimal: str = ".") -> tuple[float, str]:
         raise ValueError(f"{text!r} is ambiguous; remove the thousands separator or add a trailing zero")
     integer_part, _, fraction = digits.partition(mark or ".")
     thousands_mark = "." if mark == "," else ","
-    if _GROUPED[thousands_mark].fullmatch(integer_part):
+    if _THOUSANDS_PATTERNS[thousands_mark].fullmatch(integer_part):
         integer_part = integer_part.replace(thousands_mark, "")
     with suppress(ValueError):
         if math.isfinite(value := float(f"{integer_part}.{fraction}{match[3] or ''}")):
@@ -65,13 +70,13 @@ def parse_number_cell(text: str, decimal: str = ".") -> float:
 
 def parse_size_unit(unit: str) -> float | None:
     """Return the bytes in a unit (``GiB``, ``gb``, ``Gi``, ``Mi B``, ``kilobytes``), or None if it is not a size."""
-    return _SIZES.get("".join(unit.lower().split()))
+    return _BYTES_PER_UNIT.get("".join(unit.lower().split()))
 
 
 def detect_decimal_mark(cells: Iterable[str]) -> str:
     """Return the decimal mark of the first number that shows it, or an empty string."""
     for cell in cells:
-        match = _AMOUNT.fullmatch(cell[:200]) if "," in cell or "." in cell else None
+        match = _AMOUNT_PATTERN.fullmatch(cell[:200]) if "," in cell or "." in cell else None
         if match and (mark := _infer_decimal_mark(match[2])):
             with suppress(ValueError):  # Ignore addresses, versions and dates.
                 parse_amount(cell, mark)
@@ -81,7 +86,7 @@ def detect_decimal_mark(cells: Iterable[str]) -> str:
 
 def _infer_decimal_mark(digits: str) -> str:
     marks = [char for char in digits if char in ".,"]
-    if not marks or (len(marks) == 1 and _GROUPED[marks[0]].fullmatch(digits)):
+    if not marks or (len(marks) == 1 and _THOUSANDS_PATTERNS[marks[0]].fullmatch(digits)):
         return ""
     if len(marks) > 1 and len(set(marks)) == 1:
         return "." if marks[0] == "," else ","
@@ -91,7 +96,7 @@ def _infer_decimal_mark(digits: str) -> str:
 def detect_day_first(cells: Iterable[str]) -> bool | None:
     """Return whether a column's dates put the day before the month, or None if no date shows it."""
     for cell in cells:
-        if match := _NUMERIC_DATE.match(cell):
+        if match := _NUMERIC_DATE_PATTERN.match(cell):
             if int(match[1]) > 12 or int(match[3]) > 12:
                 return int(match[1]) > 12
             if match[2] == ".":
@@ -108,7 +113,7 @@ def parse_date_cell(text: str, dayfirst: bool | None = None) -> datetime:
     {'2026-03-25'}
     """
     dayfirst = detect_day_first([text]) if dayfirst is None else dayfirst
-    date_match = _NUMERIC_DATE.match(text)
+    date_match = _NUMERIC_DATE_PATTERN.match(text)
     if date_match and dayfirst is None and int(date_match[1]) != int(date_match[3]):
         raise ValueError(f"the order of day and month in {text!r} is ambiguous; use YYYY-MM-DD")
     try:

@@ -14,7 +14,7 @@ from meshlab.model.errors import InputError, Problem
 from meshlab.model.parsing.files import read_numbered_lines, read_text
 from meshlab.model.parsing.limits import JSON_LIMITS, Limits, make_limit_error
 
-_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[{]|[\]}]', re.DOTALL)
+_STRING_OR_BRACKET_PATTERN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[{]|[\]}]', re.DOTALL)
 _TOP_LEVEL_OBJECT_PATTERN = re.compile(r"^\{[ \t]*\n(?:[^}\n][^\n]*\n|\n)*\}[ \t]*$", re.MULTILINE)
 _NON_FINITE_PATTERN = re.compile(
     r'"(?:[^"\\]|\\.)*"|(?P<strange>NaN|-?Infinity|-?\d[\d.]*[eE]\+?\d{3,}|-?\d{309,})', re.DOTALL
@@ -86,14 +86,14 @@ def read_json_lines(
 
 
 def _parse_line(
-    number: int, line: str, file: str, hint: str, limits: Limits
+    line_number: int, line: str, file: str, hint: str, limits: Limits
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     if not line.strip():
         return
-    row = _parse_within_limits(line, file, hint, limits, unique=False, first_line=number)
+    row = _parse_within_limits(line, file, hint, limits, unique=False, first_line=line_number)
     if not isinstance(row, dict):
-        raise InputError.single(file, "not a JSON object", hint, number)
-    yield number, row
+        raise InputError.single(file, "not a JSON object", hint, line_number)
+    yield line_number, row
 
 
 def _parse_within_limits(
@@ -172,14 +172,16 @@ def _check_depth_and_numbers(
 
 def _exceeds_depth(text: str, depth: int) -> bool:
     """Return whether arrays and objects are nested more than `depth` levels deep."""
-    depth_changes = (1 if token[0] in "[{" else -(token[0] in "]}") for token in _TOKEN.finditer(text))
+    depth_changes = (
+        1 if token[0] in "[{" else -(token[0] in "]}") for token in _STRING_OR_BRACKET_PATTERN.finditer(text)
+    )
     return any(current_depth > depth for current_depth in accumulate(depth_changes))
 
 
 def _make_depth_error(text: str, file: str, limits: Limits, first_line: int) -> InputError:
     depth = 0
     line = first_line
-    for token in _TOKEN.finditer(text):
+    for token in _STRING_OR_BRACKET_PATTERN.finditer(text):
         depth += token[0] in "[{"
         depth -= token[0] in "]}"
         if depth > limits.depth:

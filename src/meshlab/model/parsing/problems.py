@@ -6,7 +6,7 @@ import re
 
 from meshlab.model.errors import InputError, Problem
 
-_QUOTED = re.compile(r"'.*'|\".*\"")
+_QUOTED_TEXT_PATTERN = re.compile(r"'.*'|\".*\"")
 
 
 def redact_parse_error(error: InputError, line_offset: int) -> InputError:
@@ -19,7 +19,7 @@ def redact_parse_error(error: InputError, line_offset: int) -> InputError:
             problem.file,
             problem.line + line_offset,
             problem.column,
-            _QUOTED.sub("…", problem.message),
+            _QUOTED_TEXT_PATTERN.sub("…", problem.message),
             problem.hint,
         )
         for problem in error.problems

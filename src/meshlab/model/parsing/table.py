@@ -23,8 +23,8 @@ Columns = Mapping[str, Sequence[str]]
 MAX_PROBLEMS = 20
 _SEPARATORS = ",;\t|"
 _HEADER_SEARCH_ROWS = 30
-_UNIT = re.compile(r"(.*\S)\s*[(\[]([^()\[\]]{1,30})[)\]]")
-_FULL_WIDTH = {code + 0xFEE0: code for code in range(0x21, 0x7F) if chr(code) not in ',;|"'}
+_HEADER_UNIT_PATTERN = re.compile(r"(.*\S)\s*[(\[]([^()\[\]]{1,30})[)\]]")
+_FULL_WIDTH_TO_ASCII = {code + 0xFEE0: code for code in range(0x21, 0x7F) if chr(code) not in ',;|"'}
 _BLANKS = " \t\r\n\u00a0\u202f\u200b\ufeff\x1a"
 
 
@@ -109,7 +109,7 @@ def parse_table(
     >>> table.columns, table.units, table.rows[0].line, table.rows[0]["memory"]
     (('host-name', 'memory'), {'memory': 'GiB'}, 4, '64')
     """
-    text = text.lstrip("\ufeff").translate(_FULL_WIDTH)
+    text = text.lstrip("\ufeff").translate(_FULL_WIDTH_TO_ASCII)
     separators = _SEPARATORS
     if sep_directive := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
         text = text[sep_directive.end() :]
@@ -210,7 +210,7 @@ def _make_alias_key(name: str) -> str:
 
 
 def _parse_column_header(header: str, aliases: Mapping[str, str]) -> tuple[str, str]:
-    match = _UNIT.fullmatch(header) if len(header) < 1_000 else None
+    match = _HEADER_UNIT_PATTERN.fullmatch(header) if len(header) < 1_000 else None
     if match and not re.fullmatch(r"[\w%$€£/ .-]+", match[2]):
         match = None
     name, unit = (match[1], match[2].strip()) if match else (header, "")

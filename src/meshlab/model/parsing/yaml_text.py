@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.parsing.limits import YAML_LIMITS, Limits, make_limit_error
 
-_TAG = "tag:yaml.org,2002:"
-_PLAIN_TAGS = {"", "!", f"{_TAG}str", f"{_TAG}map", f"{_TAG}seq"}
+_TAG_PREFIX = "tag:yaml.org,2002:"
+_PLAIN_TAGS = {"", "!", f"{_TAG_PREFIX}str", f"{_TAG_PREFIX}map", f"{_TAG_PREFIX}seq"}
 
 
 class YamlMap(dict[str, Any]):
@@ -44,7 +44,7 @@ def is_yaml_string(word: str) -> bool:
     """Return whether YAML 1.2 reads an unquoted scalar as a string, rather than a number, boolean or null."""
     from ruamel.yaml.nodes import ScalarNode
 
-    return str(_get_yaml_1_2_resolver()(ScalarNode, word, (True, False))) == f"{_TAG}str"
+    return str(_get_yaml_1_2_resolver()(ScalarNode, word, (True, False))) == f"{_TAG_PREFIX}str"
 
 
 def parse_yaml(text: str, file: str, limits: Limits = YAML_LIMITS, *, unique: bool = True) -> Any:
@@ -148,9 +148,9 @@ class _Composer:
         resolve: Callable[..., Any],
         file: str,
         limits: Limits,
-        unique: bool = True,
+        require_unique_keys: bool = True,
     ) -> None:
-        self.unique = unique
+        self.require_unique_keys = require_unique_keys
         self.events = events.stream
         self.resolve = resolve
         self.event_types = events.event_types
@@ -161,7 +161,7 @@ class _Composer:
         self.open_container_ids: set[int] = set()
         self.shapes: dict[int, tuple[int, int]] = {}
         """The expanded value count and the height of each container, by object id."""
-        self.count = 0
+        self.value_count = 0
 
     def iter_documents(self, max_documents: int | None) -> Iterator[Any]:
         """Yield each document. Raise `InputError` if there are more than `max_documents`."""
@@ -184,7 +184,7 @@ class _Composer:
         tag = event.tag or ""
         if tag not in _PLAIN_TAGS:
             raise self._make_error(
-                event, f"unsupported YAML tag {tag.removeprefix(_TAG)!r}", "remove the tag"
+                event, f"unsupported YAML tag {tag.removeprefix(_TAG_PREFIX)!r}", "remove the tag"
             )
         if isinstance(event, self.event_types.ScalarEvent):
             value = self._compose_scalar(event, tag)
@@ -225,7 +225,7 @@ class _Composer:
         while not isinstance(event := next(self.events), self.event_types.MappingEndEvent):
             key = self._compose_key(event)
             is_merge_key = key == "<<" and not event.style
-            if self.unique and not is_merge_key and key in container:
+            if self.require_unique_keys and not is_merge_key and key in container:
                 message = f'duplicate key "{key[:60]}"'
                 raise self._make_error(event, message, "keep one of them")
             value, child_count, child_height = self._compose_value(next(self.events), depth + 1)
@@ -282,15 +282,15 @@ class _Composer:
         if tag not in ("", "!") or event.style:
             return event.value
         resolved = str(self.resolve(ScalarNode, event.value, event.implicit))
-        return _convert_scalar(event.value, resolved.removeprefix(_TAG))
+        return _convert_scalar(event.value, resolved.removeprefix(_TAG_PREFIX))
 
     def _count_values(self, values: int, line: int) -> None:
-        previous_count = self.count
-        self.count += values
-        if self.count > self.limits.values:
+        previous_count = self.value_count
+        self.value_count += values
+        if self.value_count > self.limits.values:
             message = f"contains more than {self.limits.values} values after expanding aliases"
             raise make_limit_error(self.file, message, "values", line)
-        if previous_count >> 8 != self.count >> 8:
+        if previous_count >> 8 != self.value_count >> 8:
             self.timer.check(line)
 
     def _make_error(self, event: Any, message: str, hint: str = "") -> InputError:

@@ -42,7 +42,7 @@ Scale = float | Mapping[tuple[str, str], float]
 """A factor for all CPU and memory requests, or factors by (workload, resource)."""
 
 ARCHITECTURE = "kubernetes.io/arch"
-UNREAD = {
+IMPORT_GAP_DESCRIPTIONS = {
     NODES: "nodes that the import could not read",
     NODE_STATES: "node conditions that the import could not read",
     WORKLOADS: "workloads that the import could not read",
@@ -73,7 +73,7 @@ class Domains(NamedTuple):
     size: int
     per_node: bool
 
-    def totals(self, counts: Array) -> Array:
+    def sum_by_domain(self, counts: Array) -> Array:
         """Return, for each node, the sum of `counts` over its domain."""
         if self.per_node:
             return counts
@@ -87,7 +87,7 @@ class SpreadConstraint(NamedTuple):
 
     group: int
     domains: Domains
-    counted: Array
+    counted_nodes: Array
     slack: int
     min_domains: int
     skips_lost_nodes: bool
@@ -105,9 +105,9 @@ class PodTemplate:
 
     workload: Workload
     request: Array
-    selected: Array
-    tolerated: Array
-    avoided: Array | None
+    selected_nodes: Array
+    tolerated_nodes: Array
+    avoided_nodes: Array | None
     mobility: str
     tier: int
     groups: list[int] = field(default_factory=list)
@@ -118,9 +118,11 @@ class PodTemplate:
 
     def __post_init__(self) -> None:
         self.amounts = [(r, amount) for r, amount in enumerate(self.request.tolist()) if amount]
-        self.choices = int(np.count_nonzero(self.selected & self.tolerated))
+        self.eligible_node_count = int(np.count_nonzero(self.selected_nodes & self.tolerated_nodes))
         self.local_storage = self.workload.local_storage()
-        self.shared = {claim.type for claim in self.workload.extra_volumes if claim.shared} - {"network"}
+        self.shared_volume_types = {claim.type for claim in self.workload.extra_volumes if claim.shared} - {
+            "network"
+        }
 
 
 class CompiledCluster:
@@ -138,7 +140,7 @@ class CompiledCluster:
         self.units = np.array([1000.0 if name == "cores" else 1.0 for name in self.resources])
         self.allocatable = self._build_resource_matrix([allocatable(machine) for machine in machines])
         # An import that never saw the Node object cannot know the labels and devices that are added at run time.
-        self._unobserved = np.array(
+        self._unobserved_nodes = np.array(
             [
                 bool(machine.gaps) and machine.reserved_cores is None and not machine.ephemeral_storage
                 for machine in machines
@@ -148,7 +150,7 @@ class CompiledCluster:
         for name in set(extended_resources) - {
             name for machine in machines for name, _ in machine.extended_resources
         }:
-            self.allocatable[self.resources.index(name), self._unobserved] = np.inf
+            self.allocatable[self.resources.index(name), self._unobserved_nodes] = np.inf
         self._control_plane = {machine.name for machine in topology.control_plane}
         self.system = self._build_resource_matrix(list(system_pods(topology).values()))
         self.unsized = np.isinf(self.allocatable)
@@ -163,7 +165,7 @@ class CompiledCluster:
             if not is_specified(w, key)
         ]
         scope = compute_scope(topology)
-        self.assumptions += [text for key, text in UNREAD.items() if scope.reasons(key)]
+        self.assumptions += [text for key, text in IMPORT_GAP_DESCRIPTIONS.items() if scope.reasons(key)]
         self.disk_space = np.array(
             [
                 sum(d.size for d in machine.disks if not d.system)
@@ -211,9 +213,11 @@ class CompiledCluster:
                 amounts[name] *= scale
         amounts |= {"cores": round(amounts["cores"] * 1000, 6), "pods": 1.0}
         request = np.ceil([float(amounts.get(name, 0.0)) for name in self.resources])
-        selected = self._select(workload.node_selector)
+        selected = self._match_node_selector(workload.node_selector)
         if workload.node_affinity:
-            selected = selected & np.any([self._select(term) for term in workload.node_affinity], axis=0)
+            selected = selected & np.any(
+                [self._match_node_selector(term) for term in workload.node_affinity], axis=0
+            )
         tolerations = workload.tolerations
         if workload.controller == "daemonset":
             tolerations += _DAEMON_TOLERATIONS
@@ -221,9 +225,11 @@ class CompiledCluster:
         if not self._control_plane.isdisjoint(workload.machines):
             tolerations += (CONTROL_PLANE,)
         tier = self.priorities.index(workload.priority)
-        return PodTemplate(workload, request, selected, *self._tolerate(tolerations), workload.mobility, tier)
+        return PodTemplate(
+            workload, request, selected, *self._match_tolerations(tolerations), workload.mobility, tier
+        )
 
-    def _select(self, selector: str) -> Array:
+    def _match_node_selector(self, selector: str) -> Array:
         if selector not in self._selections:
             mask = np.ones(len(self.names), bool)
             for requirement in parse_selector(selector):
@@ -236,14 +242,18 @@ class CompiledCluster:
                     matches |= missing
                     if not all(requirement.matches({ARCHITECTURE: name}) for name in ("amd64", "arm64")):
                         self.assumptions.append(f"node label {ARCHITECTURE}")
-                elif self._unobserved.any() and not matches.any() and not self.domains(requirement.key).size:
-                    matches |= self._unobserved
+                elif (
+                    self._unobserved_nodes.any()
+                    and not matches.any()
+                    and not self.domains(requirement.key).size
+                ):
+                    matches |= self._unobserved_nodes
                     self.assumptions.append(f"node label {requirement.key}")
                 mask &= matches
             self._selections[selector] = mask
         return self._selections[selector]
 
-    def _tolerate(self, tolerations: tuple[str, ...]) -> tuple[Array, Array | None]:
+    def _match_tolerations(self, tolerations: tuple[str, ...]) -> tuple[Array, Array | None]:
         if tolerations not in self._tolerations:
             taint_is_soft_by_node = [
                 [taint.endswith(":PreferNoSchedule") for taint in taints if not tolerates(tolerations, taint)]
@@ -281,11 +291,13 @@ class CompiledCluster:
                 self.templates[w].groups.append(self._groups[members])
         return self._groups[members]
 
-    def _find_matching_workloads(self, w: int, term: PodAffinity | TopologySpread) -> frozenset[int]:
+    def _find_matching_workloads(
+        self, workload_index: int, term: PodAffinity | TopologySpread
+    ) -> frozenset[int]:
         if not term.selector:
-            return frozenset((w,))
+            return frozenset((workload_index,))
         namespaces = (term.namespaces if isinstance(term, PodAffinity) else ()) or (
-            self.workloads[w].namespace,
+            self.workloads[workload_index].namespace,
         )
         if (term.selector, namespaces) not in self._matches:
             candidate_lists = [
@@ -307,8 +319,10 @@ class CompiledCluster:
             )
         return self._matches[term.selector, namespaces]
 
-    def _exclude(self, w: int, cause: str, others: frozenset[int], topology: str) -> None:
-        self.templates[w].exclusions[cause, self._register_group(others), topology] = self.domains(topology)
+    def _exclude(self, workload_index: int, cause: str, others: frozenset[int], topology: str) -> None:
+        self.templates[workload_index].exclusions[cause, self._register_group(others), topology] = (
+            self.domains(topology)
+        )
 
     def _add_host_ports(self) -> None:
         listeners_by_port: dict[str, list[tuple[int, str]]] = defaultdict(list)
@@ -343,10 +357,12 @@ class CompiledCluster:
             for workload_index in targets:
                 self._exclude(workload_index, "anti-affinity", owner_workloads, topology)
 
-    def _add_affinity(self, w: int) -> None:
-        template = self.templates[w]
+    def _add_affinity(self, workload_index: int) -> None:
+        template = self.templates[workload_index]
         required_matches = [
-            self._find_matching_workloads(w, term) for term in template.workload.affinity if term.required
+            self._find_matching_workloads(workload_index, term)
+            for term in template.workload.affinity
+            if term.required
         ]
         for term in template.workload.affinity:
             if term.required:
@@ -360,19 +376,21 @@ class CompiledCluster:
             else:
                 template.preferences.append(
                     (
-                        self._register_group(self._find_matching_workloads(w, term)),
+                        self._register_group(self._find_matching_workloads(workload_index, term)),
                         self.domains(term.topology),
                         -2.0,
                     )
                 )
 
-    def _add_spread(self, w: int) -> None:
-        template = self.templates[w]
-        workload = self.workloads[w]
+    def _add_spread(self, workload_index: int) -> None:
+        template = self.templates[workload_index]
+        workload = self.workloads[workload_index]
         label_masks = [self.domains(term.topology).labelled for term in workload.spread if term.required]
         for term in workload.spread:
             # Unlike in affinity terms, a selector that matches everything counts no pods here.
-            members = frozenset() if term.selector == "*" else self._find_matching_workloads(w, term)
+            members = (
+                frozenset() if term.selector == "*" else self._find_matching_workloads(workload_index, term)
+            )
             group = self._register_group(members)
             domains = self.domains(term.topology)
             if not term.required:
@@ -380,15 +398,15 @@ class CompiledCluster:
                 continue
             counted_nodes = np.all(label_masks, axis=0)
             if term.honor_node_affinity:
-                counted_nodes &= template.selected
+                counted_nodes &= template.selected_nodes
             if term.honor_taints:
-                counted_nodes &= template.tolerated
+                counted_nodes &= template.tolerated_nodes
             template.spread.append(
                 SpreadConstraint(
                     group,
                     domains,
                     counted_nodes,
-                    term.max_skew - (w in members),
+                    term.max_skew - (workload_index in members),
                     term.min_domains,
                     term.honor_taints and not workload.tolerates_lost_node,
                 )
@@ -401,7 +419,9 @@ class CompiledCluster:
             # kube-scheduler's built-in constraints prefer other nodes and zones for the pods of one controller.
             for domains in (self.domains("node"), self.domains("zone")):
                 if domains.size > 1:
-                    template.preferences.append((self._register_group(frozenset((w,))), domains, 0.5))
+                    template.preferences.append(
+                        (self._register_group(frozenset((workload_index,))), domains, 0.5)
+                    )
 
 
 def _validate_scale(scale: Scale, topology: Topology) -> None:

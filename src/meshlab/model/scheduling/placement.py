@@ -28,7 +28,7 @@ CAUSES = {
     "insufficient-cores": "with insufficient CPU",
     "insufficient-pods": "at the pod limit",
 }
-_PINNED = {
+_PINNED_REASONS = {
     "local-volume": "its local volume is on a lost node",
     "zonal-volume": "its volume is in a zone with no node left",
     "no-controller": "no controller recreates it",
@@ -62,7 +62,7 @@ class Pending:
     @property
     def pinned(self) -> bool:
         """Whether the pods are tied to lost nodes, so that spare capacity would not help."""
-        return any(cause in _PINNED for cause, _ in self.causes)
+        return any(cause in _PINNED_REASONS for cause, _ in self.causes)
 
     def __str__(self) -> str:
         return f"{self.pods} {'pod' if self.pods == 1 else 'pods'} of {self.workload} ({self.reason})"
@@ -80,9 +80,9 @@ class Placement:
     ) -> None:
         self._state = state
         self._cluster = state.cluster
-        self._sources = sources
-        self._pinned = pinned
-        self._earlier = earlier
+        self._previous_nodes = sources
+        self._pinned_causes = pinned
+        self._already_pending = earlier
 
     def __repr__(self) -> str:
         running = sum(map(len, self._state.pods))
@@ -114,7 +114,7 @@ class Placement:
                 self._get_node_name(source),
                 self._get_node_name(self._state.where[w][replica]),
             )
-            for (w, replica), source in sorted(self._sources.items())
+            for (w, replica), source in sorted(self._previous_nodes.items())
             if source != UNBOUND
         )
 
@@ -124,14 +124,14 @@ class Placement:
         state = self._state
         causes: dict[tuple[int, int], tuple[tuple[str, int], ...]] = {}
         counts: Counter[tuple[int, tuple[tuple[str, int], ...]]] = Counter()
-        for pod in sorted(self._sources):
-            if pod in self._pinned:
-                counts[pod[0], ((self._pinned[pod], len(state.open)),)] += 1
+        for pod in sorted(self._previous_nodes):
+            if pod in self._pinned_causes:
+                counts[pod[0], ((self._pinned_causes[pod], len(state.open)),)] += 1
             elif pod in state.homes:
                 if (key := state.get_equivalence_key(pod)) not in causes:
                     causes[key] = tuple(state.causes(pod).items())
                 counts[pod[0], causes[key]] += 1
-        return self._earlier + tuple(
+        return self._already_pending + tuple(
             Pending(
                 self._cluster.workloads[w].name,
                 pods,
@@ -161,7 +161,7 @@ class Placement:
     @cached_property
     def may_rebind(self) -> tuple[str, ...]:
         """The displaced workloads whose tolerations let kube-scheduler choose a lost node again."""
-        displaced = {pod[0] for pod in self._sources if pod not in self._pinned}
+        displaced = {pod[0] for pod in self._previous_nodes if pod not in self._pinned_causes}
         workloads = () if self._state.open.all() else (self._cluster.workloads[w] for w in sorted(displaced))
         return tuple(workload.name for workload in workloads if workload.tolerates_lost_node)
 
@@ -200,7 +200,10 @@ class Placement:
         """Return the machines that a workload's node selector, node affinity and tolerations allow."""
         template = self._cluster.templates[_lookup_index(self._cluster.workload_index, workload)]
         return tuple(
-            map(self._get_node_name, np.flatnonzero(template.selected & template.tolerated).tolist())
+            map(
+                self._get_node_name,
+                np.flatnonzero(template.selected_nodes & template.tolerated_nodes).tolist(),
+            )
         )
 
     def violations(self) -> list[tuple[str, tuple[str, ...], str]]:
@@ -211,7 +214,9 @@ class Placement:
             for pod in pods:
                 template = self._cluster.templates[pod[0]]
                 if template.workload.controller == "static" or (
-                    template.selected[node] and template.tolerated[node] and not template.exclusions
+                    template.selected_nodes[node]
+                    and template.tolerated_nodes[node]
+                    and not template.exclusions
                 ):
                     continue
                 state.remove(pod)
@@ -260,20 +265,20 @@ class Placement:
         return Placement(state, previous_nodes, pinned_causes, self.pending)
 
 
-def _lookup_index(known: Mapping[str, int], name: str) -> int:
-    if name not in known:
-        raise UnknownComponent(name, known)
-    return known[name]
+def _lookup_index(index_by_name: Mapping[str, int], name: str) -> int:
+    if name not in index_by_name:
+        raise UnknownComponent(name, index_by_name)
+    return index_by_name[name]
 
 
-def _describe_causes(causes: tuple[tuple[str, int], ...], nodes: int) -> str:
-    if causes and causes[0][0] in _PINNED:
-        return _PINNED[causes[0][0]]
+def _describe_causes(causes: tuple[tuple[str, int], ...], node_count: int) -> str:
+    if causes and causes[0][0] in _PINNED_REASONS:
+        return _PINNED_REASONS[causes[0][0]]
     descriptions = (
         f"{count} {CAUSES.get(cause) or 'with ' + cause.replace('-', ' ', 1)}"
         for cause, count in reversed(causes)
     )
-    return f"0/{nodes} nodes are available: {', '.join(descriptions)}"
+    return f"0/{node_count} nodes are available: {', '.join(descriptions)}"
 
 
 # Keyed by identity, because hashing a large topology is slow.
@@ -321,10 +326,10 @@ def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: 
     )
 
 
-def _place(cluster: CompiledCluster, reschedule: bool, closed: Iterable[str] = ()) -> Placement:
+def _place(cluster: CompiledCluster, reschedule: bool, unavailable_machines: Iterable[str] = ()) -> Placement:
     scheduler = Scheduler(cluster)
     templates = cluster.templates
-    scheduler.open[[cluster.node_index[name] for name in closed]] = False
+    scheduler.open[[cluster.node_index[name] for name in unavailable_machines]] = False
     for workload_index in sorted(
         range(len(templates)),
         key=lambda workload_index: (
@@ -343,7 +348,9 @@ def _place(cluster: CompiledCluster, reschedule: bool, closed: Iterable[str] = (
             ):
                 scheduler.bind(pod, specified_node)
         if template.workload.controller == "daemonset":
-            eligible_nodes = np.flatnonzero(template.selected & template.tolerated & scheduler.open).tolist()
+            eligible_nodes = np.flatnonzero(
+                template.selected_nodes & template.tolerated_nodes & scheduler.open
+            ).tolist()
             for node in sorted(set(eligible_nodes) - set(specified_nodes)):
                 pod = scheduler.add(workload_index, node)
                 if reschedule and scheduler.feasible(pod)[node]:

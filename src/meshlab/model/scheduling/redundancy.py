@@ -15,7 +15,7 @@ from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.topology import Topology
 
 DOMAINS = ("node", "host", "zone")
-_FIELDS = {"node": "name", "host": "host", "zone": "zone", "site": "site"}
+_MACHINE_FIELD_BY_DOMAIN = {"node": "name", "host": "host", "zone": "zone", "site": "site"}
 
 
 @dataclass(frozen=True)
@@ -109,10 +109,12 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
     """Yield the rows of `n_plus_one` one at a time."""
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
-        if domain not in _FIELDS:
-            raise MeshlabError(f"unknown failure domain {domain!r}; choose from {', '.join(_FIELDS)}")
+        if domain not in _MACHINE_FIELD_BY_DOMAIN:
+            raise MeshlabError(
+                f"unknown failure domain {domain!r}; choose from {', '.join(_MACHINE_FIELD_BY_DOMAIN)}"
+            )
         for machine in topology.machines:
-            if name := getattr(machine, _FIELDS[domain]):
+            if name := getattr(machine, _MACHINE_FIELD_BY_DOMAIN[domain]):
                 members[domain, name].append(machine.name)
     initial_placement = place_on_ready_nodes(topology, scale, reschedule=True)
     dependents = defaultdict(list)
@@ -124,7 +126,7 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
             dependents[dependency].append(name)
     workloads = {workload.name for workload in topology.all_workloads}
     unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not is_specified(m, "host"))
-    already_down = _too_few_pods(
+    already_down = _find_workloads_below_minimum(
         topology, initial_placement, {pods.workload for pods in initial_placement.pending}
     )
     all_nodes_known = not compute_scope(topology).reasons(NODES)
@@ -140,7 +142,7 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
             if sum(voter not in failed_machines for voter in group.voters) < group.quorum
         ]
         failed_etcd_groups = {group.name for group in groups_without_quorum if group.engine == "etcd"}
-        below_minimum = already_down | _too_few_pods(topology, placement, affected_workloads)
+        below_minimum = already_down | _find_workloads_below_minimum(topology, placement, affected_workloads)
         unavailable_names = _with_dependents(below_minimum | failed_etcd_groups, dependents)
         yield Loss(
             domain,
@@ -158,7 +160,7 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
         )
 
 
-def _too_few_pods(topology: Topology, placement: Placement, names: set[str]) -> set[str]:
+def _find_workloads_below_minimum(topology: Topology, placement: Placement, names: set[str]) -> set[str]:
     """Return the workloads among `names` that cannot serve, and their Raft groups."""
     affected = set()
     for workload in map(topology.workload, names):

@@ -16,7 +16,7 @@ from meshlab.model.scheduling.compiled import Array, CompiledCluster, PodTemplat
 Pod = tuple[int, int]
 """Workload index and replica number."""
 UNBOUND = -1
-_COMPARE_VICTIMS_UP_TO = 20
+_MAX_NODES_FOR_VICTIM_COMPARISON = 20
 """In larger clusters, preemption takes the first node with victims of the lowest priority."""
 
 
@@ -49,17 +49,17 @@ class Scheduler:
         self._unshared_workloads, other._unshared_workloads = set(), set()
         return other
 
-    def add(self, w: int, home: int = UNBOUND) -> Pod:
+    def add(self, workload_index: int, home: int = UNBOUND) -> Pod:
         """Create an unbound pod of a workload."""
-        self._unshare(w)
-        pod = (w, len(self.where[w]))
-        self.where[w].append(UNBOUND)
+        self._unshare(workload_index)
+        pod = (workload_index, len(self.where[workload_index]))
+        self.where[workload_index].append(UNBOUND)
         self.homes[pod] = home
         return pod
 
     def bind(self, pod: Pod, node: int) -> None:
         """Put an unbound pod on a node, whether or not it fits."""
-        self._account(pod[0], node, 1)
+        self._update_usage(pod[0], node, 1)
         self.where[pod[0]][pod[1]] = node
         self.pods[node] += (pod,)
         del self.homes[pod]
@@ -67,20 +67,20 @@ class Scheduler:
     def remove(self, pod: Pod) -> None:
         """Take a bound pod off its node."""
         node = self.homes[pod] = self.where[pod[0]][pod[1]]
-        self._account(pod[0], node, -1)
+        self._update_usage(pod[0], node, -1)
         self.where[pod[0]][pod[1]] = UNBOUND
         self.pods[node] = tuple(other for other in self.pods[node] if other != pod)
 
-    def _unshare(self, w: int) -> None:
-        if w not in self._unshared_workloads:
-            self._unshared_workloads.add(w)
-            self.where[w] = self.where[w].copy()
-            for group in self.cluster.templates[w].groups:
+    def _unshare(self, workload_index: int) -> None:
+        if workload_index not in self._unshared_workloads:
+            self._unshared_workloads.add(workload_index)
+            self.where[workload_index] = self.where[workload_index].copy()
+            for group in self.cluster.templates[workload_index].groups:
                 self._counts[group] = self._counts[group].copy()
 
-    def _account(self, w: int, node: int, sign: int) -> None:
-        self._unshare(w)
-        template = self.cluster.templates[w]
+    def _update_usage(self, workload_index: int, node: int, sign: int) -> None:
+        self._unshare(workload_index)
+        template = self.cluster.templates[workload_index]
         for resource_index, amount in template.amounts:
             self.used[resource_index, node] += sign * amount
             self.free[resource_index, node] -= sign * amount
@@ -91,11 +91,11 @@ class Scheduler:
         for group in template.groups:
             self._counts[group][node] += sign
 
-    def has_resources_for(self, w: int, node: int) -> bool:
+    def has_resources_for(self, workload_index: int, node: int) -> bool:
         """Return whether a node has the resources for one more pod of a workload."""
         return all(
             self.free[resource_index, node] >= amount
-            for resource_index, amount in self.cluster.templates[w].amounts
+            for resource_index, amount in self.cluster.templates[workload_index].amounts
         )
 
     def filters(self, pod: Pod, preempting: bool = False) -> Iterator[tuple[str, Array]]:
@@ -106,13 +106,13 @@ class Scheduler:
         cluster = self.cluster
         template = self.cluster.templates[pod[0]]
         yield "node-down", self.open
-        yield "taint", template.tolerated
-        yield "node-selector", template.selected
+        yield "taint", template.tolerated_nodes
+        yield "node-selector", template.selected_nodes
         home = self.homes.get(pod, UNBOUND)
         mobility = template.mobility
-        if home == UNBOUND and template.shared:
+        if home == UNBOUND and template.shared_volume_types:
             home = max(self.where[pod[0]])
-            mobility = "none" if "local" in template.shared else "zone"
+            mobility = "none" if "local" in template.shared_volume_types else "zone"
         if home != UNBOUND and mobility == "none":
             yield "pinned", np.arange(len(cluster.names)) == home
         elif home != UNBOUND and mobility == "zone":
@@ -120,11 +120,13 @@ class Scheduler:
         tier = template.tier if preempting else 0
         for (cause, group, _), domains in template.exclusions.items():
             if cluster.lowest_tier[group] >= tier:
-                yield cause, domains.totals(self._counts[group]) == 0
+                yield cause, domains.sum_by_domain(self._counts[group]) == 0
         for spread in template.spread:
             if cluster.lowest_tier[spread.group] >= tier:
-                counted_nodes = spread.counted & self.open if spread.skips_lost_nodes else spread.counted
-                totals = spread.domains.totals(self._counts[spread.group] * counted_nodes)
+                counted_nodes = (
+                    spread.counted_nodes & self.open if spread.skips_lost_nodes else spread.counted_nodes
+                )
+                totals = spread.domains.sum_by_domain(self._counts[spread.group] * counted_nodes)
                 domain_counts = totals[counted_nodes]
                 has_enough_domains = len(domain_counts) and (
                     spread.min_domains == 1
@@ -136,7 +138,9 @@ class Scheduler:
                     & (totals <= (domain_counts.min() if has_enough_domains else 0) + spread.slack),
                 )
         if template.affinity:
-            affinity_masks = [domains.totals(self._counts[group]) > 0 for group, domains in template.affinity]
+            affinity_masks = [
+                domains.sum_by_domain(self._counts[group]) > 0 for group, domains in template.affinity
+            ]
             # The first pod of a group with affinity to itself may start anywhere.
             if not np.any(affinity_masks) and template.affinity[0][0] in template.groups:
                 affinity_masks = [domains.labelled for _, domains in template.affinity]
@@ -188,10 +192,10 @@ class Scheduler:
         )
         if not (template.request[0] and template.request[1]) or any(cluster.any_unsized[:2]):
             cost += 0.02 * self.used[3]
-        if template.avoided is not None:
-            cost += 3.0 * template.avoided
+        if template.avoided_nodes is not None:
+            cost += 3.0 * template.avoided_nodes
         for group, domains, weight in template.preferences:
-            cost += weight * domains.totals(self._counts[group])
+            cost += weight * domains.sum_by_domain(self._counts[group])
         # Only some provisioners report their capacity to the scheduler, so disk space is a preference.
         if template.local_storage:
             cost += 1e3 * (self._disk_space < template.local_storage)
@@ -217,7 +221,7 @@ class Scheduler:
         for node in nodes[fits_by_tier[:, nodes].argmax(axis=0).argsort(kind="stable")].tolist():
             if victims := self._select_victims(pod, node):
                 options.append((templates[victims[0][0]].tier, len(victims), node, victims))
-                if len(self.open) > _COMPARE_VICTIMS_UP_TO:
+                if len(self.open) > _MAX_NODES_FOR_VICTIM_COMPARISON:
                     break
         if not options:
             return []
@@ -238,18 +242,18 @@ class Scheduler:
         ]
         lower_priority_pods.sort(key=lambda candidate: -templates[candidate[0]].tier)
         for workload_index, _ in lower_priority_pods:
-            self._account(workload_index, node, -1)
+            self._update_usage(workload_index, node, -1)
         fits_after_eviction = self.feasible(pod)[node]
         victims = []
         for other in lower_priority_pods:
-            self._account(other[0], node, 1)
+            self._update_usage(other[0], node, 1)
             if fits_after_eviction and not (
                 self.has_resources_for(pod[0], node) and self.feasible(pod)[node]
             ):
-                self._account(other[0], node, -1)
+                self._update_usage(other[0], node, -1)
                 victims.append(other)
         for workload_index, _ in victims:
-            self._account(workload_index, node, 1)
+            self._update_usage(workload_index, node, 1)
         return victims
 
     def run(self, pods: Iterable[Pod]) -> dict[Pod, int]:
@@ -277,13 +281,13 @@ class Scheduler:
                     last_failed_key = None
         return previous_nodes
 
-    def get_queue_key(self, w: int) -> tuple[float, ...]:
+    def get_queue_key(self, workload_index: int) -> tuple[float, ...]:
         """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""
-        template = self.cluster.templates[w]
+        template = self.cluster.templates[workload_index]
         return (
             template.workload.controller != "daemonset",
             -template.tier,
-            template.choices,
+            template.eligible_node_count,
             -template.request[1],
             -template.request[0],
         )

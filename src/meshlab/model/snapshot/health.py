@@ -39,7 +39,7 @@ def derive_health(kind: str, data: Object) -> Health:
     """Return the state of an object in the shape of the Kubernetes API."""
     if kind in SYSTEM_KINDS:
         return _reported_health(data)
-    return _RULES.get(kind, _generic_health)(data)
+    return _HEALTH_RULES_BY_KIND.get(kind, _generic_health)(data)
 
 
 def find_status_condition(data: Object, name: str) -> Object:
@@ -174,7 +174,7 @@ def _generic_health(data: Object) -> Health:
     return _health_from_condition(ready_condition, state, as_string(ready_condition.get("reason")))
 
 
-_RULES: dict[str, Callable[[Object], Health]] = {
+_HEALTH_RULES_BY_KIND: dict[str, Callable[[Object], Health]] = {
     "Node": _node_health,
     "Pod": _pod_health,
     "Deployment": _replica_health,

@@ -26,18 +26,19 @@ KEPT_ANNOTATIONS = frozenset(
 _CREDENTIAL_WORDS = (
     r"pass|pwd|secret|token|key|credential|auth(?!orization-|entication-)|dsn|mnemonic|seed|webhook"
 )
-_CREDENTIAL_NAME = re.compile(_CREDENTIAL_WORDS, re.IGNORECASE)
-_NAME = rf"(?=[\w.-]{{0,80}}?(?:{_CREDENTIAL_WORDS}))[\w.-]{{1,120}}"
-_FLAG = rf"(?:-{_NAME}|-[apuw]|--user)"
-_VALUE = r"""(?:"[^"]*"|'[^']*'|\S+)"""
-_CREDENTIAL_FLAG = re.compile(_FLAG, re.IGNORECASE)
-_WHOLE_ASSIGNMENT = re.compile(rf"{_FLAG}=", re.IGNORECASE)
+_CREDENTIAL_WORD_PATTERN = re.compile(_CREDENTIAL_WORDS, re.IGNORECASE)
+_CREDENTIAL_NAME_REGEX = rf"(?=[\w.-]{{0,80}}?(?:{_CREDENTIAL_WORDS}))[\w.-]{{1,120}}"
+_CREDENTIAL_FLAG_REGEX = rf"(?:-{_CREDENTIAL_NAME_REGEX}|-[apuw]|--user)"
+_SHELL_VALUE_REGEX = r"""(?:"[^"]*"|'[^']*'|\S+)"""
+_CREDENTIAL_FLAG = re.compile(_CREDENTIAL_FLAG_REGEX, re.IGNORECASE)
+_FLAG_ASSIGNMENT_PATTERN = re.compile(rf"{_CREDENTIAL_FLAG_REGEX}=", re.IGNORECASE)
 _INLINE_CREDENTIAL = re.compile(
-    rf"(?<![\w.-])({_NAME}(?:=|: +(?:(?:bearer|basic|token) +)?)|{_FLAG} +(?!-)|-p(?=[^\s=]+(?:\s|$))){_VALUE}",
+    rf"(?<![\w.-])({_CREDENTIAL_NAME_REGEX}(?:=|: +(?:(?:bearer|basic|token) +)?)"
+    rf"|{_CREDENTIAL_FLAG_REGEX} +(?!-)|-p(?=[^\s=]+(?:\s|$))){_SHELL_VALUE_REGEX}",
     re.IGNORECASE,
 )
-_URL_USER = re.compile(r"(?<=://)[^\s/]+(?=@)|(?<![^\s=])[^\s=:]+:\S{1,200}?(?=@(?:tcp|unix)?\()")
-_LONG_WORD = re.compile(r"[A-Za-z0-9+_]{20,}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_URL_USERINFO_PATTERN = re.compile(r"(?<=://)[^\s/]+(?=@)|(?<![^\s=])[^\s=:]+:\S{1,200}?(?=@(?:tcp|unix)?\()")
+_POSSIBLE_TOKEN_PATTERN = re.compile(r"[A-Za-z0-9+_]{20,}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _OPTION_MAPS = ("parameters", "volumeAttributes", "options")
 _STRING_MAPS = frozenset({"labels", "matchLabels", "nodeSelector", "selector", "requests", "limits"})
 """Users choose the keys of these maps, so a key such as ``env`` has no special meaning in them."""
@@ -70,7 +71,7 @@ def _redact_map(key: str, values: dict[str, Any]) -> None:
         values.update(dict.fromkeys(values, MASK))
     elif key in _OPTION_MAPS:
         for name, option in values.items():
-            values[name] = MASK if _CREDENTIAL_NAME.search(str(name)) else _mask_message(str(option))
+            values[name] = MASK if _CREDENTIAL_WORD_PATTERN.search(str(name)) else _mask_message(str(option))
     elif key not in _STRING_MAPS:
         redact(values)
 
@@ -97,12 +98,12 @@ _mask_message = lru_cache(4096)(mask_text)
 @lru_cache(4096)
 def _mask_argument(argument: str) -> str:
     """Mask one argument, which may be a whole shell script. Replicas repeat their arguments, hence the cache."""
-    if "\n" not in argument and (assignment := _WHOLE_ASSIGNMENT.match(argument)):
+    if "\n" not in argument and (assignment := _FLAG_ASSIGNMENT_PATTERN.match(argument)):
         return assignment[0] + MASK
     argument = _INLINE_CREDENTIAL.sub(rf"\1{MASK}", argument)
     argument = mask_text(argument)
-    argument = _URL_USER.sub(MASK, argument)
-    return _LONG_WORD.sub(_mask_random_word, argument)
+    argument = _URL_USERINFO_PATTERN.sub(MASK, argument)
+    return _POSSIBLE_TOKEN_PATTERN.sub(_mask_random_word, argument)
 
 
 def _mask_random_word(word: re.Match[str]) -> str:

@@ -46,15 +46,15 @@ def _format_block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
             yield f"- {format_yaml_scalar(item)}"
 
 
-def _build_gap_comments(part: Mapping[str, Any]) -> dict[str, str]:
+def _build_gap_comments(component: Mapping[str, Any]) -> dict[str, str]:
     """Return comments by field. Gaps about the name or an omitted field are attached to the `gaps` key."""
     comments: dict[str, list[str]] = {}
-    if part.get("not-ready") is True:
+    if component.get("not-ready") is True:
         comments["not-ready"] = [NOT_READY_HINT]
-    gaps = part.get("gaps")
+    gaps = component.get("gaps")
     for gap in gaps if isinstance(gaps, list | tuple) else ():
         field, _, reason = gap.partition(": ")
-        key, note = (field, reason or "assumed") if field in part and field != "name" else ("gaps", gap)
+        key, note = (field, reason or "assumed") if field in component and field != "name" else ("gaps", gap)
         comments.setdefault(key, []).append(f"gap: {note}")
     return {key: "\n".join(texts) for key, texts in comments.items()}
 

@@ -100,15 +100,17 @@ def _build_components(spec: schema.Spec) -> Iterator[components.Component]:
         yield _build_component(components.Firewall, firewall, rules=rules, egress=egress)
 
 
-def _build_workload(cls: type[components.Workload], part: schema.ApplicationSpec, **override: Any) -> Any:
-    budget = part.disruption_budget
+def _build_workload(
+    cls: type[components.Workload], component_spec: schema.ApplicationSpec, **override: Any
+) -> Any:
+    budget = component_spec.disruption_budget
     return _build_component(
         cls,
-        part,
-        affinity=tuple(PodAffinity(**dict(term)) for term in part.affinity),
-        anti_affinity=tuple(PodAffinity(**dict(term)) for term in part.anti_affinity),
-        spread=tuple(TopologySpread(**dict(term)) for term in part.spread),
-        extra_volumes=tuple(Volume(**dict(volume)) for volume in part.extra_volumes),
+        component_spec,
+        affinity=tuple(PodAffinity(**dict(term)) for term in component_spec.affinity),
+        anti_affinity=tuple(PodAffinity(**dict(term)) for term in component_spec.anti_affinity),
+        spread=tuple(TopologySpread(**dict(term)) for term in component_spec.spread),
+        extra_volumes=tuple(Volume(**dict(volume)) for volume in component_spec.extra_volumes),
         disruption_budget=DisruptionBudget(**dict(budget)) if budget else None,
         **override,
     )
@@ -119,8 +121,12 @@ def default_link_name(a: str, b: str) -> str:
     return f"{a}--{b}"
 
 
-def _build_component(cls: type[Any], part: schema.ComponentSpec, **override: Any) -> Any:
+def _build_component(cls: type[Any], component_spec: schema.ComponentSpec, **override: Any) -> Any:
     field_names = {f.name for f in fields(cls)}
-    values = {name: getattr(part, name) for name in type(part).model_fields if name in field_names}
-    values["reliability"] = part.reliability()
+    values = {
+        name: getattr(component_spec, name)
+        for name in type(component_spec).model_fields
+        if name in field_names
+    }
+    values["reliability"] = component_spec.reliability()
     return cls(**{**values, **override})

@@ -17,7 +17,7 @@ from meshlab.model.spec.source_map import KeyPath
 from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
-_UNNAMED = re.compile(r"unnamed\.part\.\d+")
+_PLACEHOLDER_NAME_PATTERN = re.compile(r"unnamed\.part\.\d+")
 
 
 def run_spec_checks(
@@ -36,7 +36,7 @@ def run_spec_checks(
             ):
                 continue
             line, column = locate(violation.path)
-            message = _UNNAMED.sub("this component", violation.message)
+            message = _PLACEHOLDER_NAME_PATTERN.sub("this component", violation.message)
             problem = Problem(file, line, column, message, violation.hint)
             problems.setdefault((line, column, message), problem)
     return list(problems.values())
@@ -405,12 +405,12 @@ def check_dependency_cycles(spec: Spec) -> Iterator[SpecViolation]:
             )
 
 
-def _find_cycle(start: str, needs: dict[str, tuple[str, ...]]) -> list[str] | None:
+def _find_cycle(start: str, dependencies: dict[str, tuple[str, ...]]) -> list[str] | None:
     stack: list[tuple[str, list[str]]] = [(start, [start])]
     seen: set[str] = set()
     while stack:
         name, path = stack.pop()
-        for dependency in needs.get(name, ()):
+        for dependency in dependencies.get(name, ()):
             if dependency == start:
                 return path
             if dependency not in seen:

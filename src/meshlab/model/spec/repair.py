@@ -43,7 +43,7 @@ class SchemaRecovery:
         self.source_map = source_map
         self.placeholders = PlaceholderPaths()
         self.problems: list[Problem] = []
-        self._renamed: dict[KeyPath, str] = {}
+        self._original_keys: dict[KeyPath, str] = {}
         self._generated_name_count = 0
         self.spec = self._run()
 
@@ -51,7 +51,7 @@ class SchemaRecovery:
         """Return the line and column of a path, following corrected keys back to their original spelling."""
         original_path: KeyPath = ()
         for i, key in enumerate(path):
-            original_path = (*original_path, self._renamed.get(path[: i + 1], key))
+            original_path = (*original_path, self._original_keys.get(path[: i + 1], key))
         return self.source_map.locate(original_path)
 
     def _run(self) -> Spec | None:
@@ -92,7 +92,7 @@ class SchemaRecovery:
             self.placeholders.add((*path[:-1], suggestion))
         elif suggestion:
             parent[suggestion] = value
-            self._renamed[(*path[:-1], suggestion)] = key
+            self._original_keys[(*path[:-1], suggestion)] = key
 
     def _replace(self, path: KeyPath, detail: Any) -> None:
         self.placeholders.add(path)

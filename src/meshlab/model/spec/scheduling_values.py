@@ -11,7 +11,7 @@ from pydantic import BeforeValidator, WithJsonSchema
 from meshlab.model.constraints import Labels, parse_selector, parse_taint
 from meshlab.model.units import parse_kubernetes_quantity
 
-_KEY = re.compile(r"[A-Za-z0-9][\w./-]{0,316}", re.ASCII)
+_LABEL_KEY_PATTERN = re.compile(r"[A-Za-z0-9][\w./-]{0,316}", re.ASCII)
 _BUILTIN_RESOURCE_KEYS = {
     "cpu": "cores",
     "memory": "memory",
@@ -34,7 +34,7 @@ def _parse_amount(value: Any) -> float:
 
 
 def _parse_label_key(value: Any) -> str:
-    if not isinstance(value, str) or not _KEY.fullmatch(value):
+    if not isinstance(value, str) or not _LABEL_KEY_PATTERN.fullmatch(value):
         raise ValueError(f"{str(value)[:80]!r} is not a valid label key")
     return value
 

@@ -14,8 +14,8 @@ from meshlab.model.spec.violation import SpecViolation
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
-_VERSION = re.compile(r"v?\d{1,4}\.\d{1,4}\.\d{1,4}(?:[-+][0-9A-Za-z.-]{1,40})?")
-_REGION = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
+_VERSION_PATTERN = re.compile(r"v?\d{1,4}\.\d{1,4}\.\d{1,4}(?:[-+][0-9A-Za-z.-]{1,40})?")
+_AWS_REGION_PATTERN = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
 _SCHEMES = ("https", "http", "grpc")
 # kube-controller-manager assigns each node a /24 of the pod CIDR (/64 for IPv6) and allows at most 2^16 of
 # them. kube-apiserver needs at least 8 service addresses, and up to v1.33 allows at most 2^20. From v1.34, the
@@ -158,7 +158,7 @@ def check_reserved_addresses(spec: Spec) -> Iterator[SpecViolation]:
 def check_aws_regions(spec: Spec) -> Iterator[SpecViolation]:
     """An AWS region must have a name like us-east-1."""
     for i, site in enumerate(spec.sites):
-        if site.place == "aws-region" and site.region and not _REGION.fullmatch(site.region):
+        if site.place == "aws-region" and site.region and not _AWS_REGION_PATTERN.fullmatch(site.region):
             yield SpecViolation(
                 ("sites", i, "region"), f"{site.region!r} is not an AWS region", "for example us-east-1"
             )
@@ -229,7 +229,7 @@ def check_version_syntax(spec: Spec) -> Iterator[SpecViolation]:
     """Versions must have the form major.minor.patch, because they become image tags."""
     for key in ("talos", "kubernetes", "etcd", "omni"):
         text = getattr(spec.versions, key)
-        if (text or key not in ("etcd", "omni")) and not _VERSION.fullmatch(text):
+        if (text or key not in ("etcd", "omni")) and not _VERSION_PATTERN.fullmatch(text):
             yield SpecViolation(
                 ("versions", key), f"{text[:60]!r} is not a valid version", "for example v1.13.9"
             )
@@ -263,11 +263,11 @@ def check_endpoint_filters(spec: Spec) -> Iterator[SpecViolation]:
             )
 
 
-def _reject_explicit_zeros(part: SpecModel, path: KeyPath, *keys: str) -> Iterator[SpecViolation]:
+def _reject_explicit_zeros(model: SpecModel, path: KeyPath, *keys: str) -> Iterator[SpecViolation]:
     for key in keys:
         field = key.replace("-", "_")
-        value: Any = getattr(part, field)
-        if field in part.model_fields_set and value == 0:
+        value: Any = getattr(model, field)
+        if field in model.model_fields_set and value == 0:
             yield SpecViolation((*path, key), f"{key} is zero", "omit it if the value is unknown")
 
 

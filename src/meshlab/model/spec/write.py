@@ -38,7 +38,7 @@ _UNITS: dict[Dimension, tuple[str, ...]] = {
     "frequency": ("/y", "/mo", "/w", "/d", "/h", "/s"),
 }
 """The units to write, in order of preference; the last is the base unit."""
-_DURATIONS = {
+_DURATION_FIELDS = {
     "latency",
     "boot",
     "fsync",
@@ -204,27 +204,27 @@ def _format_quantity(value: float, dimension: Dimension) -> str:
     return f"{float(value)!r}{units[-1]}"
 
 
-def _dump_distribution(d: Distribution) -> Any:
+def _dump_distribution(distribution: Distribution) -> Any:
     forms = {
         "constant": {},
-        "uniform": {"low": d.a, "high": d.b},
-        "lognormal": {"median": d.a, "sigma": d.b},
-        "exponential": {"mean": d.a},
-        "triangular": {"low": d.a, "mode": d.b, "high": d.c},
-        "gamma": {"mean": d.a, "shape": d.b},
+        "uniform": {"low": distribution.a, "high": distribution.b},
+        "lognormal": {"median": distribution.a, "sigma": distribution.b},
+        "exponential": {"mean": distribution.a},
+        "triangular": {"low": distribution.a, "mode": distribution.b, "high": distribution.c},
+        "gamma": {"mean": distribution.a, "shape": distribution.b},
     }
-    if d.kind == "constant":
-        return _format_seconds(d.a)
+    if distribution.kind == "constant":
+        return _format_seconds(distribution.a)
     data: dict[str, Any] = {
-        k: (v if k in ("sigma", "shape") else _format_seconds(v)) for k, v in forms[d.kind].items()
+        k: (v if k in ("sigma", "shape") else _format_seconds(v)) for k, v in forms[distribution.kind].items()
     }
-    return data | ({"source": d.source} if d.source else {})
+    return data | ({"source": distribution.source} if distribution.source else {})
 
 
 def _dump_value(name: str, value: Any) -> Any:
     if isinstance(value, Distribution):
         return _dump_distribution(value)
-    if name in _DURATIONS:
+    if name in _DURATION_FIELDS:
         return _format_seconds(value)
     if name in (
         "memory",

@@ -222,11 +222,13 @@ def _refine_grid(grid: NDArray[np.float64], weight: NDArray[np.float64]) -> NDAr
     return np.linspace(grid[low], grid[high], len(grid))
 
 
-def _interpolate_quantile(grid: NDArray[np.float64], weight: NDArray[np.float64], p: float) -> float:
+def _interpolate_quantile(
+    grid: NDArray[np.float64], weight: NDArray[np.float64], probability: float
+) -> float:
     import numpy as np
 
     cumulative_weight = np.cumsum(weight) - weight / 2
-    return float(np.interp(p, cumulative_weight, grid))
+    return float(np.interp(probability, cumulative_weight, grid))
 
 
 def _round_significant(value: float) -> float:

@@ -98,35 +98,37 @@ def _fit_disk_latency(
 
 def _build_fit(
     name: str,
-    fitted: HistogramFit,
+    histogram_fit: HistogramFit,
     evidence: tuple[FitEvidence, ...],
     table: Parameters,
     meaning: str,
     scale: float = 1.0,
     note: str = "",
 ) -> ParameterFit:
-    median = fitted.median
+    median = histogram_fit.median
     interval = Estimate(
         median.low * scale, median.mid * scale, median.high * scale, median.confidence, median.method
     )
-    value = fitted.value.scaled(scale)
+    value = histogram_fit.value.scaled(scale)
     value = Distribution(value.kind, float(f"{value.a:.6g}"), value.b)
     warning = (
         ""
-        if fitted.goodness.distance < 0.05
+        if histogram_fit.goodness.distance < 0.05
         else (
-            f"; the fit is off by {fitted.goodness.distance:.0%} at a bucket boundary, "
+            f"; the fit is off by {histogram_fit.goodness.distance:.0%} at a bucket boundary, "
             "so high percentiles are unreliable"
         )
     )
-    p99 = Estimate(fitted.p99.low * scale, fitted.p99.mid * scale, fitted.p99.high * scale)
+    p99 = Estimate(
+        histogram_fit.p99.low * scale, histogram_fit.p99.mid * scale, histogram_fit.p99.high * scale
+    )
     method = (
         f"{value.kind} by interval-censored maximum likelihood over the buckets and the sum{note}; "
         f"99th percentile {p99} s{warning}"
     )
     return ParameterFit(
         name, value, "s", "median", interval, method, evidence,
-        table.rows.get(name), fitted.goodness, meaning,
+        table.rows.get(name), histogram_fit.goodness, meaning,
     )  # fmt: skip
 
 

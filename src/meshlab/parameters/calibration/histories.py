@@ -437,7 +437,7 @@ def _find_failures(timeline: Timeline, component: Component) -> Iterator[list[In
 
 
 def _build_failure_evidence(
-    observed: Sequence[RecordedTimeline],
+    observed_histories: Sequence[RecordedTimeline],
     failures: Sequence[tuple[RecordedTimeline, list[Interval]]],
     name: str,
 ) -> tuple[FitEvidence, ...]:
@@ -448,5 +448,5 @@ def _build_failure_evidence(
             sum(1 for source, _ in failures if source is history),
             history.date,
         )
-        for history in observed
+        for history in observed_histories
     )

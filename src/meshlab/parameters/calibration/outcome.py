@@ -13,7 +13,7 @@ from meshlab.model.formats import check_document
 from meshlab.model.parsing import parse_json
 from meshlab.parameters.table import Parameter, format_distribution, parse_distribution
 
-FORMAT = "meshlab-calibration-1"
+CALIBRATION_FORMAT = "meshlab-calibration-1"
 
 
 @dataclass(frozen=True)
@@ -186,7 +186,7 @@ class Calibration:
     def to_dict(self) -> dict[str, Any]:
         """Return the document that ``meshlab calibrate`` writes."""
         return {
-            "format": FORMAT,
+            "format": CALIBRATION_FORMAT,
             "cluster": self.cluster,
             "fits": [fit.to_dict() for fit in self.fits],
             "not_learnt": [{"name": n.name, "reason": n.reason, "place": n.place} for n in self.not_learnt],
@@ -207,8 +207,10 @@ class Calibration:
         hint = "regenerate it with `meshlab calibrate SPEC --from … -o FILE`"
         data = parse_json(text, file, hint)
         check_document("calibration", data, file)
-        if not isinstance(data, dict) or data.get("format") != FORMAT:
-            raise InputError.single(file, f"not a calibration file: `format` must be {FORMAT!r}", hint, 1)
+        if not isinstance(data, dict) or data.get("format") != CALIBRATION_FORMAT:
+            raise InputError.single(
+                file, f"not a calibration file: `format` must be {CALIBRATION_FORMAT!r}", hint, 1
+            )
         try:
             fits = tuple(ParameterFit.from_dict(item) for item in data["fits"])
             unfitted_parameters = tuple(

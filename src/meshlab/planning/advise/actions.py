@@ -78,33 +78,36 @@ def _restoring_improves_margin(topology: Topology, status: GroupQuorumStatus, co
 
 
 def _plan_restore(
-    topology: Topology, parameters: Parameters, status: GroupQuorumStatus, component: str
+    topology: Topology, parameters: Parameters, status: GroupQuorumStatus, component_name: str
 ) -> RecoveryAction:
-    failed_component = topology[component]
-    restored_voters = [voter for voter, cause in status.lost.items() if cause == component]
-    status_after = assess_quorum(topology, status.group, status.down - {component})
+    failed_component = topology[component_name]
+    restored_voters = [voter for voter, cause in status.lost.items() if cause == component_name]
+    status_after = assess_quorum(topology, status.group, status.down - {component_name})
     durations = [failed_component.reliability.repair] if failed_component.reliability else []
-    if component == status.group.name:
+    if component_name == status.group.name:
         return _plan_group_repair(topology, parameters, status, status_after.margin)
     if not restored_voters:
         return RecoveryAction(
             "restore",
-            f"restore {component}",
+            f"restore {component_name}",
             "the voters are running but cannot reach each other",
-            (f"restore {component}", f"wait for {status.group.name} to recover; it needs no other action"),
+            (
+                f"restore {component_name}",
+                f"wait for {status.group.name} to recover; it needs no other action",
+            ),
             estimate_exposure(durations, status.breakers),
             status_after.margin,
             True,
             _format_repair_source(failed_component),
-            component,
+            component_name,
         )
     durations.append(
         max((topology.machine(voter).boot for voter in restored_voters), key=lambda boot: boot.mean)
     )
     steps = [
-        f"restore {component}"
+        f"restore {component_name}"
         if failed_component.kind != "machine"
-        else f"bring {component} back with its disk intact"
+        else f"bring {component_name} back with its disk intact"
     ]
     if _is_sealed_after_restart(topology, status.group):
         durations.append(parameters.distribution("vault.unseal-by-people"))
@@ -115,14 +118,14 @@ def _plan_restore(
     steps.append(f"wait for {join_names(restored_voters)} to rejoin {status.group.name} as {role}")
     return RecoveryAction(
         "bring-back",
-        f"bring back {component}",
+        f"bring back {component_name}",
         f"the data on {join_names(restored_voters)} is intact: only a short Raft catch-up is needed",
         tuple(steps),
         estimate_exposure(durations, status.breakers),
         status_after.margin,
         True,
         _format_repair_source(failed_component),
-        component,
+        component_name,
     )
 
 
@@ -245,13 +248,19 @@ def _plan_rebuild(topology: Topology, parameters: Parameters, status: GroupQuoru
     )
 
 
-def _choose_replacement_zone(topology: Topology, machine: Machine, down: frozenset[str]) -> str | None:
+def _choose_replacement_zone(
+    topology: Topology, machine: Machine, failed_components: frozenset[str]
+) -> str | None:
     """Return the machine's zone if it is up, otherwise the site's healthy zone with the fewest voters."""
-    if machine.site in down:
+    if machine.site in failed_components:
         return None
-    if machine.zone not in down:
+    if machine.zone not in failed_components:
         return machine.zone
-    zones = [zone.name for zone in topology.zones if zone.site == machine.site and zone.name not in down]
+    zones = [
+        zone.name
+        for zone in topology.zones
+        if zone.site == machine.site and zone.name not in failed_components
+    ]
     voter_counts = {zone: sum(m.zone == zone for m in topology.control_plane) for zone in zones}
     return min(zones, key=lambda zone: (voter_counts[zone], zone), default=None)
 

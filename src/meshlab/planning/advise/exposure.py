@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from meshlab.planning.advise.quorum_status import CriticalComponent
 
-SAMPLES = 20_000
+SAMPLE_COUNT = 20_000
 
 
 @dataclass(frozen=True)
@@ -50,10 +50,10 @@ def estimate_exposure(
     if not durations:
         return None
     rng = np.random.Generator(np.random.Philox(key=[seed, len(durations)]))
-    total_s = np.zeros(SAMPLES)
+    total_s = np.zeros(SAMPLE_COUNT)
     for duration in durations:
-        total_s = total_s + np.asarray(duration.sample(rng, SAMPLES))
-    method = f"{SAMPLES} samples, seed {seed}"
+        total_s = total_s + np.asarray(duration.sample(rng, SAMPLE_COUNT))
+    method = f"{SAMPLE_COUNT} samples, seed {seed}"
     rates = [sum(critical.reliability.rate for critical in critical_components)]
     rates.append(
         sum(critical.reliability.low or critical.reliability.rate for critical in critical_components)

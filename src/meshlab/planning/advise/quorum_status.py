@@ -50,33 +50,37 @@ class GroupQuorumStatus:
         return sum(critical.reliability.rate for critical in self.breakers)
 
 
-def assess_quorum(topology: Topology, group: RaftGroup, down: frozenset[str]) -> GroupQuorumStatus:
-    """Return the status of a group while the components in `down` are down.
+def assess_quorum(
+    topology: Topology, group: RaftGroup, failed_components: frozenset[str]
+) -> GroupQuorumStatus:
+    """Return the status of a group while the components in `failed_components` are down.
 
     Raises
     ------
     UnknownComponent
-        A name in `down` is not in the topology.
+        A name in `failed_components` is not in the topology.
     """
     lost_voters = {
-        voter: cause for voter in group.voters if (cause := _find_failed_domain(topology, voter, down))
+        voter: cause
+        for voter in group.voters
+        if (cause := _find_failed_domain(topology, voter, failed_components))
     }
     live_voters = tuple(voter for voter in group.voters if voter not in lost_voters)
-    state = compute_raft_state(topology, group, down)
+    state = compute_raft_state(topology, group, failed_components)
     return GroupQuorumStatus(
         group,
-        down,
+        failed_components,
         state,
         live_voters,
         lost_voters,
-        _compute_margin(topology, group, down, live_voters, state),
-        _find_critical_components(topology, group, down) if state.serving else (),
+        _compute_margin(topology, group, failed_components, live_voters, state),
+        _find_critical_components(topology, group, failed_components) if state.serving else (),
     )
 
 
-def _find_failed_domain(topology: Topology, voter: str, down: frozenset[str]) -> str:
+def _find_failed_domain(topology: Topology, voter: str, failed_components: frozenset[str]) -> str:
     """Return the largest failed site, zone, group or machine that contains a voter; empty if the voter is up."""
-    domains = [name for name in down if _contains_voter(topology, name, voter)]
+    domains = [name for name in failed_components if _contains_voter(topology, name, voter)]
     return max(domains, key=lambda name: (len(topology.machines_in(name)), name), default="")
 
 
@@ -85,41 +89,49 @@ def _contains_voter(topology: Topology, name: str, voter: str) -> bool:
 
 
 def _compute_margin(
-    topology: Topology, group: RaftGroup, down: frozenset[str], up: tuple[str, ...], state: State
+    topology: Topology,
+    group: RaftGroup,
+    failed_components: frozenset[str],
+    live_voters: tuple[str, ...],
+    state: State,
 ) -> int:
     if not state.serving:
-        return min(len(up) - group.quorum, -1)
-    for failure_count in range(1, len(up) + 1):
+        return min(len(live_voters) - group.quorum, -1)
+    for failure_count in range(1, len(live_voters) + 1):
         # Too many combinations: count voters instead. Reachability was checked for smaller sets.
-        if comb(len(up), failure_count) > _MAX_COMBINATIONS:
-            return max(len(up) - group.quorum, failure_count - 1)
+        if comb(len(live_voters), failure_count) > _MAX_COMBINATIONS:
+            return max(len(live_voters) - group.quorum, failure_count - 1)
         if any(
-            not compute_raft_state(topology, group, down | set(failing_voters)).serving
-            for failing_voters in combinations(up, failure_count)
+            not compute_raft_state(topology, group, failed_components | set(failing_voters)).serving
+            for failing_voters in combinations(live_voters, failure_count)
         ):
             return failure_count - 1
-    return len(up)
+    return len(live_voters)
 
 
 def _find_critical_components(
-    topology: Topology, group: RaftGroup, down: frozenset[str]
+    topology: Topology, group: RaftGroup, failed_components: frozenset[str]
 ) -> tuple[CriticalComponent, ...]:
     return tuple(
         CriticalComponent(component.name, component.reliability)
-        for component in _list_fallible_components(topology, down)
-        if component.reliability and not compute_raft_state(topology, group, down | {component.name}).serving
+        for component in _list_fallible_components(topology, failed_components)
+        if component.reliability
+        and not compute_raft_state(topology, group, failed_components | {component.name}).serving
     )
 
 
-def _list_fallible_components(topology: Topology, down: frozenset[str]) -> tuple[Component, ...]:
+def _list_fallible_components(topology: Topology, failed_components: frozenset[str]) -> tuple[Component, ...]:
     down_machines = {
-        machine.name for name in down if name in topology for machine in topology.machines_in(name)
+        machine.name
+        for name in failed_components
+        if name in topology
+        for machine in topology.machines_in(name)
     }
     return tuple(
         component
         for component in topology
         if component.reliability
-        and component.name not in down
+        and component.name not in failed_components
         and component.name not in down_machines
         and component.kind != "raft-group"
     )

@@ -9,15 +9,15 @@ from meshlab.model import Topology
 from meshlab.model.sanitize import join_truncated
 from meshlab.simulate.run.steady_state import WorkloadState, compute_workload_states
 
-_OUT_OF_SERVICE = (
+_OUT_OF_SERVICE_REMEDY = (
     "bring the node back, or confirm that it is powered off and run `kubectl taint node NODE "
     "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`. On a node that is still running, this can corrupt data"
 )
 _REMEDIES = {
     "control-plane": "restore the control plane first",
-    "evictions-suspended": _OUT_OF_SERVICE,
-    "statefulset": _OUT_OF_SERVICE,
-    "attached-volume": _OUT_OF_SERVICE,
+    "evictions-suspended": _OUT_OF_SERVICE_REMEDY,
+    "statefulset": _OUT_OF_SERVICE_REMEDY,
+    "attached-volume": _OUT_OF_SERVICE_REMEDY,
     "local-volume": "bring the node back with its disk; otherwise restore the data to a new volume",
     "pending": "add a suitable node, scale down other workloads or relax the scheduling constraints",
     "not-evicted": "bring the node back, or delete the pod",

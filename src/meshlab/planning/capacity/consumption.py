@@ -14,7 +14,7 @@ from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.model.profiles import is_managed_role
 from meshlab.planning.capacity.fits import find_data_disk, get_data_disk_bytes
-from meshlab.planning.capacity.requirements import ETCD, RequirementCalculator
+from meshlab.planning.capacity.requirements import ETCD_ROW_SELECTOR, RequirementCalculator
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.sampling import GrowthSampler
 from meshlab.planning.tables import load_traffic_table
@@ -38,9 +38,11 @@ if TYPE_CHECKING:
     Samples = NDArray[np.float64]
 
 DAY_S = 86_400.0
-_NOSPACE = "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it"
-_VOLUME_FULL = "writes to the volume fail"
-_NODE_FULL = {
+_NOSPACE_CONSEQUENCE = (
+    "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it"
+)
+_VOLUME_FULL_CONSEQUENCE = "writes to the volume fail"
+_NODE_FULL_CONSEQUENCES = {
     "cores": "pods compete for CPU",
     "memory": "pods are evicted or OOM-killed",
     "storage": "writes fail; on the system disk, evictions start at 90 %",
@@ -94,7 +96,7 @@ class ResourceConsumer:
     """A workload's name and the selector for its table rows."""
 
     name: str
-    kind: RowSelector
+    selector: RowSelector
 
 
 def sample_consumption(
@@ -131,11 +133,11 @@ def sample_consumption(
             if not workload.group and workload.volume == "local"
         ]
         yield from _sample_disk_space(machine, local_volume_consumers, sampler, measurements_by_resource)
-        writers = [workload for workload in consumers if sampler.has_rows(workload.kind, "writes")]
+        writers = [workload for workload in consumers if sampler.has_rows(workload.selector, "writes")]
         disk = find_data_disk(machine)
         if writers and disk is not None and disk.endurance:
             yield _sample_disk_endurance(machine, disk, writers, sampler)
-        senders = [workload for workload in consumers if sampler.has_rows(workload.kind, "traffic")]
+        senders = [workload for workload in consumers if sampler.has_rows(workload.selector, "traffic")]
         if senders and machine.network_rate:
             yield _sample_traffic(machine.name, "network", machine.network_rate, senders, sampler)
         for resource in ("cores", "memory"):
@@ -217,8 +219,10 @@ def _sample_measured_resource(
         evaluate_trend(measurement.trend, sampler.day)[0] <= limit
     ):  # a wide interval is not a present shortage
         usage = usage._replace(used=usage.used.clip(max=limit))
-    consequence = _NOSPACE if isinstance(component, RaftGroup) else _VOLUME_FULL
-    consequence = _NODE_FULL[measurement.resource] if isinstance(component, Machine) else consequence
+    consequence = _NOSPACE_CONSEQUENCE if isinstance(component, RaftGroup) else _VOLUME_FULL_CONSEQUENCE
+    consequence = (
+        _NODE_FULL_CONSEQUENCES[measurement.resource] if isinstance(component, Machine) else consequence
+    )
     yield usage.to_consumption(
         measurement.subject, format_resource_name(topology, measurement), limit, consequence
     )
@@ -228,7 +232,7 @@ def _sample_disk_space(
     machine: Machine,
     consumers: Sequence[ResourceConsumer],
     sampler: GrowthSampler,
-    measured: Mapping[tuple[str, str], list[Measurement]],
+    measurements_by_resource: Mapping[tuple[str, str], list[Measurement]],
 ) -> Iterator[ResourceConsumption]:
     """Yield the data disk unless it is measured: from the machine's own rows, or as the sum of its local volumes."""
     disk = find_data_disk(machine)
@@ -236,18 +240,18 @@ def _sample_disk_space(
         return
     if any(
         disk.system or measurement.part not in ("/", "/var")
-        for measurement in measured.get((machine.name, "storage"), ())
+        for measurement in measurements_by_resource.get((machine.name, "storage"), ())
     ):
         return
     usage_by_consumer = []
     for consumer in consumers:
         volumes = (
             measurement
-            for measurement in measured.get((consumer.name, "storage"), ())
+            for measurement in measurements_by_resource.get((consumer.name, "storage"), ())
             if measurement.part != SHARED_FILE_SYSTEM
         )
         largest_volume = max(volumes, key=lambda measurement: measurement.trend.level, default=None)
-        if usage := _sample_data_size(consumer.kind, sampler, largest_volume):
+        if usage := _sample_data_size(consumer.selector, sampler, largest_volume):
             usage_by_consumer.append((consumer.name, usage))
     if machine_use := _sample_data_size(RowSelector(machine.name, user_rows_only=True), sampler):
         usage_by_consumer = [(machine.name, machine_use)]
@@ -260,11 +264,11 @@ def _sample_disk_space(
             tuple(dict.fromkeys(text for usage in usages for text in usage.growth_sources)),
             all(usage.measured for usage in usages),
         )
-        has_blockchain_node = any(is_managed_role(consumer.kind.role) for consumer in consumers)
+        has_blockchain_node = any(is_managed_role(consumer.selector.role) for consumer in consumers)
         consequence = (
             "the chain node stops and must be resynced on a larger disk"
             if has_blockchain_node
-            else _NODE_FULL["storage"]
+            else _NODE_FULL_CONSEQUENCES["storage"]
         )
         yield total.to_consumption(
             machine.name,
@@ -289,7 +293,7 @@ def _sample_disk_endurance(
         disk.endurance,
         "the disk exceeds its rated write endurance and must be replaced",
         tuple(consumer.name for consumer in consumers),
-        "; ".join(sampler.format_sources(consumer.kind, "writes") for consumer in consumers),
+        "; ".join(sampler.format_sources(consumer.selector, "writes") for consumer in consumers),
         _collect_sources(sampler, consumers, "writes"),
     )
 
@@ -300,7 +304,7 @@ def _sample_requests(
     pods: Sequence[Workload],
     consumers_by_name: Mapping[str, ResourceConsumer],
     sampler: GrowthSampler,
-    needs: RequirementCalculator,
+    calculator: RequirementCalculator,
 ) -> Iterator[ResourceConsumption]:
     """Yield the CPU or memory that a machine's pods request or need, if any consumer has a growth row."""
     import numpy as np
@@ -311,16 +315,16 @@ def _sample_requests(
         consumers_by_name[workload.name]
         for workload in pods
         if workload.name in consumers_by_name
-        and sampler.has_rows(consumers_by_name[workload.name].kind, quantity)
+        and sampler.has_rows(consumers_by_name[workload.name].selector, quantity)
     ]
     if not growing_consumers or not limit or not is_specified(machine, resource):
         return
-    requirements = {workload.name: needs.for_workload(workload, resource) for workload in pods}
-    used = needs.for_system(machine, resource).effective + sum(
+    requirements = {workload.name: calculator.for_workload(workload, resource) for workload in pods}
+    used = calculator.for_system(machine, resource).effective + sum(
         requirements[workload.name].effective for workload in pods
     )
     rates = (
-        sampler.sample_daily_growth(entry.kind, quantity, requirements[entry.name].effective)
+        sampler.sample_daily_growth(entry.selector, quantity, requirements[entry.name].effective)
         for entry in growing_consumers
     )
     minimum_sources = [
@@ -350,12 +354,12 @@ def _sample_traffic(
     import numpy as np
 
     growing_consumers = [
-        consumer for consumer in consumers if sampler.has_rows(consumer.kind, "traffic-growth")
+        consumer for consumer in consumers if sampler.has_rows(consumer.selector, "traffic-growth")
     ]
     daily_growth = np.zeros(sampler.count)
     for consumer in growing_consumers:
-        daily_growth = daily_growth + sampler(consumer.kind, "traffic") * sampler(
-            consumer.kind, "traffic-growth"
+        daily_growth = daily_growth + sampler(consumer.selector, "traffic") * sampler(
+            consumer.selector, "traffic-growth"
         )
     return ResourceConsumption(
         subject,
@@ -365,10 +369,10 @@ def _sample_traffic(
         daily_growth,
         limit,
         "the chain nodes fall behind"
-        if any(is_managed_role(consumer.kind.role) for consumer in consumers)
+        if any(is_managed_role(consumer.selector.role) for consumer in consumers)
         else "the link is saturated",
         tuple(dict.fromkeys(consumer.name for consumer in consumers)),
-        "; ".join(sampler.format_sources(consumer.kind, "traffic") for consumer in consumers),
+        "; ".join(sampler.format_sources(consumer.selector, "traffic") for consumer in consumers),
         # Growth is a fraction of the traffic, so the forecast depends on both rows.
         _collect_sources(sampler, growing_consumers, "traffic", "traffic-growth"),
     )
@@ -390,7 +394,8 @@ def _sample_uplinks(
             consumers_by_name[workload.name]
             for workload in topology.workloads
             for name in workload.machines[: workload.replicas]
-            if name in site_machines and sampler.has_rows(consumers_by_name[workload.name].kind, "traffic")
+            if name in site_machines
+            and sampler.has_rows(consumers_by_name[workload.name].selector, "traffic")
         ]
         max_bandwidth_bps = max(bandwidths, default=0.0)
         if consumers and max_bandwidth_bps:
@@ -436,16 +441,16 @@ def _sample_databases_and_volumes(
     import numpy as np
 
     for group in topology.raft_groups:
-        if group.engine == "etcd" and (usage := _sample_data_size(ETCD, sampler)):
+        if group.engine == "etcd" and (usage := _sample_data_size(ETCD_ROW_SELECTOR, sampler)):
             if size := group.database_size:
-                daily_growth = sampler.sample_daily_growth(ETCD, "growth", size)
+                daily_growth = sampler.sample_daily_growth(ETCD_ROW_SELECTOR, "growth", size)
                 usage = _UsageSamples(
                     np.full(sampler.count, size), daily_growth, "`database-size` [T]", usage.growth_sources
                 )
             quota_source = "configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"
             usage = usage._replace(source=f"{usage.source}; {quota_source}")
             yield usage.to_consumption(
-                group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE
+                group.name, "database quota", group.quota or ETCD_QUOTA_BYTES, _NOSPACE_CONSEQUENCE
             )
     for workload in topology.all_workloads:
         # A blockchain node's local volume can fill its whole disk, which `_sample_disk_space` covers.
@@ -454,10 +459,12 @@ def _sample_databases_and_volumes(
         if (
             is_limited_by_claim
             and limit
-            and (usage := _sample_data_size(consumers_by_name[workload.name].kind, sampler))
+            and (usage := _sample_data_size(consumers_by_name[workload.name].selector, sampler))
         ):
             consequence = (
-                "writes fail because Raft cannot append to its log" if workload.group else _VOLUME_FULL
+                "writes fail because Raft cannot append to its log"
+                if workload.group
+                else _VOLUME_FULL_CONSEQUENCE
             )
             yield usage.to_consumption(workload.name, "volume", limit, consequence)
 
@@ -466,9 +473,9 @@ def _sum_quantity(sampler: GrowthSampler, consumers: Sequence[ResourceConsumer],
     import numpy as np
 
     values = (
-        sampler(consumer.kind, quantity)
+        sampler(consumer.selector, quantity)
         for consumer in consumers
-        if sampler.has_rows(consumer.kind, quantity)
+        if sampler.has_rows(consumer.selector, quantity)
     )
     return sum(values, start=np.zeros(sampler.count))
 
@@ -481,6 +488,6 @@ def _collect_sources(
         text
         for consumer in consumers
         for quantity in quantities
-        for text in sampler.list_sources(consumer.kind, quantity)
+        for text in sampler.list_sources(consumer.selector, quantity)
     )
     return tuple(dict.fromkeys(sources))

@@ -11,7 +11,7 @@ from ipaddress import ip_network
 from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.profiles import PROFILES
 from meshlab.model.scheduling import Placement
-from meshlab.model.scheduling.compiled import UNREAD
+from meshlab.model.scheduling.compiled import IMPORT_GAP_DESCRIPTIONS
 from meshlab.model.scheduling.placement import place_on_ready_nodes
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.scope import NODES, compute_scope
@@ -141,7 +141,9 @@ def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fi
         )
         yield Fit(topology.name, "workloads", 0.0, 0.0, True, "", missing_input)
     if assumptions := [
-        text for text in (*placement.assumptions, *assumed_sizes) if text not in UNREAD.values()
+        text
+        for text in (*placement.assumptions, *assumed_sizes)
+        if text not in IMPORT_GAP_DESCRIPTIONS.values()
     ]:
         yield Fit(
             topology.name,
@@ -202,25 +204,25 @@ def format_resource_amount(resource: str, value: float) -> str:
 
 
 def _check_cpu_or_memory(
-    machine: Machine, loads: WorkloadCounts, resource: str, needs: RequirementCalculator
+    machine: Machine, workload_counts: WorkloadCounts, resource: str, calculator: RequirementCalculator
 ) -> Fit:
-    requirements = [needs.for_workload(workload, resource, count) for workload, count in loads]
+    requirements = [calculator.for_workload(workload, resource, count) for workload, count in workload_counts]
     available = float(getattr(machine, resource))
     if not available:
         return _make_unknown_fit(machine.name, resource, _SIZE_LABELS[resource], resource)
     unsized_workloads = [requirement.name for requirement in requirements if not requirement.known]
-    system_requirement = needs.for_system(machine, resource)
+    system_requirement = calculator.for_system(machine, resource)
     if machine.role == "control-plane":
         # Talos' recommendation allows for add-ons such as CoreDNS, but not for Vault or a blockchain.
         add_ons = sum(requirement.effective for requirement in requirements if not requirement.advised)
         system_requirement = replace(
-            system_requirement, advised=needs.get_talos_recommendation(machine, resource) - add_ons
+            system_requirement, advised=calculator.get_talos_recommendation(machine, resource) - add_ons
         )
     unlisted_requirement = system_requirement if machine.role == "worker" and requirements else None
     total_fit = _compare_with_capacity(
         machine.name, resource, available, [system_requirement, *requirements], unlisted_requirement
     )
-    minimum = needs.get_talos_minimum(machine, resource)
+    minimum = calculator.get_talos_minimum(machine, resource)
     reasons = [total_fit.reason] if total_fit.reason and total_fit.used >= minimum else []
     if not reasons and available < minimum:
         reasons.append(
@@ -256,14 +258,14 @@ def _compare_with_capacity(
     resource: str,
     available: float,
     requirements: Sequence[ResourceRequirement],
-    unlisted: ResourceRequirement | None = None,
+    unlisted_requirement: ResourceRequirement | None = None,
 ) -> Fit:
     """Compare total requirements with capacity. `unlisted_requirement` is counted but left out of messages."""
     used = round(sum(requirement.effective for requirement in requirements), 6)
     users = [
         requirement.name
         for requirement in requirements
-        if requirement.effective and requirement is not unlisted
+        if requirement.effective and requirement is not unlisted_requirement
     ]
     shortfall = (
         f"{format_users_need(users)} {format_resource_amount(resource, used)}, "
@@ -293,12 +295,14 @@ def _compare_with_capacity(
     )
 
 
-def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCalculator) -> Iterator[Fit]:
-    volumes = [needs.for_storage(workload) for workload, _ in loads]
+def _check_storage(
+    machine: Machine, workload_counts: WorkloadCounts, calculator: RequirementCalculator
+) -> Iterator[Fit]:
+    volumes = [calculator.for_storage(workload) for workload, _ in workload_counts]
     requirements = []
-    for (workload, count), requirement in zip(loads, volumes, strict=True):
+    for (workload, count), requirement in zip(workload_counts, volumes, strict=True):
         unclaimed_bytes = (
-            max(requirement.effective, needs.for_workload(workload, "disk").least) - requirement.asked
+            max(requirement.effective, calculator.for_workload(workload, "disk").least) - requirement.asked
             if workload.volume == "local"
             else 0.0
         )
@@ -309,17 +313,17 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
         )
     disk = find_data_disk(machine)
     system_disk = next((d for d in machine.disks if d.system), None)
-    talos_requirement = needs.for_system(machine, "disk")
+    talos_requirement = calculator.for_system(machine, "disk")
     if disk is None:
         yield _make_unknown_fit(machine.name, "storage", _SIZE_LABELS["storage"], "disks")
         return
     system_requirements = [talos_requirement] if disk.system or system_disk is None else []
     # Provisioning puts a profile's volumes on one disk; other volumes can use any data disk.
     largest_claim_bytes = max(
-        (c.size for workload, _ in loads for c in workload.claims if c.type == "local"), default=0.0
+        (c.size for workload, _ in workload_counts for c in workload.claims if c.type == "local"), default=0.0
     )
     can_use_all_disks = 0 < largest_claim_bytes <= disk.size and not any(
-        workload.is_managed for workload, _ in loads
+        workload.is_managed for workload, _ in workload_counts
     )
     available = sum(member.size for member in find_data_disks(machine)) if can_use_all_disks else disk.size
     fit = _compare_with_capacity(machine.name, "storage", available, [*system_requirements, *requirements])
@@ -331,7 +335,7 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
         )
     recommendations = []
     unsized_workloads = []
-    for (workload, _), requirement in zip(loads, volumes, strict=True):
+    for (workload, _), requirement in zip(workload_counts, volumes, strict=True):
         if 0 < requirement.asked < requirement.least:
             recommendations.append(
                 f"{requirement.name} requests {humanize_bytes(requirement.asked)} of storage "
@@ -361,10 +365,10 @@ def _check_storage(machine: Machine, loads: WorkloadCounts, needs: RequirementCa
 
 def _check_disk_io(
     machine: Machine,
-    loads: WorkloadCounts,
+    workload_counts: WorkloadCounts,
     topology: Topology,
-    needs: RequirementCalculator,
-    media: DiskPerformanceTable,
+    calculator: RequirementCalculator,
+    disk_performance: DiskPerformanceTable,
 ) -> Iterator[Fit]:
     """Check IOPS and throughput. etcd writes to the system disk, and workloads to the data disk."""
     system_disk = next((d for d in machine.disks if d.system), None)
@@ -373,37 +377,39 @@ def _check_disk_io(
     for disk in dict.fromkeys(d for d in (system_disk, data_disk) if d):
         for resource in ("iops", "throughput"):
             requirements = (
-                [needs.for_etcd(resource)] if runs_etcd and disk is (system_disk or data_disk) else []
+                [calculator.for_etcd(resource)] if runs_etcd and disk is (system_disk or data_disk) else []
             )
             requirements += [
-                needs.for_workload(workload, resource, count)
-                for workload, count in loads
+                calculator.for_workload(workload, resource, count)
+                for workload, count in workload_counts
                 if disk is data_disk and workload.volume == "local"
             ]
             requirements = [requirement for requirement in requirements if requirement.effective]
             if not requirements:
                 continue
             description = f"{'IOPS' if resource == 'iops' else resource} of {disk.name}"
-            capacity = _get_disk_performance(disk, resource, media)
+            capacity = _get_disk_performance(disk, resource, disk_performance)
             if capacity:
                 yield _compare_with_capacity(machine.name, description, capacity, requirements)
             else:
                 yield _make_unknown_fit(machine.name, description, description, resource)
 
 
-def _get_disk_performance(disk: Disk, resource: str, media: DiskPerformanceTable) -> float:
+def _get_disk_performance(disk: Disk, resource: str, disk_performance: DiskPerformanceTable) -> float:
     """Return a disk's provisioned performance, else the minimum for its medium, else 0."""
     provisioned = float(getattr(disk, resource))
-    row = media.get((disk.medium, resource))
+    row = disk_performance.get((disk.medium, resource))
     return provisioned or (row.low * UNIT_SCALE[row.unit] if row else 0.0)
 
 
 def _check_network(
-    topology: Topology, loads: Mapping[str, WorkloadCounts], needs: RequirementCalculator
+    topology: Topology, workloads_by_machine: Mapping[str, WorkloadCounts], calculator: RequirementCalculator
 ) -> Iterator[Fit]:
     """Check required bandwidth against each machine's interface and each data centre's fastest uplink."""
     for machine in topology.machines:
-        yield from _check_bandwidth(machine.name, "network", machine.network_rate, loads[machine.name], needs)
+        yield from _check_bandwidth(
+            machine.name, "network", machine.network_rate, workloads_by_machine[machine.name], calculator
+        )
     for site in topology.sites:
         if site.place == "datacentre":
             site_locations = {site.name, *(zone.name for zone in topology.zones if zone.site == site.name)}
@@ -413,23 +419,31 @@ def _check_network(
                 if (link.a in site_locations) != (link.b in site_locations)
             ]
             site_workloads = [
-                load for machine in topology.machines_in(site.name) for load in loads[machine.name]
+                load
+                for machine in topology.machines_in(site.name)
+                for load in workloads_by_machine[machine.name]
             ]
-            yield from _check_bandwidth(site.name, "uplink", max(uplinks, default=0.0), site_workloads, needs)
+            yield from _check_bandwidth(
+                site.name, "uplink", max(uplinks, default=0.0), site_workloads, calculator
+            )
 
 
 def _check_bandwidth(
-    subject: str, resource: str, available: float, loads: WorkloadCounts, needs: RequirementCalculator
+    subject: str,
+    resource: str,
+    available: float,
+    workload_counts: WorkloadCounts,
+    calculator: RequirementCalculator,
 ) -> Iterator[Fit]:
     # ``bandwidth`` is traffic to the internet; ``network`` stays inside the site.
     quantities = ("bandwidth", "network") if resource == "network" else ("bandwidth",)
     requirements = [
         (workload, requirement)
-        for workload, count in loads
+        for workload, count in workload_counts
         for quantity in quantities
-        if (requirement := needs.for_workload(workload, quantity, count)).known
+        if (requirement := calculator.for_workload(workload, quantity, count)).known
     ]
-    if not available and (requirements or any(workload.is_blockchain for workload, _ in loads)):
+    if not available and (requirements or any(workload.is_blockchain for workload, _ in workload_counts)):
         description, key = (
             ("network speed", "network-rate")
             if resource == "network"
@@ -440,7 +454,7 @@ def _check_bandwidth(
         fit = _compare_with_capacity(
             subject, resource, available, [requirement for _, requirement in requirements]
         )
-        modes = sorted({needs.get_assumed_mode(workload) for workload, _ in requirements} - {""})
+        modes = sorted({calculator.get_assumed_mode(workload) for workload, _ in requirements} - {""})
         if modes and not fit.fits:
             missing_input = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
             fit = replace(fit, fits=True, reason="", unknown=missing_input)

@@ -27,7 +27,7 @@ from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
 from meshlab.planning.usage.sampling import evaluate_trend, quantile_to_score
 
 MAX_DAYS = 36_525
-DOMAINS = ("node", "host", "zone")
+FAILURE_DOMAINS = ("node", "host", "zone")
 
 
 class Demand(NamedTuple):
@@ -39,7 +39,7 @@ class Demand(NamedTuple):
     workload: str
     resource: str
     level: float
-    daily: float
+    daily_growth: float
     basis: str
 
 
@@ -204,7 +204,7 @@ def n_plus_one_date(
     horizon: float,
     day: Date | None = None,
     growth: float = 1.0,
-    domains: Sequence[str] = DOMAINS,
+    domains: Sequence[str] = FAILURE_DOMAINS,
     progress: Progress | None = None,
 ) -> Headroom:
     """Find the first day within `horizon` seconds on which a single loss leaves pods Pending for lack of capacity.
@@ -292,13 +292,20 @@ def _search_end_date(
     topology: Topology,
     day: Date,
     last_day: int,
-    growth: float,
+    growth_factor: float,
     domains: Sequence[str],
     success_text: str,
     steps: StepCounter,
 ) -> Headroom:
     search = cache(
-        partial(_find_first_failure, topology, last_day=last_day, growth=growth, domains=domains, steps=steps)
+        partial(
+            _find_first_failure,
+            topology,
+            last_day=last_day,
+            growth=growth_factor,
+            domains=domains,
+            steps=steps,
+        )
     )
 
     def find_failure_date(quantile: float) -> Date | None:
@@ -315,7 +322,7 @@ def _search_end_date(
     earliest = min(earliest or date, date)
     latest = latest and max(latest, date)
     domain, pending, reason = _explain_shortfall(
-        project_topology(topology, date, day=day, growth=growth), domains
+        project_topology(topology, date, day=day, growth=growth_factor), domains
     )
     spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {end}'})"
     summary = f"N+1 capacity ends on {date}{spread}: {reason}"

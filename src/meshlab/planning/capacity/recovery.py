@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.model import Estimate, Topology
 from meshlab.parameters import Parameters
 from meshlab.planning.capacity.consumption import WIREGUARD_RATE_BPS
-from meshlab.planning.capacity.requirements import ETCD
+from meshlab.planning.capacity.requirements import ETCD_ROW_SELECTOR
 from meshlab.planning.clients import build_row_selector
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT, GrowthSampler
 from meshlab.planning.tables import load_growth_table
@@ -107,7 +107,7 @@ def _estimate_voter_recoveries(
     sampler = GrowthSampler(load_growth_table(topology), samples, seed)
     for group in topology.raft_groups:
         selectors = (
-            [ETCD]
+            [ETCD_ROW_SELECTOR]
             if group.engine == "etcd"
             else [build_row_selector(w, topology) for w in topology.workloads if w.group == group.name]
         )

@@ -11,7 +11,7 @@ from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.reference_date import today
 from meshlab.planning.tables import UNIT_SCALE, RangeRow, load_growth_table, load_requirements_table
 
-ETCD = RowSelector("etcd")
+ETCD_ROW_SELECTOR = RowSelector("etcd")
 
 
 @dataclass(frozen=True)
@@ -45,11 +45,11 @@ class RequirementCalculator:
 
     def __init__(self, topology: Topology, day: date | None = None) -> None:
         self.day = day or today()
-        self._table = load_requirements_table(topology)
-        self._growth = load_growth_table(topology)
+        self._requirements_table = load_requirements_table(topology)
+        self._growth_table = load_growth_table(topology)
         self._selectors = {w.name: build_row_selector(w, topology) for w in topology.all_workloads}
         self._system_pods = system_pods(topology)
-        self._measured = {
+        self._storage_measurements = {
             m.subject: m for m in topology.inputs.measurements if (m.resource, m.part) == ("storage", "data")
         }
         self._rows: dict[tuple[RowSelector, str], list[RangeRow]] = {}
@@ -70,21 +70,22 @@ class RequirementCalculator:
     def get_assumed_mode(self, workload: Workload) -> str:
         """Return the mode that a blockchain node is sized for if the spec gives none, or an empty string."""
         return next(
-            (program.mode for program in self._selectors[workload.name].programs if program.assumed), ""
+            (program.mode for program in self._selectors[workload.name].programs if program.is_mode_assumed),
+            "",
         )
 
     def for_storage(self, workload: Workload) -> ResourceRequirement:
         """Return one pod's data volume: its claim, its measured or projected data size, and the size advised."""
         disk = self.for_workload(workload, "disk")
-        if measurement := self._measured.get(workload.name):
+        if measurement := self._storage_measurements.get(workload.name):
             return ResourceRequirement(
                 workload.name, workload.storage, measurement.trend.level, disk.advised, (measurement.source,)
             )
         selector = self._selectors[workload.name]
-        rates = {key.workload: row for key, row in selector.select_rows(self._growth, "growth")}
+        rates = {key.workload: row for key, row in selector.select_rows(self._growth_table, "growth")}
         size_bytes = 0.0
         sources = []
-        for key, row in selector.select_rows(self._growth, "size"):
+        for key, row in selector.select_rows(self._growth_table, "size"):
             initial_bytes = row.mid * UNIT_SCALE[row.unit]
             rate = rates.get(key.workload)
             daily_growth = (
@@ -98,7 +99,7 @@ class RequirementCalculator:
 
     def for_etcd(self, resource: str) -> ResourceRequirement:
         """Return the disk performance that an etcd member needs."""
-        return self._build_requirement("etcd", 0.0, ETCD, resource)
+        return self._build_requirement("etcd", 0.0, ETCD_ROW_SELECTOR, resource)
 
     def for_system(self, machine: Machine, resource: str) -> ResourceRequirement:
         """Return Talos' share of ``cores``, ``memory`` or ``disk``: its reservations and system pods.
@@ -125,7 +126,9 @@ class RequirementCalculator:
         self, name: str, requested: float, selector: RowSelector, resource: str
     ) -> ResourceRequirement:
         if (selector, resource) not in self._rows:
-            self._rows[selector, resource] = [row for _, row in selector.select_rows(self._table, resource)]
+            self._rows[selector, resource] = [
+                row for _, row in selector.select_rows(self._requirements_table, resource)
+            ]
         rows = self._rows[selector, resource]
         minimum = sum(row.low * UNIT_SCALE[row.unit] for row in rows)
         recommended = sum(max(row.low, row.high) * UNIT_SCALE[row.unit] for row in rows)

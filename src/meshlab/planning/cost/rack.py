@@ -16,7 +16,7 @@ from meshlab.planning.cost.line import (
     make_hourly_line,
     make_unpriced_line,
 )
-from meshlab.planning.cost.traffic import sample_chain_egress_rate
+from meshlab.planning.cost.traffic import sample_blockchain_egress_rate
 from meshlab.review.interface import is_specified
 
 if TYPE_CHECKING:
@@ -104,10 +104,10 @@ def _price_switches(topology: Topology, sampler: PriceSampler) -> Iterator[tuple
         )
 
 
-def _group_by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
+def _group_by_size(colocated_machines: Sequence[Machine]) -> dict[str, list[Machine]]:
     """Group servers by the smallest priced size with enough cores, or by core count if there is none."""
     groups: dict[str, list[Machine]] = {}
-    for machine in sorted(racked, key=lambda m: m.cores):
+    for machine in sorted(colocated_machines, key=lambda m: m.cores):
         size = next((cores for cores in (16, 32) if machine.cores <= cores), machine.cores)
         groups.setdefault(f"{size}-cores", []).append(machine)
     return groups
@@ -181,7 +181,7 @@ def _price_transit(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[
         for name in workload.machines[: workload.replicas]
         if name in on_premises_names and not workload.group
     ]
-    egress = [sample_chain_egress_rate(workload, topology, sampler) for workload in replicas]
+    egress = [sample_blockchain_egress_rate(workload, topology, sampler) for workload in replicas]
     if any(sources for _, sources in egress):
         rate = sum((rate for rate, _ in egress), start=sampler.zeros()) * 8 / 1e6
         traffic_sources = dict.fromkeys(text for _, sources in egress for text in sources)

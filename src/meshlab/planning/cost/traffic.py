@@ -55,7 +55,7 @@ def list_billable_flows(topology: Topology, sampler: PriceSampler) -> tuple[Flow
         flows += list(_estimate_member_sync(topology, group, sampler))
     flows += list(_estimate_watches(topology, sampler))
     flows += list(_estimate_idle_tunnels(topology, sampler))
-    flows += list(_estimate_chain_egress(topology, sampler))
+    flows += list(_estimate_blockchain_egress(topology, sampler))
     return tuple(flows)
 
 
@@ -112,18 +112,18 @@ def _estimate_idle_tunnels(topology: Topology, sampler: PriceSampler) -> Iterato
         )
 
 
-def _estimate_chain_egress(topology: Topology, sampler: PriceSampler) -> Iterator[Flow]:
+def _estimate_blockchain_egress(topology: Topology, sampler: PriceSampler) -> Iterator[Flow]:
     """Yield the traffic from blockchain nodes on AWS to their peers. Ingress is free."""
     for workload in topology.workloads:
         machines = [topology.machine(name) for name in workload.machines[: workload.replicas]]
         count = sum(get_billing_category(machine, topology) == "aws" for machine in machines)
-        rate, sources = sample_chain_egress_rate(workload, topology, sampler)
+        rate, sources = sample_blockchain_egress_rate(workload, topology, sampler)
         if count and sources and not workload.group:
             source = "; ".join(sources)
             yield Flow(f"{workload.name} to its peers", "internet", count * rate * MONTH_S, source)
 
 
-def sample_chain_egress_rate(
+def sample_blockchain_egress_rate(
     workload: Workload, topology: Topology, sampler: PriceSampler
 ) -> tuple[NDArray[np.float64], tuple[str, ...]]:
     """Return the bytes per second that one blockchain node sends, and the sources (empty if the rate is unknown)."""

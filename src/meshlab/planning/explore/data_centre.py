@@ -16,7 +16,7 @@ from meshlab.planning.explore.workers import add_worker
 from meshlab.planning.tables import load_exploration_table
 
 YEAR_S = 31_557_600.0
-_SAMPLES = 20_000
+_SAMPLE_COUNT = 20_000
 
 
 def with_vault_on(topology: Topology, role: str) -> Topology:
@@ -40,11 +40,11 @@ def with_vault_on(topology: Topology, role: str) -> Topology:
     return variant
 
 
-def with_chain_replicas(topology: Topology, value: str) -> Topology:
+def with_blockchain_replicas(topology: Topology, value: str) -> Topology:
     """Set the replica count of each blockchain node, adding a copy of its first machine for each new replica."""
     variant = topology
     replica_count = int(value)
-    for workload in list_chain_workloads(topology):
+    for workload in list_blockchain_workloads(topology):
         machine_names = list(workload.machines[:replica_count])
         for _ in range(replica_count - len(machine_names)):
             template = variant.machine(workload.machines[0])
@@ -126,7 +126,9 @@ def with_worker_memory(topology: Topology, value: str) -> Topology:
     """Multiply the memory of workers that run blockchain nodes by a factor such as ``1.5x``."""
     variant = topology
     factor = float(value.removesuffix("x"))
-    blockchain_machines = {name for workload in list_chain_workloads(topology) for name in workload.machines}
+    blockchain_machines = {
+        name for workload in list_blockchain_workloads(topology) for name in workload.machines
+    }
     for machine in topology.workers:
         if machine.name in blockchain_machines:
             variant = variant.with_component(replace(machine, memory=factor * machine.memory))
@@ -147,7 +149,9 @@ def with_spare_workers(topology: Topology, value: str) -> Topology:
     """
     count = int(value)
     blockchain_machines = [
-        topology.machine(name) for w in list_chain_workloads(topology) for name in w.machines[: w.replicas]
+        topology.machine(name)
+        for w in list_blockchain_workloads(topology)
+        for name in w.machines[: w.replicas]
     ]
     hosts = [m for m in dict.fromkeys(blockchain_machines) if m.reliability]
     if not count or not hosts:
@@ -156,7 +160,7 @@ def with_spare_workers(topology: Topology, value: str) -> Topology:
     blocking_probability = erlang_loss(count, offered_load)
     parameters = Parameters.for_topology(topology)
     variant = topology
-    for workload in list_chain_workloads(topology):
+    for workload in list_blockchain_workloads(topology):
         for name in workload.machines[: workload.replicas]:
             machine = topology.machine(name)
             if machine.reliability:
@@ -189,10 +193,10 @@ def _fit_repair_with_spare(
 
     row = load_exploration_table()["takeover"]
     rng = np.random.default_rng([0, *role.encode()])
-    repair_s = np.asarray(repair.sample(rng, _SAMPLES))
-    takeover_s = rng.triangular(row.low, row.mid, row.high, _SAMPLES)
-    with_spare_s = np.minimum(repair_s, takeover_s + np.asarray(resync.sample(rng, _SAMPLES)))
-    outage_s = np.where(rng.random(_SAMPLES) < blocking_probability, repair_s, with_spare_s)
+    repair_s = np.asarray(repair.sample(rng, _SAMPLE_COUNT))
+    takeover_s = rng.triangular(row.low, row.mid, row.high, _SAMPLE_COUNT)
+    with_spare_s = np.minimum(repair_s, takeover_s + np.asarray(resync.sample(rng, _SAMPLE_COUNT)))
+    outage_s = np.where(rng.random(_SAMPLE_COUNT) < blocking_probability, repair_s, with_spare_s)
     mean = float(outage_s.mean())
     deviation = float(outage_s.std())
     sigma = math.sqrt(math.log1p((deviation / mean) ** 2))
@@ -200,7 +204,7 @@ def _fit_repair_with_spare(
     return Distribution.lognormal(mean / math.exp(sigma**2 / 2), sigma, source=source)
 
 
-def list_chain_workloads(topology: Topology) -> tuple[Workload, ...]:
+def list_blockchain_workloads(topology: Topology) -> tuple[Workload, ...]:
     """Return the blockchain nodes, which are the workloads outside any Raft group."""
     return tuple(w for w in topology.workloads if not w.group)
 

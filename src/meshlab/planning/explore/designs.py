@@ -14,7 +14,7 @@ from itertools import product
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.planning.explore.sizing import WorkerChange
-from meshlab.planning.explore.workers import rebalance, with_count, with_size
+from meshlab.planning.explore.workers import rebalance, with_worker_count, with_worker_size
 
 CURRENT_DESIGN_NAME = "today"
 MAX_DESIGNS = 1_000
@@ -41,7 +41,7 @@ class Design:
 
 def generate_designs(
     topology: Topology,
-    varied: Mapping[str, tuple[str, ...]],
+    values_by_dimension: Mapping[str, tuple[str, ...]],
     *,
     explicit: bool = True,
     fix: WorkerChange | None = None,
@@ -57,7 +57,7 @@ def generate_designs(
     only to the machines that `fix` resizes.
     """
     combination_count = 1
-    for values in varied.values():
+    for values in values_by_dimension.values():
         combination_count *= len(values)
     if combination_count > MAX_DESIGNS:
         raise InputError.single(
@@ -66,13 +66,15 @@ def generate_designs(
             "pass fewer dimensions or values to --vary",
         )
     current_choices = {
-        name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied
+        name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in values_by_dimension
     }
-    refining_dimensions = [name for name in varied if _refines_spec(name, current_choices[name], topology)]
+    refining_dimensions = [
+        name for name in values_by_dimension if _refines_spec(name, current_choices[name], topology)
+    ]
     fix = fix or WorkerChange()
     changes = {name: dimension.change for name, dimension in DIMENSIONS.items()}
-    changes["workers"] = partial(with_count, like=fix.added)
-    changes["worker-size"] = partial(with_size, only=() if explicit else fix.resized)
+    changes["workers"] = partial(with_worker_count, like=fix.added)
+    changes["worker-size"] = partial(with_worker_size, only=() if explicit else fix.resized)
     designs_by_name = {CURRENT_DESIGN_NAME: Design(CURRENT_DESIGN_NAME, current_choices, topology)}
     if refining_dimensions:
         name = ", ".join(f"{key}={current_choices[key]}" for key in refining_dimensions)
@@ -80,8 +82,8 @@ def generate_designs(
         designs_by_name[name] = Design(
             name, current_choices, _apply_choices(topology, current_choices, changes), refinement
         )
-    for combination in product(*varied.values()):
-        choices = dict(zip(varied, combination, strict=True))
+    for combination in product(*values_by_dimension.values()):
+        choices = dict(zip(values_by_dimension, combination, strict=True))
         changed_dimensions = [key for key, value in choices.items() if value != current_choices[key]]
         name = ", ".join(
             f"{key}={value}"

@@ -47,8 +47,8 @@ def _with_zone_spread(topology: Topology, value: str) -> Topology:
     return control_plane.spread_over_zones(topology, int(value))
 
 
-def _get_chain_replicas(topology: Topology) -> str | None:
-    nodes = data_centre.list_chain_workloads(topology)
+def _get_blockchain_replicas(topology: Topology) -> str | None:
+    nodes = data_centre.list_blockchain_workloads(topology)
     return str(max(w.replicas for w in nodes)) if nodes else None
 
 
@@ -66,19 +66,19 @@ def _get_disk_type(topology: Topology) -> str | None:
 
 def _get_spare_count(topology: Topology) -> str | None:
     """Return the number of idle workers, or None if there are no blockchain nodes."""
-    if not data_centre.list_chain_workloads(topology):
+    if not data_centre.list_blockchain_workloads(topology):
         return None
     busy_machines = {name for w in topology.workloads for name in w.machines}
     return str(sum(m.name not in busy_machines for m in topology.workers))
 
 
 def _get_worker_count(topology: Topology) -> str | None:
-    return str(len(topology.workers)) if workers.list_schedulable(topology) else None
+    return str(len(topology.workers)) if workers.list_schedulable_machines(topology) else None
 
 
 def _get_worker_size(topology: Topology) -> str | None:
-    machines = workers.list_schedulable(topology)
-    return "1x" if machines and all(map(workers.is_sized, machines)) else None
+    machines = workers.list_schedulable_machines(topology)
+    return "1x" if machines and all(map(workers.has_known_size, machines)) else None
 
 
 DIMENSIONS = {
@@ -88,17 +88,17 @@ DIMENSIONS = {
             "worker-size",
             ("1x", "2x"),
             _get_worker_size,
-            workers.with_size,
+            workers.with_worker_size,
             "CPU and memory of the workers, as a multiple of the spec's or an instance type",
-            accepts=workers.is_size,
+            accepts=workers.is_valid_size,
         ),
         Dimension(
             "workers",
             ("3", "4", "5"),
             _get_worker_count,
-            workers.with_count,
+            workers.with_worker_count,
             f"number of workers, at most {workers.MAX_WORKERS:,}",
-            accepts=workers.is_count,
+            accepts=workers.is_valid_count,
         ),
         Dimension(
             "masters",
@@ -127,14 +127,14 @@ DIMENSIONS = {
         Dimension(
             "chain-replicas",
             ("1", "2"),
-            _get_chain_replicas,
-            data_centre.with_chain_replicas,
+            _get_blockchain_replicas,
+            data_centre.with_blockchain_replicas,
             "replicas of each chain node, one per machine",
         ),
         Dimension(
             "worker-memory",
             ("1x", "1.5x", "2x"),
-            lambda topology: "1x" if data_centre.list_chain_workloads(topology) else None,
+            lambda topology: "1x" if data_centre.list_blockchain_workloads(topology) else None,
             data_centre.with_worker_memory,
             "memory of the workers that run chain nodes, as a multiple of the spec's",
         ),

@@ -232,7 +232,10 @@ def explore(
         metrics = apply_correction(
             correction, coarse_metrics if design.is_today else measurer(design.topology)
         )
-        unpriced = {**metrics.unpriced, **count_unbilled_capacity(topology, design.topology, measurer.prices)}
+        unpriced = {
+            **metrics.unpriced,
+            **count_unbilled_capacity(topology, design.topology, measurer.price_sampler),
+        }
         design_metrics.append(replace(metrics, unpriced=unpriced))
         _validate_latency_limits(design_metrics[-1], asked)
     steps.end()
@@ -242,7 +245,7 @@ def explore(
         fixed_topology = n_plus_one_fix.apply(topology)
         required_unpriced_items = {
             **measurer.count_unpriced(fixed_topology),
-            **count_unbilled_capacity(topology, fixed_topology, measurer.prices),
+            **count_unbilled_capacity(topology, fixed_topology, measurer.price_sampler),
         }
         precise_metrics = replace(
             precise_metrics, unpriced={**precise_metrics.unpriced, **required_unpriced_items}
@@ -279,8 +282,8 @@ def explore(
 
 
 def _find_pareto_front(
-    chosen: Sequence[Design],
-    measured: Sequence[DesignMetrics],
+    designs: Sequence[Design],
+    design_metrics: Sequence[DesignMetrics],
     violations: Sequence[Sequence[ConstraintViolation]],
     services: Sequence[str],
     baseline_index: int,
@@ -294,31 +297,37 @@ def _find_pareto_front(
         for index, design_violations in enumerate(violations)
         if not design_violations and index >= baseline_index
     ]
-    points = compute_objectives(measured, services)
-    front = [False] * len(chosen)
-    dominated_by = cast("list[str | None]", [None] * len(chosen))
+    points = compute_objectives(design_metrics, services)
+    front = [False] * len(designs)
+    dominated_by = cast("list[str | None]", [None] * len(designs))
     for index, dominator in zip(
         feasible_indices, find_dominators([points[index] for index in feasible_indices]), strict=True
     ):
         front[index] = dominator is None
-        dominated_by[index] = None if dominator is None else chosen[feasible_indices[dominator]].name
+        dominated_by[index] = None if dominator is None else designs[feasible_indices[dominator]].name
     if baseline_index and not violations[0]:
         front[0], dominated_by[0] = front[baseline_index], dominated_by[baseline_index]
     return front, dominated_by
 
 
 def _select_default_dimensions(
-    topology: Topology, current: DesignMetrics, constraints: Limits, fix: WorkerChange | None
+    topology: Topology,
+    current_metrics: DesignMetrics,
+    constraints: Limits,
+    n_plus_one_fix: WorkerChange | None,
 ) -> dict[str, tuple[str, ...]]:
     """Return the default dimensions, plus any that the current design needs to fix a capacity shortfall."""
     choices = select_dimensions(topology)
-    suggestion = suggest_dimension(current, constraints)
+    suggestion = suggest_dimension(current_metrics, constraints)
     if suggestion and DIMENSIONS[suggestion.partition("=")[0]].today(topology):
         choices |= select_dimensions(topology, [suggestion])
-    if fix and fix.added:
-        choices["workers"] = (str(len(topology.workers)), str(len(topology.workers) + len(fix.added)))
-    if fix and fix.resized and topology.applications:
-        choices["worker-size"] = ("1x", fix.size)
+    if n_plus_one_fix and n_plus_one_fix.added:
+        choices["workers"] = (
+            str(len(topology.workers)),
+            str(len(topology.workers) + len(n_plus_one_fix.added)),
+        )
+    if n_plus_one_fix and n_plus_one_fix.resized and topology.applications:
+        choices["worker-size"] = ("1x", n_plus_one_fix.size)
     return {name: choices[name] for name in DIMENSIONS if name in choices}
 
 
@@ -340,13 +349,15 @@ def _validate_latency_limits(measures: DesignMetrics, constraints: Limits) -> No
             )
 
 
-def _select_compared_services(measured: Sequence[DesignMetrics], service: str) -> tuple[str, ...]:
+def _select_compared_services(design_metrics: Sequence[DesignMetrics], service: str) -> tuple[str, ...]:
     """Return `service` if given, else the services whose downtime varies between designs, else all."""
-    names = list(measured[0].downtime)
+    names = list(design_metrics[0].downtime)
     if service:
         return (service,)
     affected_services = [
-        name for name in names if len({round(metrics.downtime[name].point, 15) for metrics in measured}) > 1
+        name
+        for name in names
+        if len({round(metrics.downtime[name].point, 15) for metrics in design_metrics}) > 1
     ]
     return tuple(affected_services or names)
 

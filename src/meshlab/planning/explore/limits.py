@@ -106,7 +106,7 @@ def find_violations(
     topology: Topology,
     measures: DesignMetrics,
     constraints: Limits,
-    current: DesignMetrics,
+    current_metrics: DesignMetrics,
     day: date | None = None,
 ) -> tuple[ConstraintViolation, ...]:
     """Return the constraints that a design violates. The first is the reason for its rejection.
@@ -124,7 +124,7 @@ def find_violations(
             )
         )
     for item, count in measures.unpriced.items():
-        existing_count = current.unpriced.get(item, 0.0)
+        existing_count = current_metrics.unpriced.get(item, 0.0)
         if count > existing_count:
             reason = f"cost unknown: the design adds {count - existing_count:g} of an unpriced item ({item})"
             violations.append(
@@ -142,7 +142,7 @@ def find_violations(
     return tuple(violations)
 
 
-_REMEDIES = {"uplink": "uplink=1Gbps,10Gbps", "memory": "worker-memory=1x,1.5x"}
+_VARY_ARGUMENT_BY_RESOURCE = {"uplink": "uplink=1Gbps,10Gbps", "memory": "worker-memory=1x,1.5x"}
 """For each resource, the non-default ``--vary`` argument that adds more of it."""
 
 
@@ -151,7 +151,11 @@ def suggest_dimension(measures: DesignMetrics, constraints: Limits) -> str:
     if measures.exhaustion_quantile(1 - CONFIDENCE) >= constraints.horizon:
         return ""
     return next(
-        (argument for resource, argument in _REMEDIES.items() if measures.first_exhausted.endswith(resource)),
+        (
+            argument
+            for resource, argument in _VARY_ARGUMENT_BY_RESOURCE.items()
+            if measures.first_exhausted.endswith(resource)
+        ),
         "",
     )
 

@@ -84,18 +84,22 @@ class DesignMetrics:
     def cost_mid(self) -> float:
         return self.cost_quantile(0.5)
 
-    def cost_quantile(self, p: float) -> float:
+    def cost_quantile(self, probability: float) -> float:
         """Return a quantile of the cost in USD per month."""
         import numpy as np
 
-        return float(np.quantile(self.cost, p)) + (self.correction.for_cost(p) if self.correction else 0.0)
+        return float(np.quantile(self.cost, probability)) + (
+            self.correction.for_cost(probability) if self.correction else 0.0
+        )
 
-    def exhaustion_quantile(self, p: float) -> float:
+    def exhaustion_quantile(self, probability: float) -> float:
         """Return a quantile of the months until the first resource runs out; infinity means never."""
         import numpy as np
 
-        months = float(np.quantile(self.exhausted, p, method="lower"))
-        return max(0.0, months + self.correction.for_exhaustion_time(p)) if self.correction else months
+        months = float(np.quantile(self.exhausted, probability, method="lower"))
+        return (
+            max(0.0, months + self.correction.for_exhaustion_time(probability)) if self.correction else months
+        )
 
     def exhausted_within(self, months: float) -> float:
         """Return the probability that any resource runs out within `months`."""
@@ -117,11 +121,13 @@ class SamplingCorrection:
     coarse: DesignMetrics
     _cache: dict[tuple[str, float], float] = field(default_factory=dict, compare=False, repr=False)
 
-    def for_cost(self, p: float) -> float:
-        return self._compute_offset("cost", p, lambda metrics: metrics.cost_quantile(p))
+    def for_cost(self, probability: float) -> float:
+        return self._compute_offset("cost", probability, lambda metrics: metrics.cost_quantile(probability))
 
-    def for_exhaustion_time(self, p: float) -> float:
-        return self._compute_offset("months", p, lambda metrics: metrics.exhaustion_quantile(p))
+    def for_exhaustion_time(self, probability: float) -> float:
+        return self._compute_offset(
+            "months", probability, lambda metrics: metrics.exhaustion_quantile(probability)
+        )
 
     def for_exhaustion_probability(self, months: float) -> float:
         return self._compute_offset("within", months, lambda metrics: metrics.exhausted_within(months))
@@ -190,8 +196,8 @@ class DesignMeasurer:
         self.samples = samples
         self.seed = seed
         self.load = load
-        self.growth = GrowthSampler(load_growth_table(topology), samples, seed, day)
-        self.prices = PriceSampler(samples, seed, topology=topology)
+        self.growth_sampler = GrowthSampler(load_growth_table(topology), samples, seed, day)
+        self.price_sampler = PriceSampler(samples, seed, topology=topology)
         self._downtime_cache: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
         self._latency_cache: dict[tuple[object, ...], dict[str, TailLatency]] = {}
 
@@ -205,15 +211,15 @@ class DesignMeasurer:
 
     def count_unpriced(self, topology: Topology) -> Mapping[str, float]:
         """Return the quantity of each item without a price."""
-        return sample_monthly_total(topology, self.prices)[1]
+        return sample_monthly_total(topology, self.price_sampler)[1]
 
     def _measure(
         self, topology: Topology, latency_topology: Topology, downtime: dict[str, Downtime]
     ) -> DesignMetrics:
         days_until_exhausted, first_exhausted_resource = find_first_exhausted(
-            topology, self.growth, self.prices
+            topology, self.growth_sampler, self.price_sampler
         )
-        cost, unpriced = sample_monthly_total(topology, self.prices)
+        cost, unpriced = sample_monthly_total(topology, self.price_sampler)
         return DesignMetrics(
             downtime,
             self._measure_latencies(latency_topology),

@@ -11,7 +11,7 @@ Objectives = tuple[float, ...]
 """Values to minimise: downtimes, p99 latencies, negated months until exhaustion, and cost."""
 
 
-def compute_objectives(measured: Sequence[DesignMetrics], services: Sequence[str]) -> list[Objectives]:
+def compute_objectives(design_metrics: Sequence[DesignMetrics], services: Sequence[str]) -> list[Objectives]:
     """Return each design's objectives, all of which are minimised.
 
     Notes
@@ -29,7 +29,7 @@ def compute_objectives(measured: Sequence[DesignMetrics], services: Sequence[str
             -round(min(metrics.exhaustion_quantile(0.5), 1e9), 1),
             float(round(metrics.cost_mid)),
         )
-        for metrics in measured
+        for metrics in design_metrics
     ]
 
 

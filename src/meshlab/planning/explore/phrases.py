@@ -6,14 +6,14 @@ from collections.abc import Callable
 
 from meshlab.planning.explore.exploration import EvaluatedDesign, Exploration
 
-_NUMBERS = {"0": "no", "1": "one", "2": "two", "3": "three", "4": "four", "5": "five"}
+_NUMBER_WORDS = {"0": "no", "1": "one", "2": "two", "3": "three", "4": "four", "5": "five"}
 
 
 def _make_count_formatter(noun: str) -> Callable[[str], str]:
-    return lambda value: f"{_NUMBERS.get(value, value)} {noun}{'' if value == '1' else 's'}"
+    return lambda value: f"{_NUMBER_WORDS.get(value, value)} {noun}{'' if value == '1' else 's'}"
 
 
-_PHRASES: dict[str, Callable[[str], str]] = {
+_FORMATTERS_BY_DIMENSION: dict[str, Callable[[str], str]] = {
     "workers": _make_count_formatter("worker"),
     "worker-size": lambda value: f"workers of size {value}",
     "masters": _make_count_formatter("control-plane node"),
@@ -40,5 +40,5 @@ def describe_design(exploration: Exploration, candidate: EvaluatedDesign) -> str
     }
     if not changed_choices:
         return "the current design"
-    description = ", ".join(_PHRASES[name](value) for name, value in changed_choices.items())
+    description = ", ".join(_FORMATTERS_BY_DIMENSION[name](value) for name, value in changed_choices.items())
     return f"{description} ({', '.join(f'{name}={value}' for name, value in changed_choices.items())})"

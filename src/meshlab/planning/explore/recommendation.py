@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 MIN_IMPROVEMENT_PROBABILITY = 0.95
 """The fraction of samples in which a design must reduce downtime to be recommended for that reason."""
-_T_95 = 2.093
+_STUDENT_T_95 = 2.093
 """Student's t, 19 degrees of freedom, two-sided 95 %."""
 MIN_SAVED_MINUTES = 1.0
 """The smallest yearly downtime reduction, summed over services, that is worth paying for."""
@@ -192,7 +192,7 @@ def _estimate_p99_change(candidate: DesignMetrics, baseline: DesignMetrics, kind
 
     differences = candidate.latency[kind].blocks - baseline.latency[kind].blocks
     mid = candidate.latency[kind].p99 - baseline.latency[kind].p99
-    half_width = _T_95 * float(np.std(differences, ddof=1)) / LATENCY_BATCHES**0.5
+    half_width = _STUDENT_T_95 * float(np.std(differences, ddof=1)) / LATENCY_BATCHES**0.5
     return Estimate(
         mid - half_width, mid, mid + half_width, 0.95, f"{LATENCY_BATCHES} batches of paired samples"
     )
@@ -200,7 +200,7 @@ def _estimate_p99_change(candidate: DesignMetrics, baseline: DesignMetrics, kind
 
 def recommend(
     designs: Sequence[Design],
-    measured: Sequence[DesignMetrics],
+    design_metrics: Sequence[DesignMetrics],
     violations: Sequence[Sequence[ConstraintViolation]],
     front: Sequence[bool],
     services: Sequence[str],
@@ -223,8 +223,8 @@ def recommend(
     current_index = next(index for index, design in enumerate(designs) if design.is_today)
     baseline_index = next((index for index, design in enumerate(designs) if design.refinement), current_index)
     comparisons = [
-        compare_with_baseline(design.name, metrics, measured[baseline_index], services)
-        for design, metrics in zip(designs, measured, strict=True)
+        compare_with_baseline(design.name, metrics, design_metrics[baseline_index], services)
+        for design, metrics in zip(designs, design_metrics, strict=True)
     ]
     # The refined baseline is the current design, so it is not a candidate for change.
     feasible_indices = [
@@ -233,17 +233,22 @@ def recommend(
         if reason is None and (index == current_index or index != baseline_index)
     ]
     if not feasible_indices:
-        closest = _find_closest(designs, measured, violations)
+        closest = _find_closest(designs, design_metrics, violations)
         return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST_RULE, closest)
     regressions = [
-        _find_regression(metrics, measured[baseline_index], services, constraints) for metrics in measured
+        _find_regression(metrics, design_metrics[baseline_index], services, constraints)
+        for metrics in design_metrics
     ]
     violation = rejections[current_index]
     if violation is not None:
         regression_free_indices = [index for index in feasible_indices if not regressions[index]]
         chosen_index = min(
             regression_free_indices or feasible_indices,
-            key=lambda index: (round(measured[index].cost_mid), -comparisons[index].saved_in_all.mid, index),
+            key=lambda index: (
+                round(design_metrics[index].cost_mid),
+                -comparisons[index].saved_in_all.mid,
+                index,
+            ),
         )
         rule = _CHEAPEST_RULE
         reason = f"the current design misses a requirement: {violation.reason}"
@@ -281,7 +286,7 @@ def recommend(
         comparisons[current_index] = replace(comparisons[baseline_index], design=designs[current_index].name)
     alternatives = _list_alternatives(
         designs,
-        measured,
+        design_metrics,
         rejections,
         comparisons,
         regressions,
@@ -299,7 +304,7 @@ def recommend(
 
 def _find_closest(
     designs: Sequence[Design],
-    measured: Sequence[DesignMetrics],
+    design_metrics: Sequence[DesignMetrics],
     violations: Sequence[Sequence[ConstraintViolation]],
 ) -> ClosestDesign:
     """Return the design with the fewest, then smallest, violations. Ties favour the current design, then cost."""
@@ -309,7 +314,7 @@ def _find_closest(
             len(violations[index]),
             sum(violation.by for violation in violations[index]),
             not designs[index].is_today,
-            measured[index].cost_mid,
+            design_metrics[index].cost_mid,
             index,
         ),
     )
@@ -361,15 +366,15 @@ def _find_regression(
 
 def _list_alternatives(
     designs: Sequence[Design],
-    measured: Sequence[DesignMetrics],
+    design_metrics: Sequence[DesignMetrics],
     rejections: Sequence[ConstraintViolation | None],
-    options: Sequence[DesignComparison],
+    comparisons: Sequence[DesignComparison],
     regressions: Sequence[str],
-    chosen: int,
+    chosen_index: int,
 ) -> tuple[Alternative, ...]:
     """Explain the case against each design that differs from the recommended one in a single choice."""
     alternatives = []
-    choices = designs[chosen].choices
+    choices = designs[chosen_index].choices
     for index, design in enumerate(designs):
         differing_choices = [f"{k}={v}" for k, v in design.choices.items() if choices[k] != v]
         if len(differing_choices) != 1 or (design.is_today and any(design.refinement for design in designs)):
@@ -380,8 +385,8 @@ def _list_alternatives(
                 Alternative(design.name, differing_choices[0], f"rejected by {rejection.constraint}")
             )
             continue
-        minutes = options[index].saved_in_all.mid - options[chosen].saved_in_all.mid
-        dollars = measured[index].cost_mid - measured[chosen].cost_mid
+        minutes = comparisons[index].saved_in_all.mid - comparisons[chosen_index].saved_in_all.mid
+        dollars = design_metrics[index].cost_mid - design_metrics[chosen_index].cost_mid
         reason = f"{_format_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
         if abs(minutes) < 1e-6:
             reason = "same downtime"
@@ -389,14 +394,16 @@ def _list_alternatives(
         reason += (
             " at the same cost" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD {direction} per month"
         )
-        if measured[index].unpriced != measured[chosen].unpriced:
+        if design_metrics[index].unpriced != design_metrics[chosen_index].unpriced:
             reason += ", not counting unpriced items"
         elif minutes > 1e-6 and dollars >= 1:
             reason += f" ({minutes / dollars:.2g} minutes per dollar)"
         if regressions[index]:
             reason += f"; {regressions[index]}"
-        elif options[index].saved_in_all.mid > 0 and options[index].sure < MIN_IMPROVEMENT_PROBABILITY:
-            reason += f"; reduces downtime in only {options[index].sure:.0%} of samples"
+        elif (
+            comparisons[index].saved_in_all.mid > 0 and comparisons[index].sure < MIN_IMPROVEMENT_PROBABILITY
+        ):
+            reason += f"; reduces downtime in only {comparisons[index].sure:.0%} of samples"
         alternatives.append(Alternative(design.name, differing_choices[0], reason))
     return tuple(alternatives)
 

@@ -94,9 +94,9 @@ def spread_over_regions(topology: Topology) -> Topology:
     return variant
 
 
-def _with_region(topology: Topology, home: str, name: str, number: int) -> Topology:
-    site = topology[home]
-    zone = next(z for z in topology.zones if z.site == home)
+def _with_region(topology: Topology, home_region: str, name: str, number: int) -> Topology:
+    site = topology[home_region]
+    zone = next(z for z in topology.zones if z.site == home_region)
     assert isinstance(site, Site)
     network = f"10.{120 + number}.0.0/16"
     remote_site = replace(site, name=name, region=name, network=network)
@@ -108,8 +108,8 @@ def _make_address(subnet: str, position: int) -> str:
     return subnet.rsplit(".", 1)[0] + f".{11 + position}"
 
 
-def _find_backbone(routes: tuple[Backbone, ...], a: str, b: str) -> Backbone:
-    return next(backbone for backbone in routes if {backbone.a, backbone.b} == {a, b})
+def _find_backbone(backbones: tuple[Backbone, ...], region_a: str, region_b: str) -> Backbone:
+    return next(backbone for backbone in backbones if {backbone.a, backbone.b} == {region_a, region_b})
 
 
 def _make_backbone_link(backbone: Backbone) -> Link:
@@ -125,9 +125,9 @@ def _make_backbone_link(backbone: Backbone) -> Link:
     )
 
 
-def _extend_link(link: Link, home: str, name: str, backbone: Backbone) -> Link:
+def _extend_link(link: Link, home_region: str, name: str, backbone: Backbone) -> Link:
     """Return a copy of an access link that continues over the backbone to a remote region."""
-    far_end = link.b if link.a == home else link.a
+    far_end = link.b if link.a == home_region else link.a
     median = link.latency.quantile(0.5) + backbone.latency.quantile(0.5)
     latency = Distribution.lognormal(median, 0.1, source=f"{link.latency.source}; {backbone.source}")
     return replace(link, name=f"{name}--{far_end}", a=name, b=far_end, latency=latency)

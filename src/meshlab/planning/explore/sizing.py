@@ -54,9 +54,9 @@ class WorkerChange:
 
     def apply(self, topology: Topology) -> Topology:
         """Return the topology with this change."""
-        resized_topology = workers.with_size(topology, self.size, self.resized)
+        resized_topology = workers.with_worker_size(topology, self.size, self.resized)
         count = len(resized_topology.workers) + len(self.added)
-        return workers.rebalance(workers.with_count(resized_topology, str(count), self.added))
+        return workers.rebalance(workers.with_worker_count(resized_topology, str(count), self.added))
 
     @property
     def price(self) -> str:
@@ -231,16 +231,16 @@ def _list_usable_machines(topology: Topology, name: str) -> list[Machine]:
     workload = topology.workload(name)
     pinned = workload.mobility == "none" and workload.machines and all(workload.bound)
     names = workload.machines if pinned else place(topology).eligible(name)
-    return list(filter(workers.is_sized, map(topology.machine, dict.fromkeys(names))))
+    return list(filter(workers.has_known_size, map(topology.machine, dict.fromkeys(names))))
 
 
 def _search_changes(
-    later: Topology, domains: Sequence[str], unschedulable: set[str], progress: Progress | None
+    future_topology: Topology, domains: Sequence[str], unschedulable: set[str], progress: Progress | None
 ) -> Iterator[WorkerChange]:
     usable_machines = {
-        machine.name for name in unschedulable for machine in _list_usable_machines(later, name)
+        machine.name for name in unschedulable for machine in _list_usable_machines(future_topology, name)
     }
-    machines = [machine for machine in later.machines if machine.name in usable_machines]
+    machines = [machine for machine in future_topology.machines if machine.name in usable_machines]
     pools = workers.group_into_pools(machines)
     groups = [*pools[:_MAX_POOLS], *([machines] if len(pools) > 1 else [])]
     trials = [(group, size) for group in groups for size in ("1x", *workers.list_larger_sizes(group))]
@@ -249,7 +249,7 @@ def _search_changes(
         steps.begin(f"N+1 with {group[0].name} at size {size}")
         names = tuple(machine.name for machine in group)
         try:
-            resized_topology = workers.with_size(later, size, names)
+            resized_topology = workers.with_worker_size(future_topology, size, names)
         except InputError:
             continue
         added_workers = _find_workers_to_add(resized_topology, domains, set(names))
@@ -295,7 +295,7 @@ def _find_workers_to_add(
     return tuple(added_workers)
 
 
-def _find_templates(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[Machine]:
+def _find_templates(topology: Topology, expanded_topology: Topology, loss: Loss, name: str) -> list[Machine]:
     """Return the machines of which a copy could run a Pending pod of this workload."""
     workload = topology.workload(name)
     usable_machines = [
@@ -304,10 +304,12 @@ def _find_templates(topology: Topology, grown: Topology, loss: Loss, name: str) 
         if all(allocatable(candidate)[key] >= getattr(workload, key) for key in ("cores", "memory"))
     ]
     if workload.mobility == "zone":
-        placement = place_on_ready_nodes(grown, reschedule=True)
+        placement = place_on_ready_nodes(expanded_topology, reschedule=True)
         moves = (*placement.moves, *placement.after_loss(loss.machines).moves)
         zones = {
-            grown.machine(move.source).zone for move in moves if move.workload == name and not move.target
+            expanded_topology.machine(move.source).zone
+            for move in moves
+            if move.workload == name and not move.target
         }
         usable_machines = [
             candidate for candidate in usable_machines if candidate.zone in zones
@@ -319,7 +321,7 @@ def _find_templates(topology: Topology, grown: Topology, loss: Loss, name: str) 
     ]
     locations = [
         (candidate.site, candidate.zone, candidate.host)
-        for candidate in grown.machines
+        for candidate in expanded_topology.machines
         if getattr(candidate, loss.domain) != loss.name
     ]
     locations += [
@@ -372,7 +374,7 @@ def _price_changes(
         extra_cost = float(np.median(new_cost - cost))
         unbilled_capacity = count_unbilled_capacity(topology, variant, sampler)
         is_priced = new_unpriced == unpriced and not unbilled_capacity
-        description = _describe(change, topology, variant)
+        description = _describe_change(change, topology, variant)
         if _ON_UNSIZED_HOST in unbilled_capacity:
             description += ", if the hosts have the memory for it"
         by_description[description] = replace(
@@ -401,9 +403,9 @@ def _price_changes(
     return tuple(selected_options)
 
 
-def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:
-    def format_size(m: Machine) -> str:
-        return m.instance_type or f"{m.cores} cores and {m.memory / 2**30:.4g} GiB"
+def _describe_change(change: WorkerChange, before: Topology, after: Topology) -> str:
+    def format_size(machine: Machine) -> str:
+        return machine.instance_type or f"{machine.cores} cores and {machine.memory / 2**30:.4g} GiB"
 
     phrases = [
         f"resize {first_few([machine.name for machine in pool])} to {format_size(pool[0])}"

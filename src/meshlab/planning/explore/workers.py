@@ -23,7 +23,7 @@ _SERIES_PATTERN = re.compile(r"[^.]+\.|.+-|[a-z]+")
 """The part of an instance type's name that its sizes share: ``m6i.``, ``n2-standard-``, ``cx``."""
 
 
-def list_schedulable(topology: Topology) -> tuple[Machine, ...]:
+def list_schedulable_machines(topology: Topology) -> tuple[Machine, ...]:
     """Return the machines that accept ordinary pods."""
     return topology.machines if topology.settings.allow_scheduling else topology.workers
 
@@ -40,31 +40,33 @@ def group_into_pools(machines: Iterable[Machine]) -> list[list[Machine]]:
 
 def pick_least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
     """Return the candidate whose zone, and then whose host, has the fewest schedulable nodes."""
-    count = Counter(name for m in list_schedulable(topology) for name in (m.place, m.host))
+    count = Counter(name for m in list_schedulable_machines(topology) for name in (m.place, m.host))
     return min(candidates, key=lambda m: (count[m.place], count[m.host]))
 
 
-def add_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
+def add_worker(topology: Topology, template: Machine) -> tuple[Topology, str]:
     """Add a copy of `template` as a worker, and return its name too. If the host is full, it is copied as well."""
-    stem = like.name.rstrip("0123456789") if like.role == "worker" else ""
+    stem = template.name.rstrip("0123456789") if template.role == "worker" else ""
     name = find_unused_name(topology, stem or "worker-")
-    subnet = next((zone.subnet for zone in topology.zones if zone.name == like.zone), "")
+    subnet = next((zone.subnet for zone in topology.zones if zone.name == template.zone), "")
     new_worker = replace(
-        like,
+        template,
         name=name,
         role="worker",
-        address=find_free_address(topology, like, subnet),
+        address=find_free_address(topology, template, subnet),
         other_addresses=(),
         unschedulable=False,
         not_ready=False,
-        labels=tuple(pair for pair in like.labels if pair[0] != TOPOLOGY_KEYS["node"]),
+        labels=tuple(pair for pair in template.labels if pair[0] != TOPOLOGY_KEYS["node"]),
     )
     variant = insert_machine(topology, new_worker, after=(topology.workers or topology.machines)[-1].name)
-    if like.host in _find_overcommitted_hosts(variant):
-        host = replace(topology[like.host], name=find_unused_name(topology, like.host.rstrip("0123456789")))
+    if template.host in _find_overcommitted_hosts(variant):
+        host = replace(
+            topology[template.host], name=find_unused_name(topology, template.host.rstrip("0123456789"))
+        )
         variant = variant.with_component(host).with_component(replace(new_worker, host=host.name))
-    for group in topology if like.role == "worker" else ():
-        if isinstance(group, MachineGroup | Firewall) and like.name in group.machines:
+    for group in topology if template.role == "worker" else ():
+        if isinstance(group, MachineGroup | Firewall) and template.name in group.machines:
             variant = variant.with_component(replace(group, machines=(*group.machines, name)))
     return variant, name
 
@@ -93,19 +95,19 @@ def rebalance(topology: Topology) -> Topology:
     return replace(topology, components=tuple(moved_workloads.get(c.name, c) for c in topology))
 
 
-def is_count(value: str) -> bool:
+def is_valid_count(value: str) -> bool:
     """Return whether the text is a supported number of workers."""
     return bool(re.fullmatch(r"0|[1-9][0-9]{0,3}", value)) and int(value) <= MAX_WORKERS
 
 
-def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> Topology:
+def with_worker_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> Topology:
     """Return the topology with this many workers.
 
     New workers follow `like`, and then copy the main pool across its zones and hosts. Workers that hold local data or
     a Raft voter are never removed.
     """
     delta = int(value) - len(topology.workers)
-    pool = group_into_pools(list_schedulable(topology))[0]
+    pool = group_into_pools(list_schedulable_machines(topology))[0]
     for template in like[: max(delta, 0)]:
         current = topology.machine(template.name) if template.name in topology else template
         topology, _ = add_worker(topology, replace(current, zone=template.zone, host=template.host))
@@ -128,7 +130,7 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
     return topology
 
 
-def is_size(value: str) -> bool:
+def is_valid_size(value: str) -> bool:
     """Return whether the text is a factor such as ``1.5x``, ``2x-memory`` or ``2x-cpu``, or a known instance type."""
     return min(_parse_factors(value)) > 0 or instance_type(value) is not None
 
@@ -144,19 +146,19 @@ def _parse_factors(value: str) -> tuple[float, float]:
     return cpu_factor, memory_factor
 
 
-def is_sized(machine: Machine) -> bool:
+def has_known_size(machine: Machine) -> bool:
     """Return whether a machine's CPU and memory are known."""
     return all(getattr(machine, key) and is_specified(machine, key) for key in ("cores", "memory"))
 
 
-def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Topology:
+def with_worker_size(topology: Topology, value: str, only: Collection[str] = ()) -> Topology:
     """Resize the workers, or `only` these machines, by a factor or to an instance type.
 
     A resized machine loses its own `monthly_cost`, which was the price of the old size.
     """
     if value == "1x":
         return topology
-    names = set(only) or {m.name for m in topology.workers or list_schedulable(topology)}
+    names = set(only) or {m.name for m in topology.workers or list_schedulable_machines(topology)}
     components = (
         _resize_machine(component, value)
         if isinstance(component, Machine) and component.name in names
@@ -202,14 +204,20 @@ def _get_series(name: str) -> str:
     return match[0] if (match := _SERIES_PATTERN.match(name)) else name
 
 
-def _find_scaled_type(current_type: InstanceType, cpu: float, ram: float) -> InstanceType | None:
+def _find_scaled_type(
+    current_type: InstanceType, cpu_factor: float, memory_factor: float
+) -> InstanceType | None:
     series = (
         candidate
         for candidate in instance_types(current_type.provider)
         if _get_series(candidate.name) == _get_series(current_type.name)
     )
     return next(
-        (t for t in series if t.cores >= cpu * current_type.cores and t.memory >= ram * current_type.memory),
+        (
+            t
+            for t in series
+            if t.cores >= cpu_factor * current_type.cores and t.memory >= memory_factor * current_type.memory
+        ),
         None,
     )
 

@@ -48,7 +48,7 @@ _ROLE_KEYWORDS = {
     "free": {"free", "avail", "available"},
     "limit": {"limit", "limits", "capacity", "quota", "total"},
 }
-_NOT_USAGE = {
+_NON_USAGE_KEYWORDS = {
     "request",
     "requests",
     "requested",
@@ -62,8 +62,8 @@ _NOT_USAGE = {
     "idle",
     "swap",
 }
-_VOCABULARY = {"", "value", "size", "data", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
-_VOCABULARY = _VOCABULARY.union(*_RESOURCE_KEYWORDS.values(), *_ROLE_KEYWORDS.values())
+_GENERIC_WORDS = {"", "value", "size", "data", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
+_GENERIC_WORDS = _GENERIC_WORDS.union(*_RESOURCE_KEYWORDS.values(), *_ROLE_KEYWORDS.values())
 _NODE_LABELS = ("node", "nodename", "machine", "host", "hostname", "instance")
 _CONTEXT_LABELS = {
     "job",
@@ -80,8 +80,12 @@ _CONTEXT_LABELS = {
     "image",
     "id",
 }
-_VAULT_POD = re.compile(r"(.*-)?(vault|openbao)-\d+")
-_POD_SUFFIXES = (r"$", r"-(\d+|[a-z0-9]{5})$", r"-((?=[a-z]*\d)[a-z0-9]{1,10}|[^aeiou-]{5,10})-[a-z0-9]{5}$")
+_VAULT_POD_PATTERN = re.compile(r"(.*-)?(vault|openbao)-\d+")
+_POD_SUFFIX_PATTERNS = (
+    r"$",
+    r"-(\d+|[a-z0-9]{5})$",
+    r"-((?=[a-z]*\d)[a-z0-9]{1,10}|[^aeiou-]{5,10})-[a-z0-9]{5}$",
+)
 
 
 class UnusableSeriesError(ValueError):
@@ -111,16 +115,16 @@ class SeriesMatcher:
     def __init__(self, topology: Topology) -> None:
         self._etcd = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
         self._workloads = {_slugify(w.name): w for w in topology.all_workloads}
-        self._vault = [_slugify(w.name) for w in topology.all_workloads if w.role == "vault"]
+        self._vault_names = [_slugify(w.name) for w in topology.all_workloads if w.role == "vault"]
         self._machines = {
             _slugify(name): m
             for m in topology.machines
             for name in (*m.other_addresses, m.address, m.name)
             if name
         }
-        self._all: dict[str, Component] = {**self._machines, **self._workloads}
+        self._components: dict[str, Component] = {**self._machines, **self._workloads}
         if self._etcd:
-            self._all |= dict.fromkeys(("etcd", self._etcd.name), self._etcd)
+            self._components |= dict.fromkeys(("etcd", self._etcd.name), self._etcd)
 
     def match(self, series: Series) -> SeriesMatch:
         """Return the target and role of a series, or raise `UnusableSeriesError`."""
@@ -183,7 +187,7 @@ class SeriesMatcher:
         is_node_metric = series.name.lower().startswith(("node_", "node ")) and ":" not in series.name
         if (pod := labels.get("pod")) and not is_node_metric and "node-exporter" not in pod:
             workload = self._find_workload(
-                (re.sub(suffix, "", _slugify(pod)) for suffix in _POD_SUFFIXES), namespace
+                (re.sub(suffix, "", _slugify(pod)) for suffix in _POD_SUFFIX_PATTERNS), namespace
             )
             workload = workload or self._find_workload_by_role(pod, namespace)
             if workload is None:
@@ -196,12 +200,12 @@ class SeriesMatcher:
         ):
             return self._workloads.get(_find_longest_phrase(legend, self._workloads), self._etcd)
         for key in ("workload", "application", "component"):
-            if _slugify(labels.get(key, "")) in self._all:
-                return self._all[_slugify(labels[key])]
-        if is_node_metric and set(legend.split("-")) <= _VOCABULARY | {"node"}:
+            if _slugify(labels.get(key, "")) in self._components:
+                return self._components[_slugify(labels[key])]
+        if is_node_metric and set(legend.split("-")) <= _GENERIC_WORDS | {"node"}:
             return self._find_machine_by_path(Path(series.file))
-        candidates: Mapping[str, Component] = self._machines if is_node_metric else self._all
-        distinctive_words = [word for word in legend.split("-") if word not in _VOCABULARY]
+        candidates: Mapping[str, Component] = self._machines if is_node_metric else self._components
+        distinctive_words = [word for word in legend.split("-") if word not in _GENERIC_WORDS]
         name = _find_longest_phrase(legend if distinctive_words else f"{legend}-{stem}", candidates)
         if name and not _is_inside_another_name(candidates[name], " ".join([series.name, *labels.values()])):
             return candidates[name]
@@ -222,8 +226,8 @@ class SeriesMatcher:
 
     def _find_workload_by_role(self, pod_or_claim: str, namespace: str) -> Workload | None:
         """Return Vault or a blockchain workload, whose StatefulSets are not named exactly like the workload."""
-        if _VAULT_POD.fullmatch(pod_or_claim):
-            return self._find_workload(self._vault, namespace)
+        if _VAULT_POD_PATTERN.fullmatch(pod_or_claim):
+            return self._find_workload(self._vault_names, namespace)
         # A blockchain workload on several machines has one StatefulSet per machine, with pods like solana-1-0.
         workload = self._find_workload([re.sub(r"-\d+-0$", "", pod_or_claim)], namespace)
         return workload if workload and workload.is_managed else None
@@ -241,7 +245,7 @@ def _infer_resource_and_role(
     series: Series, component: Component | None, words: set[str], file_words: set[str]
 ) -> tuple[str, str]:
     """Return resource and role from the words of a legend, or else from those of the file name."""
-    if words & _NOT_USAGE:
+    if words & _NON_USAGE_KEYWORDS:
         raise UnusableSeriesError("this metric is not a measure of CPU, memory or storage use")
     role = next(
         (
@@ -281,7 +285,7 @@ def _is_inside_another_name(component: Component, text: str) -> bool:
     if not isinstance(component, Workload):
         return False
     expected_words = (
-        _VOCABULARY | set(component.name.split("-")) | {volume.name for volume in component.claims}
+        _GENERIC_WORDS | set(component.name.split("-")) | {volume.name for volume in component.claims}
     )
     names = [name for name in re.findall(r"[a-z0-9-]+", text.lower()) if component.name in name]
     real_word_pattern = re.compile(r"(?=.*[aeiou])[a-z]+")  # generated pod suffixes have no vowels
@@ -303,5 +307,5 @@ def _list_phrases(slug: str) -> list[str]:
     return sorted(dict.fromkeys(phrases), key=len, reverse=True)
 
 
-def _find_longest_phrase(slug: str, known: Mapping[str, object]) -> str:
-    return next((phrase for phrase in _list_phrases(slug) if phrase in known), "")
+def _find_longest_phrase(slug: str, known_names: Mapping[str, object]) -> str:
+    return next((phrase for phrase in _list_phrases(slug) if phrase in known_names), "")

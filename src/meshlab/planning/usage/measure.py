@@ -86,9 +86,9 @@ def _join_time_ranges(series: Iterable[Series]) -> Iterator[Series]:
         yield replace(segments[0], times=times, values=values)
 
 
-def _reduce_by_time(parts: Sequence[Samples], reducer: np.ufunc, step: float = 0.0) -> Samples:
+def _reduce_by_time(sample_sets: Sequence[Samples], reducer: np.ufunc, step: float = 0.0) -> Samples:
     """Reduce the samples that have the same time, after rounding times down to a multiple of `step`."""
-    times, values = (np.concatenate(column) for column in zip(*parts, strict=True))
+    times, values = (np.concatenate(column) for column in zip(*sample_sets, strict=True))
     times = times // step * step if step else times
     order = np.argsort(times, kind="stable")
     distinct_times, starts = np.unique(times[order], return_index=True)

@@ -16,12 +16,20 @@ import numpy as np
 from meshlab.model.errors import InputError
 from meshlab.planning.usage.series import Series
 
-_CPU_MODE = re.compile(r"(?:busy )?(system|user|nice|iowait|irq|softirq|steal|other|idle)s?(?: - .*)?")
-_NOT_BUSY = ("idle", "iowait", "steal")
-_MEMORY = {"used": "node memory used", "total": "node memory total"}
-_MOUNT = re.compile(r"(/\S*)(?: - (Available|Free|Size))?")
-_SYSTEM_MOUNT = re.compile(r"/(boot|dev|etc|proc|run|snap|sys|system|var/run)(/.*)?|/var/lib/kubelet/.+")
-_GAUGES = {"cpu busy": "node cpu used", "ram used": "node memory used", "root fs used": "node disk used"}
+_CPU_MODE_PATTERN = re.compile(
+    r"(?:busy )?(system|user|nice|iowait|irq|softirq|steal|other|idle)s?(?: - .*)?"
+)
+_IDLE_CPU_MODES = ("idle", "iowait", "steal")
+_MEMORY_SERIES_NAMES = {"used": "node memory used", "total": "node memory total"}
+_MOUNT_LEGEND_PATTERN = re.compile(r"(/\S*)(?: - (Available|Free|Size))?")
+_SYSTEM_MOUNT_PATTERN = re.compile(
+    r"/(boot|dev|etc|proc|run|snap|sys|system|var/run)(/.*)?|/var/lib/kubelet/.+"
+)
+_GAUGE_SERIES_NAMES = {
+    "cpu busy": "node cpu used",
+    "ram used": "node memory used",
+    "root fs used": "node disk used",
+}
 _EXPORT_HINT = 'in Grafana, choose Inspect > Data > Data options > "Series joined by time" before downloading'
 
 
@@ -44,7 +52,7 @@ def _convert_panel(series: list[Series]) -> list[Series]:
     first_column = series[0]
     title = re.sub(r"[\W_]+", " ", Path(first_column.file).stem.lower())
     columns = {item.name.lower(): item for item in series}
-    modes = {match[1]: item for name, item in columns.items() if (match := _CPU_MODE.fullmatch(name))}
+    modes = {match[1]: item for name, item in columns.items() if (match := _CPU_MODE_PATTERN.fullmatch(name))}
     if any(item.name.lower().startswith(("busy ", "system - processes")) for item in modes.values()):
         return [_convert_cpu_panel(modes)]
     if any(name.startswith("apps - memory used") for name in columns):
@@ -58,14 +66,18 @@ def _convert_panel(series: list[Series]) -> list[Series]:
             raise InputError.single(
                 first_column.file, "the column for used memory is missing", _EXPORT_HINT, first_column.line
             )
-        return [replace(memory[column], name=name) for column, name in _MEMORY.items() if column in memory]
-    if all(_MOUNT.fullmatch(item.name) for item in series):
+        return [
+            replace(memory[column], name=name)
+            for column, name in _MEMORY_SERIES_NAMES.items()
+            if column in memory
+        ]
+    if all(_MOUNT_LEGEND_PATTERN.fullmatch(item.name) for item in series):
         filesystems = list(_convert_filesystem_panel(series, title))
         if not filesystems:
             message = f"it has only boot or virtual file systems, such as {first_column.name}"
             raise InputError.single(first_column.file, message, _EXPORT_HINT, first_column.line)
         return filesystems
-    for gauge, name in _GAUGES.items():
+    for gauge, name in _GAUGE_SERIES_NAMES.items():
         if f"{gauge} data" in title and len(series) == 1 and _is_unnamed_percentage(first_column):
             labels = (
                 {**first_column.labels, "mountpoint": "/"} if gauge == "root fs used" else first_column.labels
@@ -83,7 +95,7 @@ def _convert_cpu_panel(modes: Mapping[str, Series]) -> Series:
     times = reduce(np.intersect1d, (modes[mode].times for mode in ("system", "user", "idle")))
     values = {mode: np.interp(times, item.times, item.values) for mode, item in modes.items()}
     total = np.sum(list(values.values()), axis=0)
-    busy = np.sum([column for mode, column in values.items() if mode not in _NOT_BUSY], axis=0)
+    busy = np.sum([column for mode, column in values.items() if mode not in _IDLE_CPU_MODES], axis=0)
     valid = total > 0
     if not valid.any():
         raise InputError.single(
@@ -99,7 +111,7 @@ def _convert_filesystem_panel(series: Sequence[Series], title: str) -> Iterator[
     default_role = "available" if re.search(r"\b(available|avail|free)\b", title) else "used"
     for raw_column in series:
         mount, _, suffix = raw_column.name.partition(" - ")
-        if _SYSTEM_MOUNT.fullmatch(mount):
+        if _SYSTEM_MOUNT_PATTERN.fullmatch(mount):
             continue
         if suffix == "Free" and names & {mount, f"{mount} - Available"}:
             continue  # unlike the available space, it includes the blocks reserved for root

@@ -16,37 +16,37 @@ from meshlab.prometheus.clusters import BY_CLUSTER, CLUSTER_LABELS, REPLICA_LABE
 from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.transport import PrometheusError
 
-_POINTS = 720
+_TARGET_POINT_COUNT = 720
 _REQUESTS_PER_QUERY = 6
-_VOLUME_USED = "kubelet_volume_stats_used_bytes"
+_VOLUME_USED_METRIC = "kubelet_volume_stats_used_bytes"
 _CLAIM_LABELS = ("namespace", "persistentvolumeclaim", *CLUSTER_LABELS)
-_NODE = f"instance, node, nodename, {BY_CLUSTER}"
-_POD = f"namespace, pod, {BY_CLUSTER}"
-_MOUNT = f"{_NODE}, device, mountpoint"
-_DISKS = '{fstype=~"xfs|ext.|btrfs|zfs",mountpoint!~"/var/lib/kubelet/.+|/system/.+"}'
-_PODS = '{container!="",container!="POD",pod!=""}'
+_NODE_LABELS = f"instance, node, nodename, {BY_CLUSTER}"
+_POD_LABELS = f"namespace, pod, {BY_CLUSTER}"
+_MOUNT_LABELS = f"{_NODE_LABELS}, device, mountpoint"
+_DISK_SELECTOR = '{fstype=~"xfs|ext.|btrfs|zfs",mountpoint!~"/var/lib/kubelet/.+|/system/.+"}'
+_CONTAINER_SELECTOR = '{container!="",container!="POD",pod!=""}'
 QUERIES = {
     # Unknown labels are kept here, because any of them may distinguish two claims of the same name.
-    _VOLUME_USED: f"max without (instance, node, {', '.join(REPLICA_LABELS)}) "
-    f"(max_over_time({_VOLUME_USED}{{}}[STEP]))",
+    _VOLUME_USED_METRIC: f"max without (instance, node, {', '.join(REPLICA_LABELS)}) "
+    f"(max_over_time({_VOLUME_USED_METRIC}{{}}[STEP]))",
     **{
         metric: f"{aggregation} by ({labels}) ({aggregation}_over_time({metric}{selector}[STEP]))"
         for metric, aggregation, labels, selector in (
             ("kubelet_volume_stats_capacity_bytes", "max", ", ".join(_CLAIM_LABELS), "{}"),
-            ("node_filesystem_size_bytes", "min", _MOUNT, _DISKS),
-            ("node_filesystem_avail_bytes", "min", _MOUNT, _DISKS),
-            ("node_memory_MemTotal_bytes", "min", _NODE, "{}"),
-            ("node_memory_MemAvailable_bytes", "min", _NODE, "{}"),
+            ("node_filesystem_size_bytes", "min", _MOUNT_LABELS, _DISK_SELECTOR),
+            ("node_filesystem_avail_bytes", "min", _MOUNT_LABELS, _DISK_SELECTOR),
+            ("node_memory_MemTotal_bytes", "min", _NODE_LABELS, "{}"),
+            ("node_memory_MemAvailable_bytes", "min", _NODE_LABELS, "{}"),
             ("etcd_server_quota_backend_bytes", "min", BY_CLUSTER, "{}"),
             ("etcd_mvcc_db_total_size_in_bytes", "max", BY_CLUSTER, "{}"),
             ("apiserver_storage_size_bytes", "max", BY_CLUSTER, "{}"),
         )
     },
-    "container_memory_working_set_bytes": f"sum by ({_POD}) (max by ({_POD}, container) "
-    f"(max_over_time(container_memory_working_set_bytes{_PODS}[STEP])))",
-    "pod cpu cores": f"sum by ({_POD}) (max by ({_POD}, container) "
-    f"(rate(container_cpu_usage_seconds_total{_PODS}[STEP])))",
-    "node cpu cores": f"sum by ({_NODE}) (max by ({_NODE}, cpu, mode) "
+    "container_memory_working_set_bytes": f"sum by ({_POD_LABELS}) (max by ({_POD_LABELS}, container) "
+    f"(max_over_time(container_memory_working_set_bytes{_CONTAINER_SELECTOR}[STEP])))",
+    "pod cpu cores": f"sum by ({_POD_LABELS}) (max by ({_POD_LABELS}, container) "
+    f"(rate(container_cpu_usage_seconds_total{_CONTAINER_SELECTOR}[STEP])))",
+    "node cpu cores": f"sum by ({_NODE_LABELS}) (max by ({_NODE_LABELS}, cpu, mode) "
     '(rate(node_cpu_seconds_total{mode!~"idle|iowait|steal"}[STEP])))',
 }
 """PromQL queries, keyed by the name given to their result. The `max` inside each `sum` counts HA replicas once."""
@@ -73,7 +73,7 @@ def query_usage(
         The server cannot be reached or refuses a query.
     """
     client = Prometheus.coerce(server)
-    step = 3_600 * max(min_step_hours, round(history / 3_600 / _POINTS))
+    step = 3_600 * max(min_step_hours, round(history / 3_600 / _TARGET_POINT_COUNT))
     points = range(int(end) - int(history // step) * step, int(end) + 1, step)
     steps = StepCounter(len(QUERIES), progress)
     all_series: list[Series] = []
@@ -91,7 +91,7 @@ def query_usage(
                 raise
             failures.setdefault(str(error), []).append(name)
         require_one_cluster(series)
-        all_series += map(_with_claim_labels, series) if name == _VOLUME_USED else series
+        all_series += map(_with_claim_labels, series) if name == _VOLUME_USED_METRIC else series
     steps.end()
     require_one_cluster(all_series)
     notes += [f"incomplete history of {', '.join(names)}: {reason}" for reason, names in failures.items()]

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from meshlab.planning.sampling import GrowthSampler
 
-_Z95 = NormalDist().inv_cdf(0.95)
+_Z_SCORE_95 = NormalDist().inv_cdf(0.95)
 
 
 def get_last_sample_date(trend: Trend) -> date:
@@ -24,7 +24,7 @@ def get_last_sample_date(trend: Trend) -> date:
 
 def quantile_to_score(quantile: float) -> float:
     """Return a quantile as a multiple of a trend's margins: -1 for 0.05 and 1 for 0.95."""
-    return NormalDist().inv_cdf(quantile) / _Z95
+    return NormalDist().inv_cdf(quantile) / _Z_SCORE_95
 
 
 def evaluate_trend(trend: Trend, day: date, scores: Any = 0.0) -> tuple[Any, Any]:
@@ -42,6 +42,6 @@ def sample_measurement(
     import numpy as np
 
     stream = f"{measurement.subject}/{measurement.resource}/{measurement.part}/{measurement.claim}".encode()
-    scores = np.random.default_rng([sampler.seed, *stream]).standard_normal(sampler.count) / _Z95
+    scores = np.random.default_rng([sampler.seed, *stream]).standard_normal(sampler.count) / _Z_SCORE_95
     used, daily_growth = evaluate_trend(measurement.trend, sampler.day, scores)
     return used.clip(min=0.0), daily_growth

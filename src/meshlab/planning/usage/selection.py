@@ -13,8 +13,8 @@ from meshlab.prometheus.clusters import (
     REPLICA_LABELS,
     MixedClusters,
     SampledSeries,
-    label_key,
-    mixed_clusters,
+    detect_mixed_clusters,
+    normalize_label,
 )
 from meshlab.prometheus.selector import Selector
 
@@ -37,9 +37,9 @@ _TARGET_LABELS = (
     "name",
     "image",
 )
-_INTRA_CLUSTER_LABELS = {label_key(label) for label in (*_TARGET_LABELS, *REPLICA_LABELS)}
-_TOLERANCE = 0.05
-_MAX_COMPARED = 60
+_INTRA_CLUSTER_LABELS = {normalize_label(label) for label in (*_TARGET_LABELS, *REPLICA_LABELS)}
+_RELATIVE_TOLERANCE = 0.05
+_MAX_COMPARED_SERIES = 60
 
 
 def select(series: Sequence[Series], selector: Selector) -> list[Series]:
@@ -65,12 +65,15 @@ def select(series: Sequence[Series], selector: Selector) -> list[Series]:
 
 
 def _get_label(series: Series, label: str) -> str:
-    return next((value for name, value in series.labels.items() if label_key(name) == label_key(label)), "")
+    return next(
+        (value for name, value in series.labels.items() if normalize_label(name) == normalize_label(label)),
+        "",
+    )
 
 
 def require_one_cluster(series: Sequence[Series]) -> None:
     """Raise an `InputError` that names the distinguishing label if the series come from several clusters."""
-    mixed = mixed_clusters(
+    mixed = detect_mixed_clusters(
         [SampledSeries(candidate.name, candidate.labels, candidate.times) for candidate in series]
     )
     if mixed:
@@ -81,17 +84,23 @@ def require_one_cluster(series: Sequence[Series]) -> None:
         differing = {label for label, _ in first.labels.items() ^ second.labels.items()}
         # Some scrape configurations copy all node labels, such as kubernetes_io_hostname.
         labels = sorted(
-            name for name in differing if label_key(name) not in _INTRA_CLUSTER_LABELS and "_io_" not in name
+            name
+            for name in differing
+            if normalize_label(name) not in _INTRA_CLUSTER_LABELS and "_io_" not in name
         )
         if first.file != second.file:  # one query may have dropped labels that the other kept
             labels = [name for name in labels if name in first.labels and name in second.labels]
-        if labels and _disagree(first, second):
+        if labels and _have_conflicting_values(first, second):
             values = {
                 candidate.labels.get(labels[0], "") for candidate in series if candidate.name == first.name
             }
             raise MixedClusters(labels[0], tuple(sorted(values))).error(first.file)
         # Memory is not compared across files: an export's samples differ from the hourly peaks of a query.
-        if first.file != second.file and "memory" not in first.name and _disagree(first, second):
+        if (
+            first.file != second.file
+            and "memory" not in first.name
+            and _have_conflicting_values(first, second)
+        ):
             message = f"{second} has other values for the same times in {first.file}"
             raise InputError.single(second.file, message, "pass the measurements of only one cluster")
 
@@ -105,12 +114,12 @@ def _pair_by_object(series: Sequence[Series]) -> Iterator[tuple[Series, Series]]
                     candidate
                 )
     for group in objects.values():
-        yield from combinations(group[:_MAX_COMPARED], 2)
+        yield from combinations(group[:_MAX_COMPARED_SERIES], 2)
 
 
-def _disagree(first: Series, second: Series) -> bool:
+def _have_conflicting_values(first: Series, second: Series) -> bool:
     overlap = (first.times >= second.times[0]) & (first.times <= second.times[-1])
     if overlap.sum() < min(4, max(len(first.times), len(second.times))):  # a pod that moved overlaps briefly
         return False
     interpolated_values = np.interp(first.times[overlap], second.times, second.values)
-    return bool(np.isclose(first.values[overlap], interpolated_values, rtol=_TOLERANCE).mean() < 0.5)
+    return bool(np.isclose(first.values[overlap], interpolated_values, rtol=_RELATIVE_TOLERANCE).mean() < 0.5)

@@ -18,22 +18,22 @@ from meshlab.model.parsing import cells, parse_json_documents, read_bytes
 from meshlab.model.parsing.table import CsvTable, TableRow, decode_table, parse_table, raise_problems
 from meshlab.planning.usage.trend import Values
 from meshlab.prometheus.client import response_warnings
-from meshlab.prometheus.clusters import REPLICA_LABELS, is_cluster_label, label_key
+from meshlab.prometheus.clusters import REPLICA_LABELS, is_cluster_label, normalize_label
 
 if TYPE_CHECKING:
     import pandas as pd
 
 METRICS_API = "metrics.k8s.io"
 """The ``job`` label of current samples from the Kubernetes metrics API."""
-_COLUMNS = {
+_COLUMN_ALIASES = {
     "time": ("timestamp", "datetime", "date/time", "ts"),
     "date": ("day", "month", "ds"),
     "metric": ("series",),
     "persistentvolumeclaim": ("pvc",),
     "unit": ("units",),
 }
-_LABELS = {
-    *_COLUMNS,
+_LABEL_COLUMNS = {
+    *_COLUMN_ALIASES,
     "instance",
     "node",
     "machine",
@@ -49,8 +49,10 @@ _UNITS = {"%": (0.01, "share"), "m": (1e-3, "cores"), "": (1.0, "")}
 _UNITS |= {"percent": _UNITS["%"], "pct": _UNITS["%"], "ratio": (1.0, "share"), "millicores": _UNITS["m"]}
 _UNITS |= dict.fromkeys(("core", "cores", "vcpu"), (1.0, "cores"))
 _UNITS |= {"mil": (1e6, ""), "bil": (1e9, ""), "tri": (1e12, "")}  # Grafana's "short" format
-_SPLIT_SIZE = re.compile(r"(?i)(?<=[\s(\[])([kmgtp]i?|kilo|mega|giga|tera)\s+(?=(b|bytes?)\s*[)\]]?$)")
-_UNSUPPORTED_UNIT = re.compile(
+_SPACED_SIZE_UNIT_PATTERN = re.compile(
+    r"(?i)(?<=[\s(\[])([kmgtp]i?|kilo|mega|giga|tera)\s+(?=(b|bytes?)\s*[)\]]?$)"
+)
+_UNSUPPORTED_UNIT_PATTERN = re.compile(
     r"(?i).*/\s*(s|sec|min|h|d|day)|.*\b(pages|blocks|sectors|[kmgt]?bits?)"
     r"|(x\s*)?([\d.]+|thousands?|millions?)\s+(of )?[kmgtp]?i?b(ytes)?"
 )
@@ -101,7 +103,7 @@ def read_series(path: str | Path) -> Usage:
         series = [item for document in documents for item in from_result(document, file)]
         notes = [f"{Path(file).name}: {note}" for item in documents for note in response_warnings(item)]
     else:
-        series = _from_table(parse_table(text, file, _COLUMNS))
+        series = _from_table(parse_table(text, file, _COLUMN_ALIASES))
     if not series:
         raise InputError.single(file, "contains no samples", "check the query and its time range")
     return Usage(tuple(series), tuple(notes))
@@ -134,7 +136,7 @@ def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
     has_time_index = table.index.inferred_type in ("datetime64", "datetime", "date", "period")
     table = table.rename_axis("time") if has_time_index else table
     text = table.to_csv(index=any(name and name not in table.columns for name in table.index.names))
-    series = _from_table(parse_table(text, "usage", _COLUMNS))
+    series = _from_table(parse_table(text, "usage", _COLUMN_ALIASES))
     if not series:
         raise InputError.single("usage", "the DataFrame contains no samples")
     return series
@@ -196,8 +198,8 @@ def _from_table(table: CsvTable) -> list[Series]:
             if mount := re.search(r"(?:^|[\s:])(/[\w/.-]+|/$)", name):
                 labels.setdefault("mountpoint", mount[1])
             bracketed_unit = table.units.get(column, "")
-            unsupported_unit = bracketed_unit if _UNSUPPORTED_UNIT.fullmatch(bracketed_unit) else ""
-            name = _SPLIT_SIZE.sub(r"\1", name)
+            unsupported_unit = bracketed_unit if _UNSUPPORTED_UNIT_PATTERN.fullmatch(bracketed_unit) else ""
+            name = _SPACED_SIZE_UNIT_PATTERN.sub(r"\1", name)
             default_unit = _find_header_unit(name, bracketed_unit)
             samples = []
             units = set()
@@ -224,17 +226,21 @@ def _from_table(table: CsvTable) -> list[Series]:
 def _is_label(column: str) -> bool:
     """Return whether a column identifies series, even if its values are numbers."""
     return (
-        column in _LABELS or is_cluster_label(column) or label_key(column) in map(label_key, REPLICA_LABELS)
+        column in _LABEL_COLUMNS
+        or is_cluster_label(column)
+        or normalize_label(column) in map(normalize_label, REPLICA_LABELS)
     )
 
 
-def _find_header_unit(name: str, bracketed: str) -> str:
+def _find_header_unit(name: str, bracketed_unit: str) -> str:
     """Return the unit that a header states in brackets or as its last word, if any."""
-    if bracketed and _parse_unit(bracketed):
-        return bracketed
+    if bracketed_unit and _parse_unit(bracketed_unit):
+        return bracketed_unit
     last_word = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
     return (
-        last_word if (len(last_word) > 1 or last_word == "%" or bracketed) and _parse_unit(last_word) else ""
+        last_word
+        if (len(last_word) > 1 or last_word == "%" or bracketed_unit) and _parse_unit(last_word)
+        else ""
     )
 
 
@@ -276,11 +282,11 @@ def _parse_unit(text: str) -> tuple[float, str] | None:
     return _UNITS.get(text) or ((size, "bytes") if size else _UNITS.get(text.lower()))
 
 
-def _parse_value(text: str, default: str, decimal: str) -> tuple[float, str]:
+def _parse_value(text: str, default_unit: str, decimal: str) -> tuple[float, str]:
     value, cell_unit = cells.parse_amount(text, decimal)
-    unit = _parse_unit(cell_unit or default)
+    unit = _parse_unit(cell_unit or default_unit)
     if unit is None:
-        raise ValueError(f"unknown unit {cell_unit or default!r}; use bytes (such as GiB), cores or %")
+        raise ValueError(f"unknown unit {cell_unit or default_unit!r}; use bytes (such as GiB), cores or %")
     if value < 0 or not math.isfinite(value * unit[0]):
         raise ValueError(f"{text!r} is out of range")
     return value * unit[0], unit[1]

@@ -21,7 +21,7 @@ from meshlab.planning.usage.limits import (
 from meshlab.planning.usage.sampling import get_last_sample_date
 from meshlab.planning.usage.trend import MIN_DAYS, MIN_PEAKS
 
-NEARLY_FULL = 0.85
+NEARLY_FULL_FRACTION = 0.85
 
 
 @dataclass(frozen=True)
@@ -83,7 +83,7 @@ def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
 def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
     """Yield the resources that are nearly full, and the workloads that use more than they request."""
     for row in rows:
-        if row.limit and row.measurement.peak > NEARLY_FULL * row.limit:
+        if row.limit and row.measurement.peak > NEARLY_FULL_FRACTION * row.limit:
             verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
             yield f"{row.label} {verb} at {row.measurement.peak / row.limit:.0%} of its limit"
     exceeded_requests = [

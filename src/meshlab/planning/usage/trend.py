@@ -21,13 +21,13 @@ MAX_PEAKS = 120
 _DAY_S = 86_400.0
 _OUTLIER_SIGMAS = 6.0
 """Robust standard deviations beyond which a change is an event rather than noise."""
-_MODELS = np.array(list(product((0.0, 30.0, 1e3), (0.0, 1e4), (0.1, 1e2, 1e4, 1e6, 1e9))))
+_MODEL_VARIANCES = np.array(list(product((0.0, 30.0, 1e3), (0.0, 1e4), (0.1, 1e2, 1e4, 1e6, 1e9))))
 """One row per candidate model: the variances of the level drift, of the slope drift and of the slope.
 
 They apply to the whole history, and are relative to the variance of the noise.
 """
-_MODELS = _MODELS[_MODELS[:, 1] <= _MODELS[:, 2]]
-_LOG_PRIOR = (_MODELS.min(axis=0) < _MODELS) @ np.array([-2.0, -4.0, -1.0])
+_MODEL_VARIANCES = _MODEL_VARIANCES[_MODEL_VARIANCES[:, 1] <= _MODEL_VARIANCES[:, 2]]
+_LOG_PRIOR = (_MODEL_VARIANCES.min(axis=0) < _MODEL_VARIANCES) @ np.array([-2.0, -4.0, -1.0])
 """The log prior of each model, which penalises every added term. The weights are tuned with benchmarks/backtest.py."""
 
 
@@ -164,14 +164,14 @@ def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     return float(np.sqrt(variance)) if is_significant else 0.0
 
 
-def _find_spikes(peak_days: Values, peaks: Values, last: float) -> Values:
+def _find_spikes(peak_days: Values, peaks: Values, last_value: float) -> Values:
     """Return the heights of transient spikes (Hampel filter), which must not tilt the trend."""
     from scipy.ndimage import median_filter
 
     level = peaks - np.median(np.diff(peaks) / np.diff(peak_days)) * peak_days
     excess = level - median_filter(level, 5, mode="mirror")
     is_spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * float(np.median(peaks)))
-    is_spike[-2:] &= last < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
+    is_spike[-2:] &= last_value < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
     return np.where(is_spike, excess, 0.0)
 
 
@@ -219,7 +219,7 @@ def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[fl
     kernels = np.array(
         [min_times, min_times**2 * (3 * max_times - min_times) / 6, np.outer(scaled_times, scaled_times)]
     )
-    covariance = np.tensordot(_MODELS, kernels, 1) + np.eye(count + 2) + 1
+    covariance = np.tensordot(_MODEL_VARIANCES, kernels, 1) + np.eye(count + 2) + 1
     past_covariance = covariance[:, :count, :count]
     cross_covariance = covariance[:, :count, count:]
     solutions = np.linalg.solve(

@@ -79,8 +79,8 @@ class WhatIfEvaluator:
         self.samples = samples
         self.comparison_samples = comparison_samples
         self.seed = seed
-        self._growth = GrowthSampler(load_growth_table(topology), samples, seed, day)
-        self._prices = PriceSampler(samples, seed, topology=topology)
+        self._growth_sampler = GrowthSampler(load_growth_table(topology), samples, seed, day)
+        self._price_sampler = PriceSampler(samples, seed, topology=topology)
         self.design = lru_cache(_CACHE_SIZE)(self._build_design)
         self._cached_steady_state = lru_cache(_CACHE_SIZE)(self._evaluate_steady_state)
         self._cached_latencies = lru_cache(_CACHE_SIZE)(self._estimate_latencies)
@@ -112,7 +112,11 @@ class WhatIfEvaluator:
 
         design = self.design(Change(workers=workers))
         services = availability(design, top=1, seed=self.seed)
-        return services, fits(design, self._growth.day), compute_monthly_total(design, self._prices)
+        return (
+            services,
+            fits(design, self._growth_sampler.day),
+            compute_monthly_total(design, self._price_sampler),
+        )
 
     def _estimate_latencies(self, change: Change, load: float) -> tuple[Latency, ...]:
         precise = self._cached_latency_samples(Change(), 0.0, self.samples)
@@ -142,5 +146,5 @@ class WhatIfEvaluator:
 
         reusable = self._cached_forecasts(0) if workers else ()
         return forecast_with_samplers(
-            self.design(Change(workers=workers)), self._growth, self._prices, reusable
+            self.design(Change(workers=workers)), self._growth_sampler, self._price_sampler, reusable
         )

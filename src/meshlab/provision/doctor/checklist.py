@@ -151,16 +151,16 @@ def cluster_exists(context: OperationContext) -> bool:
 
 
 def _run_check_groups(
-    groups: dict[str, CheckGroup], context: OperationContext, draft: PlanBuilder
+    groups: dict[str, CheckGroup], context: OperationContext, builder: PlanBuilder
 ) -> list[CheckResult]:
     """Run groups of checks. One that cannot finish ends with an unknown result that has the group's id."""
 
-    def run(check: str) -> list[CheckResult]:
+    def run(group_id: str) -> list[CheckResult]:
         results: list[CheckResult] = []
         try:
-            results.extend(groups[check](context, draft))
+            results.extend(groups[group_id](context, builder))
         except MeshlabError as error:
-            results.append(CheckResult(check, "unknown", str(error), "resolve this error and check again"))
+            results.append(CheckResult(group_id, "unknown", str(error), "resolve this error and check again"))
         return results
 
     with ThreadPoolExecutor(_THREADS, "doctor") as pool:
@@ -172,11 +172,11 @@ def _run_check_groups(
 
 
 def _check_instance_reachability(
-    context: OperationContext, draft: PlanBuilder, plan: Plan
+    context: OperationContext, builder: PlanBuilder, plan: Plan
 ) -> Iterator[CheckResult]:
     try:
         require_reachable_machines(
-            draft, plan if plan.actions else replace(plan, actions={"aws/vpc": Action.CREATE})
+            builder, plan if plan.actions else replace(plan, actions={"aws/vpc": Action.CREATE})
         )
     except CannotPlan as error:
         yield CheckResult("aws.reachable", "fail", str(error), "correct `reach` or the firewall")
@@ -187,16 +187,16 @@ def _check_instance_reachability(
         )
 
 
-def _check_spec(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckResult]:
-    topology = draft.topology
+def _check_spec(context: OperationContext, builder: PlanBuilder) -> Iterator[CheckResult]:
+    topology = builder.topology
     yield check_version("talos", topology.versions.talos)
     yield check_version("kubernetes", topology.versions.kubernetes)
-    if (vault := draft.find_vault()) and vault.image:
+    if (vault := builder.find_vault()) and vault.image:
         name, version = parse_image(vault.image)
         yield check_version(
             name if name in ("vault", "openbao") else topology.versions.vault, format_version(version)
         )
-    yield from filter(None, (check_volume_sizes(draft, machine) for machine in topology.machines))
+    yield from filter(None, (check_volume_sizes(builder, machine) for machine in topology.machines))
     for size_result in check_assumed_sizes(topology):
         creates_volumes = context.target.real and not cluster_exists(context)
         yield size_result if creates_volumes else replace(size_result, status="unknown")

@@ -26,14 +26,14 @@ CONTACT_TIMEOUT_S = 10.0
 
 
 def check_bare_metal_machine(
-    context: OperationContext, draft: PlanBuilder, machine: Machine
+    context: OperationContext, builder: PlanBuilder, machine: Machine
 ) -> Iterator[CheckResult]:
     """Check the reachability, identity, version and disks of a bare-metal machine in direct mode."""
     check_id = f"talos.reachable/{machine.name}"
     address = machine.address
-    spec_version = draft.topology.versions.talos
+    spec_version = builder.topology.versions.talos
     try:
-        authenticated_reply, maintenance_reply = _contact(context, address)
+        authenticated_reply, maintenance_reply = _query_versions(context, address)
     except StepFailed as error:
         yield CheckResult(check_id, "fail", str(error), "correct `reach` in the target file")
         return
@@ -51,7 +51,7 @@ def check_bare_metal_machine(
             spec_version,
             installed=any(disk.system for disk in machine_disks),
         )
-        yield from disks.check_disks(disks.build_disk_settings(draft, machine), machine_disks)
+        yield from disks.check_disks(disks.build_disk_settings(builder, machine), machine_disks)
     elif maintenance_reply.refusal:
         other_cluster_message = f"{address} is already configured for another cluster"
         detail = (
@@ -65,7 +65,7 @@ def check_bare_metal_machine(
         yield CheckResult(check_id, "fail", f"no response from {address} on TCP 50000", fix)
 
 
-def _contact(context: OperationContext, address: str) -> tuple[VersionReply, VersionReply]:
+def _query_versions(context: OperationContext, address: str) -> tuple[VersionReply, VersionReply]:
     """Return a machine's responses with the cluster's credentials and without."""
     timeouts = context.target.patience
     deadline = time.monotonic() + min(CONTACT_TIMEOUT_S, timeouts.machine_maintenance)
@@ -108,27 +108,29 @@ def _check_fingerprint(context: OperationContext, machine: Machine) -> Iterator[
         yield CheckResult(check_id, "pass", "the certificate matches the target file")
 
 
-def _check_boot_version(machine: Machine, booted: str, wanted: str, *, installed: bool) -> CheckResult:
+def _check_boot_version(machine: Machine, booted: str, spec_version: str, *, installed: bool) -> CheckResult:
     check_id = f"talos.version/{machine.name}"
-    fix = f"boot Talos {wanted}, or change `versions.talos`"
-    if parse_version(booted)[:2] < parse_version(wanted)[:2]:
+    fix = f"boot Talos {spec_version}, or change `versions.talos`"
+    if parse_version(booted)[:2] < parse_version(spec_version)[:2]:
         return CheckResult(
-            check_id, "fail", f"Talos {booted} cannot load a machine config written for {wanted}", fix
+            check_id, "fail", f"Talos {booted} cannot load a machine config written for {spec_version}", fix
         )
-    if installed and booted != wanted:
-        detail = f"Talos {booted} is running and installed, so {wanted} will not be installed"
+    if installed and booted != spec_version:
+        detail = f"Talos {booted} is running and installed, so {spec_version} will not be installed"
         return CheckResult(check_id, "unknown", detail, "run `meshlab apply --upgrade talos` afterwards")
-    if parse_version(booted)[:2] != parse_version(wanted)[:2]:
-        return CheckResult(check_id, "unknown", f"installing {wanted} from Talos {booted} is untested", fix)
+    if parse_version(booted)[:2] != parse_version(spec_version)[:2]:
+        return CheckResult(
+            check_id, "unknown", f"installing {spec_version} from Talos {booted} is untested", fix
+        )
     return CheckResult(check_id, "pass", f"booted Talos {booted}")
 
 
 def check_user_volumes(
-    context: OperationContext, draft: PlanBuilder, machine: Machine
+    context: OperationContext, builder: PlanBuilder, machine: Machine
 ) -> Iterator[CheckResult]:
     """Check that Talos has provisioned the user volumes of a cluster member."""
     check_id = f"volume.ready/{machine.name}"
-    if names := [volume["name"] for volume in disks.build_disk_settings(draft, machine)["user_volumes"]]:
+    if names := [volume["name"] for volume in disks.build_disk_settings(builder, machine)["user_volumes"]]:
         if unready := disks.describe_unready_volumes(context, machine.address, names):
             yield CheckResult(check_id, "fail", "; ".join(unready), disks.VOLUME_HINT)
         else:

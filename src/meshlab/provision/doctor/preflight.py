@@ -111,7 +111,7 @@ def _get_skip_names(result: CheckResult) -> set[str]:
     return {result.id, result.id.partition("/")[0]}
 
 
-def approve_more_wipes(plan: Plan, target: Target, typed: str) -> None:
+def approve_more_wipes(plan: Plan, target: Target, phrase: str) -> None:
     """Approve wiping more disks in a run that has already started, since a machine may join Omni mid-run.
 
     Raises
@@ -119,7 +119,7 @@ def approve_more_wipes(plan: Plan, target: Target, typed: str) -> None:
     NotApproved
         The phrase is for another plan.
     """
-    if split_phrase(typed)[1]:
+    if split_phrase(phrase)[1]:
         with Workspace.locate(target, plan.cluster).open_journal() as journal:
             if journal.run(plan.run):
-                consume(approve(plan, typed, journal), plan, journal, plan.run)
+                consume(approve(plan, phrase, journal), plan, journal, plan.run)

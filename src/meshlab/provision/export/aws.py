@@ -14,11 +14,11 @@ from functools import partial
 from ipaddress import ip_network
 from typing import Any
 
-from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_OWNER, launch_tags
+from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_AMI_OWNER_ID, build_launch_tags
 from meshlab.live.aws.dns import TTL_S
-from meshlab.live.aws.keys import EC2_TRUST_POLICY, UNSEAL_POLICY_NAME, unseal_policy
+from meshlab.live.aws.keys import EC2_TRUST_POLICY, UNSEAL_POLICY_NAME, build_unseal_policy
 from meshlab.live.aws.network import sanitize_description
-from meshlab.live.aws.scaling import SUSPENDED
+from meshlab.live.aws.scaling import SUSPENDED_PROCESSES
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -60,7 +60,7 @@ def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
     architectures = "data.aws_ec2_instance_type.masters.supported_architectures"
     architecture = f'contains({architectures}, "arm64") ? "arm64" : "amd64"'
     image = {
-        "owners": [TALOS_OWNER],
+        "owners": [TALOS_AMI_OWNER_ID],
         "filter": {"name": "name", "values": [f"talos-{preflight['talos']}-{region}-${{{architecture}}}"]},
     }
     type_query = {"instance_type": preflight["instance_type"]}
@@ -248,7 +248,7 @@ def _export_launch_template(step: Step, plan: Plan) -> ResourceBlocks:
     if tags := step.settings.get("tags"):
         attributes["tag_specifications"] = [
             {"resource_type": specification["ResourceType"], "tags": tags}
-            for specification in launch_tags(tags)
+            for specification in build_launch_tags(tags)
         ]
     return [("aws_launch_template", "template", attributes)]
 
@@ -294,7 +294,7 @@ def _export_scaling_group(step: Step, plan: Plan) -> ResourceBlocks:
             "version": "$Default",
         },
         "protect_from_scale_in": True,
-        "suspended_processes": list(SUSPENDED),
+        "suspended_processes": list(SUSPENDED_PROCESSES),
         "tag": [{"key": key, "value": value, "propagate_at_launch": False} for key, value in tags],
         "lifecycle": {"prevent_destroy": True},
     }
@@ -341,7 +341,7 @@ def _export_seal_role(step: Step, plan: Plan) -> ResourceBlocks:
     name = step.settings["name"]
     tags = _build_tags(step, plan)
     role = _format_reference("aws_iam_role", "vault", "name")
-    policy = json.dumps(unseal_policy(_format_reference("aws_kms_key", "vault", "arn")))
+    policy = json.dumps(build_unseal_policy(_format_reference("aws_kms_key", "vault", "arn")))
     return [
         (
             "aws_iam_role",
@@ -364,7 +364,7 @@ _EXPORTERS: Mapping[str, Callable[[Step, Plan], ResourceBlocks]] = {
     "aws.scaling-group": _export_scaling_group,
     "aws.address": _export_elastic_ip,
     "aws.endpoint": _export_endpoint,
-    "aws.disk-key": partial(_export_key, "disks", DiskKey.describes),
-    "aws.seal-key": partial(_export_key, "vault", SealKey.describes),
+    "aws.disk-key": partial(_export_key, "disks", DiskKey.description_template),
+    "aws.seal-key": partial(_export_key, "vault", SealKey.description_template),
     "aws.seal-role": _export_seal_role,
 }

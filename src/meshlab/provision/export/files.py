@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from meshlab.importers.configs.omni_template import CLASSES
+from meshlab.importers.configs.omni_template import CLASSES_FILE
 from meshlab.live import yaml_text
 from meshlab.live.omni import install_disks, machine_labels
 from meshlab.live.target import Target
@@ -60,8 +60,8 @@ def _export_machine_configs(plan: Plan, omni_version: str) -> dict[str, str]:
                 class_members = {name: name for name in step.settings["classes"]}
                 resources = rendering.build_extra_resources(step.settings, class_members)
                 if not omni_version or parse_version(omni_version) >= (1, 11):
-                    resources = list(install_disks.as_resources(resources))
-                files[CLASSES] = _UUID_HEADER + _APPLY_FIRST_HEADER + machine_labels.as_yaml(resources)
+                    resources = list(install_disks.extract_disk_resources(resources))
+                files[CLASSES_FILE] = _UUID_HEADER + _APPLY_FIRST_HEADER + machine_labels.as_yaml(resources)
         elif step.operation == "talos.config":
             cluster = parse_cluster_settings(step.settings)
             node = parse_node_settings(step.settings)

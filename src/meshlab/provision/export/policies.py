@@ -62,9 +62,9 @@ def collect_permissions(plan: Plan, topology: Topology) -> set[Permission]:
     )
 
 
-def build_rbac_objects(needed: Collection[Permission]) -> list[dict[str, Any]]:
+def build_rbac_objects(permissions: Collection[Permission]) -> list[dict[str, Any]]:
     """Return a service account, with roles and bindings that grant exactly the needed Kubernetes permissions."""
-    kubernetes_permissions = {permission for permission in needed if permission.system == "kubernetes"}
+    kubernetes_permissions = {permission for permission in permissions if permission.system == "kubernetes"}
     minimal_permissions = [
         permission
         for permission in sorted(kubernetes_permissions)
@@ -99,15 +99,15 @@ def build_rbac_objects(needed: Collection[Permission]) -> list[dict[str, Any]]:
 def _list_broader_permissions(permission: Permission) -> set[Permission]:
     """Return the permissions that imply this one: the same verb on any name or in any namespace."""
     scopes = {(permission.namespace, ""), ("", permission.name), ("", "")}
-    return {Permission(permission.system, permission.verb, permission.on, *scope) for scope in scopes} - {
-        permission
-    }
+    return {
+        Permission(permission.system, permission.verb, permission.resource, *scope) for scope in scopes
+    } - {permission}
 
 
 def _build_role_rules(permissions: list[Permission]) -> Iterator[dict[str, list[str]]]:
     verbs: dict[tuple[str, str], list[str]] = {}
     for permission in permissions:
-        verbs.setdefault((permission.on, permission.name), []).append(permission.verb)
+        verbs.setdefault((permission.resource, permission.name), []).append(permission.verb)
     names: dict[tuple[str, bool, tuple[str, ...]], list[str]] = {}
     for (qualified_resource, name), object_verbs in sorted(verbs.items()):
         names.setdefault((qualified_resource, bool(name), tuple(object_verbs)), []).append(name)
@@ -117,10 +117,10 @@ def _build_role_rules(permissions: list[Permission]) -> Iterator[dict[str, list[
         yield rule | ({"resourceNames": object_names} if by_name else {})
 
 
-def render_vault_rules(needed: Collection[Permission]) -> list[str]:
+def render_vault_rules(permissions: Collection[Permission]) -> list[str]:
     """Return one HCL rule per path, granting exactly the needed Vault capabilities."""
     paths: dict[str, list[str]] = {}
-    for permission in sorted(needed):
+    for permission in sorted(permissions):
         if permission.system == "vault":
-            paths.setdefault(permission.on, []).append(permission.verb)
+            paths.setdefault(permission.resource, []).append(permission.verb)
     return [f'path "{path}" {{\n  capabilities = {json.dumps(paths[path])}\n}}\n' for path in sorted(paths)]

@@ -41,14 +41,14 @@ class QuorumGate:
         topology: Topology,
         guard: Guard,
         *,
-        done: Callable[[], Iterable[str]],
-        overridden: Callable[[], bool],
+        get_completed_steps: Callable[[], Iterable[str]],
+        is_overridden: Callable[[], bool],
     ) -> None:
         self._plan = plan
         self._topology = topology
         self._guard = guard
-        self._done = done
-        self._overridden = overridden
+        self._get_completed_steps = get_completed_steps
+        self._is_overridden = is_overridden
         self._teardown_groups = find_teardown_groups(plan, topology)
         self._condition = threading.Condition()
         self._in_flight: dict[str, Step] = {}
@@ -96,8 +96,8 @@ class QuorumGate:
         membership = self._guard.membership
         if not membership.find_affected_groups(step):
             return False
-        bootstrapped = find_bootstrapped_groups(self._plan, self._topology, set(self._done()))
-        if not bootstrapped - self._teardown_groups or self._overridden():
+        bootstrapped = find_bootstrapped_groups(self._plan, self._topology, set(self._get_completed_steps()))
+        if not bootstrapped - self._teardown_groups or self._is_overridden():
             return False
         concurrent = membership.find_concurrent_steps(step, self._in_flight.values(), self._plan)
         if concurrent:

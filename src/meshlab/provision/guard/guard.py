@@ -26,21 +26,21 @@ class Guard:
     ----------
     topology
         The cluster.
-    down
+    read_outages
         Returns the machines, zones and sites that are down now. Called only if a step affects a voter.
-    members
+    read_members
         Returns a Raft group's current members. Defaults to those in the spec.
     """
 
     def __init__(
         self,
         topology: Topology,
-        down: Callable[[], Iterable[str]] = _assume_no_outages,
-        members: Callable[[RaftGroup], RaftMembers] = RaftMembers.from_spec,
+        read_outages: Callable[[], Iterable[str]] = _assume_no_outages,
+        read_members: Callable[[RaftGroup], RaftMembers] = RaftMembers.from_spec,
     ) -> None:
         self.membership = VoterPlacement(topology)
-        self._down = down
-        self._members = members
+        self._read_outages = read_outages
+        self._read_members = read_members
 
     def check_step(
         self,
@@ -69,7 +69,9 @@ class Guard:
         if not groups:
             return None
         return self._find_first_refusal(
-            step, set(self._down()).union(*(get_disrupted_components(other) for other in concurrent)), groups
+            step,
+            set(self._read_outages()).union(*(get_disrupted_components(other) for other in concurrent)),
+            groups,
         )
 
     def verdicts(self, plan: Plan) -> tuple[GuardVerdict, ...]:
@@ -79,7 +81,7 @@ class Guard:
         runner serializes conflicting steps.
         """
         try:
-            return PlanEvaluator(plan, self._compute_impact, self.membership, self._down).verdicts()
+            return PlanEvaluator(plan, self._compute_impact, self.membership, self._read_outages).verdicts()
         except StepFailed as error:
             if not (plan.aws_only and error.silent):
                 raise
@@ -107,14 +109,14 @@ class Guard:
             raise Refused(f"refused:\n{reasons}\nto proceed despite the risk, type: override {plan.short}")
 
     def _find_first_refusal(
-        self, step: Step, down: Collection[str], groups: Iterable[RaftGroup]
+        self, step: Step, down_components: Collection[str], groups: Iterable[RaftGroup]
     ) -> QuorumRefusal | None:
         refusals = (
-            find_refusal(self._compute_impact(substep, down, group))
+            find_refusal(self._compute_impact(substep, down_components, group))
             for group in groups
             for substep in step.substeps
         )
         return next((refusal for refusal in refusals if refusal), None)
 
-    def _compute_impact(self, step: Step, down: Collection[str], group: RaftGroup) -> QuorumImpact:
-        return QuorumImpact(self.membership, group, self._members(group), step, down)
+    def _compute_impact(self, step: Step, down_components: Collection[str], group: RaftGroup) -> QuorumImpact:
+        return QuorumImpact(self.membership, group, self._read_members(group), step, down_components)

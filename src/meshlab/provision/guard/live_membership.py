@@ -47,7 +47,7 @@ class MembershipObserver:
         self._connections = connections
         self._cache: dict[str, tuple[float, Any]] = {}
 
-    def down(self) -> frozenset[str]:
+    def read_down_machines(self) -> frozenset[str]:
         """Return the machines that do not respond on the Talos API with the cluster's credentials.
 
         Raises
@@ -64,7 +64,7 @@ class MembershipObserver:
                 f"the quorum guard cannot tell which machines are up: {error}", "retry", silent=True
             ) from None
 
-    def members(self, group: RaftGroup) -> RaftMembers:
+    def read_members(self, group: RaftGroup) -> RaftMembers:
         """Return a Raft group's reported members, falling back to the spec if it cannot be queried."""
         read = self._read_etcd_members if group.engine == "etcd" else self._read_vault_members
         return self._read_cached(group.name, lambda: read(group))
@@ -79,7 +79,7 @@ class MembershipObserver:
 
     def _read_etcd_members(self, group: RaftGroup) -> RaftMembers:
         """Merge the member lists of all reachable nodes. A voter on any list counts."""
-        reachable_nodes = sorted(set(group.voters) - self.down())
+        reachable_nodes = sorted(set(group.voters) - self.read_down_machines())
         reports = _query_concurrently(
             lambda name: _query_with_retries(self._query_etcd_node, name) or _EtcdReport(), reachable_nodes
         )
@@ -99,14 +99,16 @@ class MembershipObserver:
         alarms = {
             (alarm.alarm, alarm.member_id) for response in responses.values() for alarm in response.alarms
         }
-        corrupt_members = {name_by_id.get(member, "") for kind, member in alarms if kind == _CORRUPT}
+        corrupt_members = {
+            name_by_id.get(member, "") for kind, member in alarms if kind == _CORRUPT_ALARM_CODE
+        }
         voters = frozenset(name for name in name_by_id.values() if name in group.voters)
         idle_members = {name for name, response in responses.items() if not response.serves} | corrupt_members
         return RaftMembers(
             voters,
             voters & idle_members,
             frozenset(name_by_id.values()) - voters,
-            tuple(sorted({_ALARMS.get(kind, str(kind)) for kind, _ in alarms})),
+            tuple(sorted({_ALARM_NAMES.get(kind, str(kind)) for kind, _ in alarms})),
         )
 
     def _query_etcd_node(self, name: str) -> _EtcdReport | None:
@@ -140,7 +142,9 @@ class MembershipObserver:
             pod.name: pod.node for pod in pod_records if pod.name.startswith(f"{STATEFUL_SET}-")
         }
         reachable_pods = sorted(
-            pod for pod, machine in machine_by_pod.items() if machine in set(group.voters) - self.down()
+            pod
+            for pod, machine in machine_by_pod.items()
+            if machine in set(group.voters) - self.read_down_machines()
         )
         autopilot = self._read_autopilot(reachable_pods)
         healthy_pods = {server.node for server in autopilot.servers if server.healthy} if autopilot else set()
@@ -151,7 +155,7 @@ class MembershipObserver:
         serving_machines = {
             machine_by_pod[pod] for pod, serves in zip(reachable_pods, responses, strict=True) if serves
         }
-        idle_voters = frozenset(group.voters) - self.down() - serving_machines
+        idle_voters = frozenset(group.voters) - self.read_down_machines() - serving_machines
         if autopilot is None or not autopilot.voters:
             return RaftMembers(spec_members.voters, idle_voters)
         voters = frozenset(machine_by_pod.get(pod, pod) for pod in autopilot.voters)
@@ -244,8 +248,8 @@ class _EtcdReport:
     alarms: list[Any] | tuple[()] = ()
 
 
-_ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
-_CORRUPT = 2
+_ALARM_NAMES = {1: "NOSPACE", 2: "CORRUPT"}
+_CORRUPT_ALARM_CODE = 2
 
 
 def _identify_member(member: Any, by_address: dict[str, str]) -> str:
@@ -289,7 +293,7 @@ def get_guard_permissions(plan: Plan, topology: Topology) -> set[Permission]:
 def create_guard(topology: Topology, connections: Connections) -> Guard:
     """Return a guard that queries the live systems whenever a step affects a voter."""
     observer = MembershipObserver(topology, connections)
-    return Guard(topology, observer.down, observer.members)
+    return Guard(topology, observer.read_down_machines, observer.read_members)
 
 
 @contextmanager

@@ -82,9 +82,9 @@ class VoterPlacement:
             group for group in groups if self.filter_up(group.voters, disrupted) != set(group.voters)
         )
 
-    def filter_up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:
-        """Return the machines that stay up while the `down` components are down."""
-        down_names = set(down)
+    def filter_up(self, machines: Iterable[str], down_components: Iterable[str]) -> frozenset[str]:
+        """Return the machines that stay up while the `down_components` components are down."""
+        down_names = set(down_components)
         return frozenset(name for name in machines if not self._failure_domains[name] & down_names)
 
     def find_concurrent_steps(self, step: Step, candidates: Iterable[Step], plan: Plan) -> tuple[Step, ...]:
@@ -127,7 +127,7 @@ def get_removed_components(step: Step) -> set[str]:
     return {effect.component for effect in step.effects if effect.after is State.DOWN}
 
 
-def apply_effects(step: Step, down: set[str]) -> set[str]:
+def apply_effects(step: Step, down_components: set[str]) -> set[str]:
     """Return the components that are down after a step."""
     stopped = {
         effect.component for effect in step.effects if effect.after is not None and not effect.after.serving
@@ -135,4 +135,4 @@ def apply_effects(step: Step, down: set[str]) -> set[str]:
     restored = {
         effect.component for effect in step.effects if effect.after is not None and effect.after.serving
     }
-    return (down | stopped) - restored
+    return (down_components | stopped) - restored

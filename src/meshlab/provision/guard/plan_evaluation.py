@@ -45,14 +45,16 @@ def _get_bootstrapped_engine(step: Step) -> str:
     return operation.bootstraps_engine if operation else ""
 
 
-def find_bootstrapped_groups(plan: Plan, topology: Topology, done: Collection[str] = ()) -> frozenset[str]:
-    """Return the Raft groups that exist after the `done` steps. Only these can lose quorum."""
+def find_bootstrapped_groups(
+    plan: Plan, topology: Topology, completed_steps: Collection[str] = ()
+) -> frozenset[str]:
+    """Return the Raft groups that exist after the `completed_steps` steps. Only these can lose quorum."""
     bootstrap_steps = find_bootstrap_steps(plan, topology)
     return frozenset(
         group.name
         for group in list_guarded_groups(topology)
         if group.name not in bootstrap_steps
-        or bootstrap_steps[group.name] in done
+        or bootstrap_steps[group.name] in completed_steps
         or plan.actions.get(bootstrap_steps[group.name], Action.CREATE) is not Action.CREATE
     )
 
@@ -106,7 +108,7 @@ class PlanEvaluator:
 
     Parameters
     ----------
-    down
+    read_outages
         Returns the components that are down now. Called once, and only if the plan affects a guarded group.
     """
 
@@ -115,7 +117,7 @@ class PlanEvaluator:
         plan: Plan,
         make_impact: ImpactFactory,
         membership: VoterPlacement,
-        down: Callable[[], Iterable[str]],
+        read_outages: Callable[[], Iterable[str]],
     ) -> None:
         self._plan = plan
         self._membership = membership
@@ -131,7 +133,7 @@ class PlanEvaluator:
         self._initially_down = set(find_uncreated_components(plan))
         groups_per_step = (self._find_existing_groups(step) for step in self._disruptive_steps.values())
         if any(group.name not in self._teardown_groups for groups in groups_per_step for group in groups):
-            self._initially_down |= set(down())
+            self._initially_down |= set(read_outages())
 
     def verdicts(self) -> tuple[GuardVerdict, ...]:
         """Return each step's verdict, in plan order."""
@@ -199,11 +201,11 @@ class PlanEvaluator:
             margins,
         )
 
-    def _compute_impact(self, step: Step, down: Collection[str], group: RaftGroup) -> QuorumImpact:
+    def _compute_impact(self, step: Step, down_components: Collection[str], group: RaftGroup) -> QuorumImpact:
         """A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing."""
         if self._plan.purpose == "destroy" and group.name in self._teardown_groups:
-            return QuorumImpact(self._membership, group, RaftMembers.from_spec(group), step, down)
-        return self._make_impact(step, down, group)
+            return QuorumImpact(self._membership, group, RaftMembers.from_spec(group), step, down_components)
+        return self._make_impact(step, down_components, group)
 
     def _apply_earlier_unseals(self, step: Step, impact: QuorumImpact) -> QuorumImpact:
         """Count sealed voters as serving if an earlier step unseals them."""

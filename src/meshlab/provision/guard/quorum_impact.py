@@ -21,7 +21,7 @@ class QuorumImpact:
 
     Parameters
     ----------
-    down
+    down_components
         The machines, zones and sites that are already down or that other steps take down.
     """
 
@@ -29,12 +29,12 @@ class QuorumImpact:
     group: RaftGroup
     members: RaftMembers
     step: Step
-    down: Collection[str]
+    down_components: Collection[str]
 
     @property
     def data_holders(self) -> frozenset[str]:
         """The voters on running machines, which therefore have an accessible copy of the data."""
-        return self.membership.filter_up(self.members.voters, self.down)
+        return self.membership.filter_up(self.members.voters, self.down_components)
 
     @property
     def serving_before(self) -> frozenset[str]:
@@ -47,7 +47,7 @@ class QuorumImpact:
         return self.membership.filter_up(self.serving_before, get_disrupted_components(self.step))
 
     @property
-    def wiped(self) -> frozenset[str]:
+    def wiped_voters(self) -> frozenset[str]:
         """The voters that lose their data in the step."""
         return self.members.voters - self.membership.filter_up(
             self.members.voters, get_removed_components(self.step)

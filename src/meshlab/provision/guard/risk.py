@@ -40,7 +40,9 @@ class QuorumMargin:
         )
         if not 0 < self.risk < 1:
             return margin
-        return f"{margin}; risk of losing quorum during the step: 1 in {_round(1 / self.risk):,}"
+        return (
+            f"{margin}; risk of losing quorum during the step: 1 in {_round_to_two_digits(1 / self.risk):,}"
+        )
 
     def to_dict(self) -> dict[str, float | str]:
         return {"group": self.group, "before": self.before, "meanwhile": self.meanwhile, "risk": self.risk}
@@ -111,7 +113,7 @@ def _compute_failure_probability(component: Component, duration_s: float) -> flo
     return -math.expm1(-rate * duration_s)
 
 
-def _round(value: float) -> int:
+def _round_to_two_digits(value: float) -> int:
     """Round to two significant digits."""
     digits = max(0, int(math.log10(value)) - 1)
     return int(round(value / 10**digits) * 10**digits)

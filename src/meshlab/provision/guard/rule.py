@@ -76,9 +76,10 @@ def _describe_violation(impact: QuorumImpact) -> str:
         if remaining >= members.quorum:
             return _describe_thin_margin(impact, stopped_voters)
         return _describe_quorum_loss(impact, stopped_voters)
-    if impact.wiped and remaining < members.quorum:
+    if impact.wiped_voters and remaining < members.quorum:
         return (
-            f"the step wipes {join_names(sorted(impact.wiped))} while {impact.group.name} has no quorum ({remaining} of"
+            f"the step wipes {join_names(sorted(impact.wiped_voters))}"
+            f" while {impact.group.name} has no quorum ({remaining} of"
             f" {members.size} voters, needs {members.quorum}): recovery may need that data"
         )
     stopped_holders = impact.data_holders - impact.membership.filter_up(
@@ -89,27 +90,28 @@ def _describe_violation(impact: QuorumImpact) -> str:
     return ""
 
 
-def _describe_quorum_loss(impact: QuorumImpact, lost: Collection[str]) -> str:
+def _describe_quorum_loss(impact: QuorumImpact, stopped_voters: Collection[str]) -> str:
     members = impact.members
     remaining = len(impact.serving_during)
     already_lost = "" if len(impact.serving_before) >= members.quorum else " has already lost quorum and"
-    outages = _describe_outages(impact, lost)
+    outages = _describe_outages(impact, stopped_voters)
     return (
         f"{outages}: {impact.group.name}{already_lost} would have {remaining} of {members.size} voters"
-        f" and needs {members.quorum}: no quorum{_describe_consequences(impact.membership, {*impact.down, *lost})}"
+        f" and needs {members.quorum}: no"
+        f" quorum{_describe_consequences(impact.membership, {*impact.down_components, *stopped_voters})}"
     )
 
 
-def _describe_thin_margin(impact: QuorumImpact, lost: Collection[str]) -> str:
+def _describe_thin_margin(impact: QuorumImpact, stopped_voters: Collection[str]) -> str:
     unavailable = sorted(impact.members.voters - impact.serving_before)
     remedy = (
         f"bring back {join_names(unavailable)} first" if unavailable else "take the voters down one at a time"
     )
-    outages = _describe_outages(impact, lost)
+    outages = _describe_outages(impact, stopped_voters)
     return f"{outages}: {impact.group.name} would be one failure away from losing quorum; {remedy}"
 
 
-def _describe_outages(impact: QuorumImpact, lost: Collection[str]) -> str:
+def _describe_outages(impact: QuorumImpact, stopped_voters: Collection[str]) -> str:
     """Describe the voters that the step takes down and those that are already unavailable."""
     group = impact.group.name
     members = impact.members
@@ -128,18 +130,20 @@ def _describe_outages(impact: QuorumImpact, lost: Collection[str]) -> str:
         clauses.append(
             f"{group} includes {join_names(unknown)}, which {_choose_verb(unknown)} not in the spec"
         )
-    return f"the step takes {join_names(sorted(lost))} down" + (
+    return f"the step takes {join_names(sorted(stopped_voters))} down" + (
         f" while {' and '.join(clauses)}" if clauses else ""
     )
 
 
-def _describe_consequences(membership: VoterPlacement, down: set[str]) -> str:
+def _describe_consequences(membership: VoterPlacement, down_names: set[str]) -> str:
     from meshlab.model.sanitize import join_truncated
     from meshlab.simulate import compute_steady_state
 
     topology = membership.topology
-    states = compute_steady_state(topology, {name for name in down if name in topology})
-    unavailable = sorted(name for name, state in states.items() if not state.serving and name not in down)
+    states = compute_steady_state(topology, {name for name in down_names if name in topology})
+    unavailable = sorted(
+        name for name, state in states.items() if not state.serving and name not in down_names
+    )
     return f"; would be unavailable: {join_truncated(unavailable)}" if unavailable else ""
 
 

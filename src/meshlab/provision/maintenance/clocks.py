@@ -36,29 +36,29 @@ def is_clock_sync_plan(plan: Plan) -> bool:
     return any(step.operation == "talos.clock" for step in plan)
 
 
-def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
     health = observed.node_health
     last_steps = list[str]()
-    for machine in draft.topology.machines:
+    for machine in builder.topology.machines:
         if machine.name in health and health[machine.name].has_clock_skew:
-            baseline_step = add_workload_baseline(draft, [machine], *last_steps, repair=True)
-            sync_step = draft.add(
+            baseline_step = add_workload_baseline(builder, [machine], *last_steps, repair=True)
+            sync_step = builder.add(
                 f"talos/clock-{machine.name}",
                 "talos.clock",
                 f"Wait for the clock of {machine.name} to synchronise",
                 f"The clock is {health[machine.name].clock_description}, which affects leases and certificates."
                 " Talos sets it at boot.",
                 CALL_DURATION,
-                add_reboot_step(draft, machine, [baseline_step]),
+                add_reboot_step(builder, machine, [baseline_step]),
                 settings={"address": machine.address},
             )
-            last_steps = [add_recovery_waits(draft, machine, sync_step)]
+            last_steps = [add_recovery_waits(builder, machine, sync_step)]
     if last_steps:
         return
     if without_ntp := [name for name, report in health.items() if report.clock_offset_s is None]:
         raise CannotPlan(
             f"{', '.join(without_ntp)}: NTP is unreachable, so rebooting cannot fix the clock. {NTP_HINT}"
         )
-    unreachable = [machine.name for machine in draft.topology.machines if machine.name not in health]
+    unreachable = [machine.name for machine in builder.topology.machines if machine.name not in health]
     unknown = f"; unreachable: {', '.join(unreachable)}" if unreachable else ""
     raise CannotPlan(f"nothing to fix: the clocks of {len(health)} nodes are accurate to one second{unknown}")

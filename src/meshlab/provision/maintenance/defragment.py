@@ -38,9 +38,9 @@ def plan_defragmentation(topology: Topology, target: Target) -> Plan:
         or DEFAULT_QUOTA_BYTES
     )
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         _add_defragmentation_steps(
-            draft,
+            builder,
             _require_reclaimable_space(_read_usages(observed.context, topology.control_plane), quota_bytes),
         )
 
@@ -87,14 +87,14 @@ def _require_reclaimable_space(
     raise CannotPlan(f"nothing to defragment: the largest etcd database is {largest}")
 
 
-def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdDatabaseUsage]) -> None:
+def _add_defragmentation_steps(builder: PlanBuilder, usages: Mapping[str, EtcdDatabaseUsage]) -> None:
     last_steps: list[str] = []
     to_defragment = usages if any(usage.is_fragmented for usage in usages.values()) else {}
     for name, usage in to_defragment.items():
-        address = draft.topology.machine(name).address
+        address = builder.topology.machine(name).address
         if len(usages) > 1:
             last_steps = [
-                draft.add(
+                builder.add(
                     f"talos/forfeit-{name}",
                     "talos.forfeit",
                     f"Move etcd leadership off {name}",
@@ -104,7 +104,7 @@ def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdData
                     settings={"address": address},
                 )
             ]
-        defragment_step = draft.add(
+        defragment_step = builder.add(
             f"etcd/defragment-{name}",
             "talos.defragment",
             f"Defragment etcd on {name}",
@@ -118,7 +118,7 @@ def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdData
             only="etcd",
         )
         last_steps = [
-            draft.add(
+            builder.add(
                 f"etcd/voters-after-{name}",
                 "talos.etcd-voters",
                 f"Wait for {len(usages)} etcd voter{'s' if len(usages) > 1 else ''}",
@@ -126,12 +126,12 @@ def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdData
                 ETCD_VOTERS_DURATION,
                 defragment_step,
                 system="talos",
-                settings={"control_plane": draft.control_plane},
+                settings={"control_plane": builder.control_plane},
             )
         ]
     if any(usage.nospace_alarm for usage in usages.values()):
         last_steps = [
-            draft.add(
+            builder.add(
                 "etcd/disarm",
                 "talos.disarm",
                 "Clear etcd's NOSPACE alarm",
@@ -139,10 +139,10 @@ def _add_defragmentation_steps(draft: PlanBuilder, usages: Mapping[str, EtcdData
                 CALL_DURATION,
                 *last_steps,
                 system="talos",
-                settings={"address": draft.control_plane[0]},
+                settings={"address": builder.control_plane[0]},
             )
         ]
-    draft.add(
+    builder.add(
         "kubernetes/writes",
         "kubernetes.writes",
         "Verify that the Kubernetes API accepts writes",

@@ -68,7 +68,7 @@ def require_safe_to_wipe(observed: ObservedState, name: str) -> None:
         )
 
 
-def _add_steps(draft: PlanBuilder, observed: ObservedState, machine: Machine) -> None:
+def _add_steps(builder: PlanBuilder, observed: ObservedState, machine: Machine) -> None:
     name = machine.name
     require_safe_to_wipe(observed, name)
     usage = observed.node_health[name].volume_usage
@@ -79,7 +79,7 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState, machine: Machine) ->
             if full_mounts
             else f"no wipe is needed: the fullest volume on {name} is at {max(usage.values(), default=0.0):.0%}"
         )
-    if draft.mode == "omni":
+    if builder.mode == "omni":
         raise CannotPlan(
             f"only Omni can wipe this node: use `--retire {name}`, then `meshlab apply` to rejoin it"
         )
@@ -93,19 +93,19 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState, machine: Machine) ->
                 f"cannot wipe etcd data on {name}: fewer than two other voters would remain in etcd"
             )
         settings |= {"machine": name, "control_plane": other_voters}
-        prerequisites = [add_etcd_snapshot(draft, other_voters[0])]
-    wipe_step = draft.add(
+        prerequisites = [add_etcd_snapshot(builder, other_voters[0])]
+    wipe_step = builder.add(
         f"talos/empty-{name}",
         "talos.empty",
         f"Wipe EPHEMERAL{', including etcd data,' if prerequisites else ''} on {name} and reboot",
         f"The volume is {usage[EPHEMERAL_MOUNT]:.0%} full. Images are pulled again and any etcd data is resynced from"
         " peers. User volumes are kept.",
         REBOOT_DURATION,
-        add_workload_baseline(draft, [machine], *prerequisites, repair=True),
+        add_workload_baseline(builder, [machine], *prerequisites, repair=True),
         settings=settings,
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
         caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
     )
-    add_recovery_waits(draft, machine, wipe_step, alone=True)
+    add_recovery_waits(builder, machine, wipe_step, is_only_machine=True)

@@ -54,26 +54,26 @@ def is_member_repair_plan(plan: Plan) -> bool:
     )
 
 
-def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
     membership = observed.etcd
     if membership is None:
         raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
-    non_voters = [node for node in draft.topology.control_plane if node.address not in membership.voters]
-    _require_repairable(draft, observed, membership, non_voters)
-    last_step = add_etcd_snapshot(draft, membership.source_address)
+    non_voters = [node for node in builder.topology.control_plane if node.address not in membership.voters]
+    _require_repairable(builder, observed, membership, non_voters)
+    last_step = add_etcd_snapshot(builder, membership.source_address)
     for member in membership.unknown_members:
-        last_step = _add_member_removal(draft, membership, member, last_step)
+        last_step = _add_member_removal(builder, membership, member, last_step)
     # The workloads are awaited once, at the end: the waits for etcd and Vault need all these nodes.
     last_steps = [
-        add_workload_baseline(draft, non_voters, last_step, repair=True) if non_voters else last_step
+        add_workload_baseline(builder, non_voters, last_step, repair=True) if non_voters else last_step
     ]
     for node in non_voters:
-        last_steps = [add_machine_wait(draft, node, _add_rejoin(draft, membership, node, last_steps))]
+        last_steps = [add_machine_wait(builder, node, _add_rejoin(builder, membership, node, last_steps))]
     if not non_voters:
         reason = "Confirms that the remaining etcd members agree on the member list."
         title = f"Wait for {len(membership.voters)} etcd voters"
-        settings = {"control_plane": draft.control_plane}
-        draft.add(
+        settings = {"control_plane": builder.control_plane}
+        builder.add(
             "talos/etcd-voters",
             "talos.etcd-voters",
             title,
@@ -84,26 +84,26 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         )
     for node in non_voters:
         last_steps = add_vault_and_chain_recovery(
-            draft, node, add_control_plane_waits(draft, node, last_steps[0])
+            builder, node, add_control_plane_waits(builder, node, last_steps[0])
         )
     if non_voters:
-        add_workload_wait(draft, non_voters, *last_steps)
+        add_workload_wait(builder, non_voters, *last_steps)
 
 
 def _require_repairable(
-    draft: PlanBuilder, observed: ObservedState, membership: EtcdMembership, non_voters: Sequence[Machine]
+    builder: PlanBuilder, observed: ObservedState, membership: EtcdMembership, non_voters: Sequence[Machine]
 ) -> None:
     if not (membership.unknown_members or non_voters):
         raise CannotPlan(
             f"nothing to repair: etcd's {len(membership.voters)} members match the spec and all vote"
         )
-    if draft.mode == "omni":
+    if builder.mode == "omni":
         raise CannotPlan(
             "Omni manages etcd membership and removes unknown members within minutes. To wipe and rejoin a"
             " non-voting control-plane node, `--retire` it, then run `meshlab apply`"
         )
     if unreachable := [
-        node.name for node in draft.topology.control_plane if node.name in observed.unreachable_machines
+        node.name for node in builder.topology.control_plane if node.name in observed.unreachable_machines
     ]:
         raise CannotPlan(
             f"{', '.join(unreachable)}: unreachable. First restore or replace the node with `meshlab apply`, or remove"
@@ -120,9 +120,9 @@ def _require_repairable(
 
 
 def _add_member_removal(
-    draft: PlanBuilder, membership: EtcdMembership, member: UnknownEtcdMember, before: str
+    builder: PlanBuilder, membership: EtcdMembership, member: UnknownEtcdMember, prerequisite: str
 ) -> str:
-    return draft.add(
+    return builder.add(
         f"{_REMOVE_MEMBER_STEP_PREFIX}{member.id}",
         "talos.member",
         f"Remove etcd member {member.name}",
@@ -130,7 +130,7 @@ def _add_member_removal(
         if member.learner
         else "This etcd member is unreachable and not in the spec, but still counts towards quorum.",
         CALL_DURATION,
-        before,
+        prerequisite,
         system="talos",
         intent="remove",
         settings={"member": member.id, "control_plane": list(membership.voters)},
@@ -138,14 +138,16 @@ def _add_member_removal(
     )
 
 
-def _add_rejoin(draft: PlanBuilder, membership: EtcdMembership, node: Machine, before: Sequence[str]) -> str:
-    return draft.add(
+def _add_rejoin(
+    builder: PlanBuilder, membership: EtcdMembership, node: Machine, prerequisites: Sequence[str]
+) -> str:
+    return builder.add(
         f"etcd/rejoin-{node.name}",
         "talos.rejoin",
         f"Wipe etcd data on {node.name} and rejoin it",
         "Wipes EPHEMERAL (etcd data, images, logs) on this non-voting node and reboots it. User volumes are kept.",
         REBOOT_DURATION,
-        *before,
+        *prerequisites,
         system="talos",
         settings={"machine": node.name, "address": node.address, "control_plane": list(membership.voters)},
         preconditions=("etcd has quorum without this node",),

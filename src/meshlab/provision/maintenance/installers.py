@@ -11,12 +11,12 @@ from meshlab.model.sanitize import join_truncated
 from meshlab.provision.observed_state import query_each
 from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.systems.context import OperationContext
-from meshlab.provision.systems.omni.upgrading import NOT_FROM_FACTORY
+from meshlab.provision.systems.omni.upgrading import NON_FACTORY_IMAGE_MESSAGE
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 from meshlab.provision.systems.talos.installer import Installation
 
-OPTION = "--installer-image"
-_REFERENCE = re.compile(
+INSTALLER_FLAG = "--installer-image"
+_IMAGE_REFERENCE_PATTERN = re.compile(
     r"[\w.-]+(?::\d+)?(?:/[a-z0-9._-]+)+(?::(?P<tag>[\w.-]+))?(?P<digest>@sha256:[0-9a-f]{64})?", re.ASCII
 )
 
@@ -28,7 +28,9 @@ def parse_installer_images(topology: Topology, values: Sequence[str]) -> dict[st
         name, _, image = value.rpartition("=")
         if name in images:
             problem = f"two images were given for {name or 'all machines'}"
-            raise InputError.single(OPTION, problem, "use MACHINE=IMAGE once for each machine that differs")
+            raise InputError.single(
+                INSTALLER_FLAG, problem, "use MACHINE=IMAGE once for each machine that differs"
+            )
         if name:
             topology.machine(name)
         images[name] = _ensure_version_tag(image, topology.versions.talos)
@@ -38,15 +40,15 @@ def parse_installer_images(topology: Topology, values: Sequence[str]) -> dict[st
 
 
 def _ensure_version_tag(image: str, version: str) -> str:
-    reference = _REFERENCE.fullmatch(image)
+    reference = _IMAGE_REFERENCE_PATTERN.fullmatch(image)
     if reference is None:
-        raise InputError.single(OPTION, "is not an image reference", "use REGISTRY/REPOSITORY[:TAG]")
+        raise InputError.single(INSTALLER_FLAG, "is not an image reference", "use REGISTRY/REPOSITORY[:TAG]")
     tag = reference["tag"] or ""
     if not tag and not reference["digest"]:
         return f"{image}:{version}"
     if tag != version and not tag.startswith(f"{version}-"):
         problem = f"{image} is not tagged with the spec's Talos version"
-        raise InputError.single(OPTION, problem, f"use the tag {version}, or change `versions.talos`")
+        raise InputError.single(INSTALLER_FLAG, problem, f"use the tag {version}, or change `versions.talos`")
     return image
 
 
@@ -76,15 +78,17 @@ def read_installations(
 
 
 def refuse_lost_extensions(
-    installations: Mapping[str, Installation], explicit: Mapping[str, str], version: str, mode: Mode
+    installations: Mapping[str, Installation], explicit_images: Mapping[str, str], version: str, mode: Mode
 ) -> None:
     """Raise `CannotPlan` for the machines whose default installer is not known to keep their extensions."""
     refusals: dict[str, list[str]] = {}
     for name, installation in installations.items():
         extensions = installation.extensions
         if mode == "omni" and extensions.names and not extensions.schematic:
-            refusals.setdefault(f"the upgrade would remove {extensions}. {NOT_FROM_FACTORY}", []).append(name)
-        elif mode == "direct" and name not in explicit and installation.select_image(version) is None:
+            refusals.setdefault(
+                f"the upgrade would remove {extensions}. {NON_FACTORY_IMAGE_MESSAGE}", []
+            ).append(name)
+        elif mode == "direct" and name not in explicit_images and installation.select_image(version) is None:
             refusals.setdefault(installation.refusal, []).append(name)
     if not refusals:
         return
@@ -94,8 +98,8 @@ def refuse_lost_extensions(
     raise CannotPlan("\n".join(lines))
 
 
-def format_extension_warning(name: str, installation: Installation | None, explicit: str) -> str:
+def format_extension_warning(name: str, installation: Installation | None, explicit_image: str) -> str:
     """Return a warning if an explicit image is not known to keep a machine's extensions."""
-    if not explicit or installation is None or installation.is_preserved_by(explicit):
+    if not explicit_image or installation is None or installation.is_preserved_by(explicit_image):
         return ""
-    return f"{name} loses {installation.extensions} unless {explicit} contains the same."
+    return f"{name} loses {installation.extensions} unless {explicit_image} contains the same."

@@ -45,51 +45,56 @@ _DRAIN_TIMEOUT_WARNING = (
 
 
 def add_omni_talos_upgrade(
-    draft: PlanBuilder, machines: Sequence[Machine], running_versions: Mapping[str, str], desired: str
+    builder: PlanBuilder,
+    machines: Sequence[Machine],
+    running_versions: Mapping[str, str],
+    target_version: str,
 ) -> None:
     """Add the steps of a Talos upgrade. `running_versions` has each machine's current version, if known."""
     if not machines:
         return
     tracking_settings = {
         "software": "talos",
-        "version": desired,
+        "version": target_version,
         "machines": {machine.name: machine.address for machine in machines},
     }
-    workload = draft.find_vault()
-    prerequisites = [_add_account_check(draft)]
+    workload = builder.find_vault()
+    prerequisites = [_add_account_check(builder)]
     if workload:
         prerequisites += [
             add_apply_step(
-                draft,
+                builder,
                 "vault-budget",
                 vault.build_disruption_budget(),
                 "Stops Omni from draining the next node while a Vault pod is sealed.",
             ),
             _add_vault_voters_wait(
-                draft, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
+                builder, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
             ),
         ]
-    all_staged = all(supports_staged_upgrade(version) for version in (desired, *running_versions.values()))
+    all_staged = all(
+        supports_staged_upgrade(version) for version in (target_version, *running_versions.values())
+    )
     count = len(machines)
     caution = _ORDER_WARNING
     if workload and workload.seal != "awskms":
         caution += f" {_SEALED_WARNING}{_DRAIN_BLOCKED_WARNING if all_staged else _DRAIN_TIMEOUT_WARNING}"
-    request_step = draft.add(
+    request_step = builder.add(
         "omni/talos-version",
         "omni.version",
-        f"Upgrade Talos to {desired} through Omni",
+        f"Upgrade Talos to {target_version} through Omni",
         "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
         CALL_DURATION,
-        add_workload_baseline(draft, machines, *prerequisites),
-        settings={"software": "talos", "version": desired},
-        natural_key=f"the cluster {draft.topology.name} in Omni",
+        add_workload_baseline(builder, machines, *prerequisites),
+        settings={"software": "talos", "version": target_version},
+        natural_key=f"the cluster {builder.topology.name} in Omni",
         preconditions=("etcd and Vault keep quorum with any one node down",),
         effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in machines),
         until="omni/talos-upgraded",
         caution=caution,
     )
     last_steps = [
-        draft.add(
+        builder.add(
             "omni/talos-upgraded",
             "omni.upgraded",
             f"Wait for Omni to upgrade {count} node{'' if count == 1 else 's'}",
@@ -102,7 +107,7 @@ def add_omni_talos_upgrade(
     ]
     if workload:
         pods = vault.list_pod_names(workload.replicas)
-        unseal_step = draft.add(
+        unseal_step = builder.add(
             "vault/kept-unsealed",
             "vault.kept-unsealed",
             "Unseal each Vault pod as it restarts",
@@ -112,28 +117,30 @@ def add_omni_talos_upgrade(
             settings=tracking_settings | {"pods": pods},
         )
         reason = "Confirms that every Vault pod is a healthy voter again."
-        last_steps.append(_add_vault_voters_wait(draft, "after", reason, (*last_steps, unseal_step)))
-    _add_health_waits(draft, last_steps)
-    add_workload_wait(draft, machines, *draft.leaf_steps)
+        last_steps.append(_add_vault_voters_wait(builder, "after", reason, (*last_steps, unseal_step)))
+    _add_health_waits(builder, last_steps)
+    add_workload_wait(builder, machines, *builder.leaf_steps)
 
 
-def add_omni_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], desired: str) -> None:
+def add_omni_kubernetes_upgrade(
+    builder: PlanBuilder, machines: Sequence[Machine], target_version: str
+) -> None:
     """Add the steps of a Kubernetes upgrade, which reboots no machine."""
     if not machines:
         return
-    addresses = {machine.name: machine.address for machine in draft.topology.machines}
-    request_step = draft.add(
+    addresses = {machine.name: machine.address for machine in builder.topology.machines}
+    request_step = builder.add(
         "omni/kubernetes-version",
         "omni.version",
-        f"Upgrade Kubernetes to {desired} through Omni",
+        f"Upgrade Kubernetes to {target_version} through Omni",
         "Omni upgrades one component and node at a time, API servers first, when all others are ready.",
         CALL_DURATION,
-        _add_account_check(draft),
-        settings={"software": "kubernetes", "version": desired},
-        natural_key=f"the cluster {draft.topology.name} in Omni",
+        _add_account_check(builder),
+        settings={"software": "kubernetes", "version": target_version},
+        natural_key=f"the cluster {builder.topology.name} in Omni",
     )
-    component_count = 3 * len(draft.control_plane) + len(addresses)
-    completion_step = draft.add(
+    component_count = 3 * len(builder.control_plane) + len(addresses)
+    completion_step = builder.add(
         "omni/kubernetes-upgraded",
         "omni.upgraded",
         "Wait for Omni to upgrade all Kubernetes components",
@@ -141,24 +148,24 @@ def add_omni_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine],
         StepDuration(component_count * COMPONENT_UPGRADE_S, 0.3, component_count * 3.0),
         request_step,
         intent="check",
-        settings={"software": "kubernetes", "version": desired, "machines": addresses},
+        settings={"software": "kubernetes", "version": target_version, "machines": addresses},
     )
-    proxy = draft.add(
+    proxy = builder.add(
         "kubernetes/kube-proxy",
         "kubernetes.proxy",
-        f"Upgrade kube-proxy to {desired}",
+        f"Upgrade kube-proxy to {target_version}",
         "Omni updates the machine configs but not the kube-proxy DaemonSet.",
         CALL_DURATION,
         completion_step,
-        settings={"version": desired},
+        settings={"version": target_version},
         natural_key="DaemonSet kube-system/kube-proxy",
     )
-    _add_health_waits(draft, [proxy])
+    _add_health_waits(builder, [proxy])
 
 
-def _add_account_check(draft: PlanBuilder) -> str:
-    versions = draft.topology.versions
-    return draft.add(
+def _add_account_check(builder: PlanBuilder) -> str:
+    versions = builder.topology.versions
+    return builder.add(
         "omni/account",
         "omni.account",
         "Check the Omni account",
@@ -168,50 +175,52 @@ def _add_account_check(draft: PlanBuilder) -> str:
     )
 
 
-def _add_vault_voters_wait(draft: PlanBuilder, suffix: str, reason: str, needs: Sequence[str]) -> str:
-    workload = draft.find_vault()
+def _add_vault_voters_wait(
+    builder: PlanBuilder, suffix: str, reason: str, prerequisites: Sequence[str]
+) -> str:
+    workload = builder.find_vault()
     assert workload is not None
-    return draft.add(
+    return builder.add(
         f"vault/voters-{suffix}",
         "vault.voters",
         f"Wait for {workload.replicas} Vault voters",
         reason,
         VOTERS_DURATION,
-        *needs,
+        *prerequisites,
         settings={"pods": vault.list_pod_names(workload.replicas)},
     )
 
 
-def _add_health_waits(draft: PlanBuilder, needs: Sequence[str]) -> None:
+def _add_health_waits(builder: PlanBuilder, prerequisites: Sequence[str]) -> None:
     """Add the waits that Omni omits: for the etcd voters, every API server and the blockchain nodes."""
-    settings = {"control_plane": draft.control_plane}
-    draft.add(
+    settings = {"control_plane": builder.control_plane}
+    builder.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
-        f"Wait for {len(draft.control_plane)} etcd voters",
+        f"Wait for {len(builder.control_plane)} etcd voters",
         "Omni reports a node as ready without checking that it is an etcd voter.",
         ETCD_VOTERS_DURATION,
-        *needs,
+        *prerequisites,
         settings=settings,
     )
-    draft.add(
+    builder.add(
         "kubernetes/api",
         "kubernetes.api",
         "Wait for all Kubernetes API servers",
         "Confirms that every API server is ready after the upgrade.",
         API_DURATION,
-        *needs,
+        *prerequisites,
         settings=settings,
     )
-    for chain in draft.list_chain_workloads():
+    for chain in builder.list_chain_workloads():
         for chain_node, machine in get_machines_by_stateful_set(chain).items():
-            draft.add(
+            builder.add(
                 f"chains/{chain_node}",
                 "chains.serves",
                 f"Wait for {chain_node} to serve RPC again",
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 STARTUP_DURATIONS[chain.role],
-                *needs,
+                *prerequisites,
                 intent="check",
-                settings=build_chain_wait_settings(draft, chain_node, machine),
+                settings=build_chain_wait_settings(builder, chain_node, machine),
             )

@@ -51,19 +51,21 @@ def plan_reboot(
     selected_machines = [topology.machine(name) for name in machines]
     is_only_machine = len(selected_machines) == 1
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         if is_only_machine and _only_talos_is_bound(observed):
-            _add_talos_only_reboot(draft, selected_machines[0])
+            _add_talos_only_reboot(builder, selected_machines[0])
         elif at_once and not is_only_machine:
-            _add_parallel_reboots(draft, selected_machines)
+            _add_parallel_reboots(builder, selected_machines)
         else:
             prerequisites: list[str] = []
             for machine in selected_machines:
                 baseline_step = add_workload_baseline(
-                    draft, [machine], *prerequisites, repair=is_only_machine
+                    builder, [machine], *prerequisites, repair=is_only_machine
                 )
-                reboot = add_reboot_step(draft, machine, [baseline_step])
-                prerequisites = [add_recovery_waits(draft, machine, reboot, alone=is_only_machine)]
+                reboot = add_reboot_step(builder, machine, [baseline_step])
+                prerequisites = [
+                    add_recovery_waits(builder, machine, reboot, is_only_machine=is_only_machine)
+                ]
 
     def matches_request(plan: Plan) -> bool:
         """Compare only the reboots, because plans of earlier releases have fewer waits."""
@@ -90,22 +92,26 @@ def _only_talos_is_bound(observed: ObservedState) -> bool:
     return "talos" in systems and "kubernetes" not in systems
 
 
-def _add_talos_only_reboot(draft: PlanBuilder, machine: Machine) -> None:
-    last_step = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, ()))
+def _add_talos_only_reboot(builder: PlanBuilder, machine: Machine) -> None:
+    last_step = add_control_plane_waits(builder, machine, add_reboot_step(builder, machine, ()))
     add_vault_and_chain_recovery(
-        draft, machine, add_machine_wait(draft, machine, last_step, alone=True, kubernetes=False)
+        builder,
+        machine,
+        add_machine_wait(builder, machine, last_step, is_only_machine=True, kubernetes=False),
     )
 
 
-def _add_parallel_reboots(draft: PlanBuilder, machines: Sequence[Machine]) -> None:
-    baseline_step = add_workload_baseline(draft, machines, repair=True)
+def _add_parallel_reboots(builder: PlanBuilder, machines: Sequence[Machine]) -> None:
+    baseline_step = add_workload_baseline(builder, machines, repair=True)
     last_steps: list[str] = []
     for machine in machines:
-        last_step = add_control_plane_waits(draft, machine, add_reboot_step(draft, machine, [baseline_step]))
-        last_steps += add_vault_and_chain_recovery(
-            draft, machine, add_machine_wait(draft, machine, last_step)
+        last_step = add_control_plane_waits(
+            builder, machine, add_reboot_step(builder, machine, [baseline_step])
         )
-    add_workload_wait(draft, machines, *last_steps)
+        last_steps += add_vault_and_chain_recovery(
+            builder, machine, add_machine_wait(builder, machine, last_step)
+        )
+    add_workload_wait(builder, machines, *last_steps)
 
 
 def get_rebooted_machines(plan: Plan) -> list[str]:
@@ -113,15 +119,15 @@ def get_rebooted_machines(plan: Plan) -> list[str]:
     return [effect.component for step in plan if step.operation == "talos.reboot" for effect in step.effects]
 
 
-def add_reboot_step(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
+def add_reboot_step(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[str]) -> str:
     name = machine.name
-    return draft.add(
+    return builder.add(
         f"talos/reboot-{name}",
         "talos.reboot",
         f"Reboot {name}",
         "The node's pods are down during the reboot; a Vault pod with Shamir keys restarts sealed.",
         REBOOT_DURATION,
-        *before,
+        *prerequisites,
         settings={"address": machine.address},
         natural_key=f"boot ID of {machine.address}",
         preconditions=("etcd and Vault keep quorum without this node",),

@@ -24,74 +24,95 @@ WORKLOADS_READY_DURATION = StepDuration(30.0, 0.8, 2.0)
 
 
 def add_workload_baseline(
-    draft: PlanBuilder, machines: Sequence[Machine], *needs: str, repair: bool = False
+    builder: PlanBuilder, machines: Sequence[Machine], *prerequisites: str, repair: bool = False
 ) -> str:
     """Add the step that `add_workload_wait` compares with. A `repair` proceeds even if Kubernetes is unreachable."""
-    return draft.add(
+    return builder.add(
         _get_baseline_step_id(machines),
         "kubernetes.baseline",
         f"Record the workloads on {_describe_machines(machines)}",
         "The run later waits for the workloads that are Ready now, and not for those that are already failing.",
         BASELINE_DURATION,
-        *needs,
+        *prerequisites,
         intent="check",
         settings={"machines": {machine.name: machine.address for machine in machines}, "repair": repair},
     )
 
 
 def add_machine_wait(
-    draft: PlanBuilder, machine: Machine, last: str, *, alone: bool = False, kubernetes: bool = True
+    builder: PlanBuilder,
+    machine: Machine,
+    last_step: str,
+    *,
+    is_only_machine: bool = False,
+    kubernetes: bool = True,
 ) -> str:
-    """Add the wait for a rebooted machine and, with `kubernetes`, its Node. Set `alone` if no other is rebooted."""
-    settings = {"address": machine.address, "control_plane": machine.role == "control-plane", "alone": alone}
+    """Add the wait for a rebooted machine and, with `kubernetes`, its Node.
+
+    Set `is_only_machine` if no other is rebooted.
+    """
+    settings = {
+        "address": machine.address,
+        "control_plane": machine.role == "control-plane",
+        "alone": is_only_machine,
+    }
     if kubernetes:
         settings["node"] = machine.name
-    return draft.add(
+    return builder.add(
         f"talos/ready-{machine.name}",
         "talos.machine-ready",
         f"Wait for {machine.name} to be Ready",
         "The Talos API responds before the node can run pods, and the Ready condition may predate the reboot.",
         NODE_READY_DURATION,
-        last,
+        last_step,
         intent="check",
         settings=settings,
     )
 
 
-def add_workload_wait(draft: PlanBuilder, machines: Sequence[Machine], *needs: str, ready: str = "") -> str:
-    """Add the wait for the workloads in the baseline. `ready` is the step from `add_machine_wait`."""
+def add_workload_wait(
+    builder: PlanBuilder, machines: Sequence[Machine], *prerequisites: str, ready_step: str = ""
+) -> str:
+    """Add the wait for the workloads in the baseline. `ready_step` is the step from `add_machine_wait`."""
     addresses = {machine.name: machine.address for machine in machines}
-    return draft.add(
+    return builder.add(
         f"kubernetes/workloads-after{_get_step_suffix(machines)}",
         "kubernetes.recovered",
         f"Wait for the workloads of {_describe_machines(machines)}",
         "Each needs as many Ready pods as before, or taking another node down could stop its remaining replicas.",
         WORKLOADS_READY_DURATION,
-        *needs,
+        *prerequisites,
         intent="check",
         settings={
             "machines": addresses,
             "baseline": _get_baseline_step_id(machines),
-            "ready": ready,
+            "ready": ready_step,
             "chains": any(
-                name in addresses for chain in draft.list_chain_workloads() for name in chain.machines
+                name in addresses for chain in builder.list_chain_workloads() for name in chain.machines
             ),
         },
     )
 
 
-def add_recovery_waits(draft: PlanBuilder, machine: Machine, last: str, *, alone: bool = False) -> str:
+def add_recovery_waits(
+    builder: PlanBuilder, machine: Machine, last_step: str, *, is_only_machine: bool = False
+) -> str:
     """Add all the waits that follow a reboot, and return the step after which the next machine may go down."""
-    ready_step = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, last), alone=alone)
+    ready_step = add_machine_wait(
+        builder,
+        machine,
+        add_control_plane_waits(builder, machine, last_step),
+        is_only_machine=is_only_machine,
+    )
     return add_workload_wait(
-        draft, [machine], *add_vault_and_chain_recovery(draft, machine, ready_step), ready=ready_step
+        builder, [machine], *add_vault_and_chain_recovery(builder, machine, ready_step), ready_step=ready_step
     )
 
 
-def build_chain_wait_settings(draft: PlanBuilder, chain_node: str, machine: str) -> dict[str, object]:
+def build_chain_wait_settings(builder: PlanBuilder, chain_node: str, machine: str) -> dict[str, object]:
     """Return the settings of the wait for a chain node, with the step that recorded whether it was Ready before."""
     settings: dict[str, object] = {"pods": {f"{chain_node}-0": machine}}
-    for step in draft.steps:
+    for step in builder.steps:
         if step.operation == "kubernetes.baseline":
             settings["baseline"] = step.id
     return settings
@@ -109,42 +130,42 @@ def _describe_machines(machines: Sequence[Machine]) -> str:
     return machines[0].name if len(machines) == 1 else f"{len(machines)} nodes"
 
 
-def add_control_plane_waits(draft: PlanBuilder, machine: Machine, last: str) -> str:
+def add_control_plane_waits(builder: PlanBuilder, machine: Machine, last_step: str) -> str:
     """Add the waits for etcd and the API servers if this is a control-plane node. Return the last step's ID."""
     name = machine.name
-    if machine not in draft.topology.control_plane:
-        return last
-    last = draft.add(
+    if machine not in builder.topology.control_plane:
+        return last_step
+    last_step = builder.add(
         f"talos/etcd-after-{name}",
         "talos.etcd-voters",
         f"Wait for etcd on {name} to rejoin",
         "etcd starts after the Talos API and must be healthy before the next control-plane node goes down.",
         ETCD_VOTERS_DURATION,
-        last,
-        settings={"control_plane": draft.control_plane},
+        last_step,
+        settings={"control_plane": builder.control_plane},
     )
-    return draft.add(
+    return builder.add(
         f"kubernetes/api-after-{name}",
         "kubernetes.api",
         "Wait for all Kubernetes API servers",
         "Later steps need the Kubernetes API.",
         API_DURATION,
-        last,
-        settings={"control_plane": draft.control_plane},
+        last_step,
+        settings={"control_plane": builder.control_plane},
     )
 
 
-def add_vault_and_chain_recovery(draft: PlanBuilder, machine: Machine, last: str) -> list[str]:
+def add_vault_and_chain_recovery(builder: PlanBuilder, machine: Machine, last_step: str) -> list[str]:
     """Add the steps that restore Vault and the chain nodes on a machine, and return the last ones."""
     name = machine.name
-    last_steps = [last]
-    workload = draft.find_vault()
+    last_steps = [last_step]
+    workload = builder.find_vault()
     if workload and name in workload.machines:
         pods = vault.list_pod_names(workload.replicas)
         reason = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
-        unseal_steps = add_unseal_steps(draft, pods, reason, last, id_suffix=f"-after-{name}")
+        unseal_steps = add_unseal_steps(builder, pods, reason, last_step, id_suffix=f"-after-{name}")
         last_steps = [
-            draft.add(
+            builder.add(
                 f"vault/voters-after-{name}",
                 "vault.voters",
                 f"Wait for {workload.replicas} Vault voters",
@@ -154,17 +175,17 @@ def add_vault_and_chain_recovery(draft: PlanBuilder, machine: Machine, last: str
                 settings={"pods": pods},
             )
         ]
-    for chain in draft.list_chain_workloads():
+    for chain in builder.list_chain_workloads():
         last_steps += [
-            draft.add(
+            builder.add(
                 f"chains/{chain_node}-after-{name}",
                 "chains.serves",
                 f"Wait for {chain_node} to serve RPC again",
                 "The chain node restarts with its existing data, then catches up on missed blocks.",
                 STARTUP_DURATIONS[chain.role],
-                last,
+                last_step,
                 intent="check",
-                settings=build_chain_wait_settings(draft, chain_node, name),
+                settings=build_chain_wait_settings(builder, chain_node, name),
             )
             for chain_node, machine in get_machines_by_stateful_set(chain).items()
             if machine == name

@@ -45,7 +45,7 @@ def plan_retirement(
     def matches_request(plan: Plan) -> bool:
         return (get_retired_machines(plan), frozenset(get_lost_machines(plan))) == request and bool(machines)
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         retiring_machines = [topology.machine(name) for name in machines]
         _validate_request(topology, retiring_machines, lost)
         _check_reachability(observed.unreachable_machines, machines, lost)
@@ -59,17 +59,19 @@ def plan_retirement(
             rolling = machine is not retiring_machines[-1]
             prerequisites = [
                 _add_retirement(
-                    draft, machine, machine.name in lost, etcd_addresses, prerequisites, rolling=rolling
+                    builder, machine, machine.name in lost, etcd_addresses, prerequisites, rolling=rolling
                 )
             ]
 
     return build_plan(topology, target, f"Retire {', '.join(machines)}", add_steps, matches=matches_request)
 
 
-def _check_reachability(unreachable: Iterable[str], leaving: Sequence[str], lost: Collection[str]) -> None:
+def _check_reachability(
+    unreachable: Iterable[str], retiring_machines: Sequence[str], lost: Collection[str]
+) -> None:
     """Raise `CannotPlan` unless exactly the unreachable machines are declared lost."""
     down_machines = set(unreachable)
-    for name in leaving:
+    for name in retiring_machines:
         if name in down_machines and name not in lost:
             raise CannotPlan(
                 f"{name} is unreachable and cannot be drained or wiped. Start it, or pass --lost {name} if it is"
@@ -93,19 +95,21 @@ def get_lost_machines(plan: Plan) -> tuple[str, ...]:
     )
 
 
-def _validate_request(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]) -> None:
-    names = [machine.name for machine in leaving]
+def _validate_request(
+    topology: Topology, retiring_machines: Sequence[Machine], lost: Collection[str]
+) -> None:
+    names = [machine.name for machine in retiring_machines]
     for name in lost:
         if name not in names:
             raise InputError.single("--lost", f"{name} is not being retired", f"add --retire {name}")
-    for machine in leaving:
+    for machine in retiring_machines:
         hosted = [workload.name for workload in topology.workloads if machine.name in workload.machines]
         if hosted:
             raise CannotPlan(
                 f"{machine.name} holds the data of {', '.join(hosted)}, which retiring it would lose: first move the"
                 " workload to another machine in the spec and apply that"
             )
-    control_plane = [machine.name for machine in leaving if machine.role == "control-plane"]
+    control_plane = [machine.name for machine in retiring_machines if machine.role == "control-plane"]
     if len(control_plane) > 1:
         raise CannotPlan(f"retire control-plane nodes one at a time: start with {control_plane[0]}")
     if control_plane and len(topology.control_plane) == 1:
@@ -121,34 +125,34 @@ def _require_etcd_members(observed: ObservedState) -> tuple[str, ...]:
 
 
 def _add_retirement(
-    draft: PlanBuilder,
+    builder: PlanBuilder,
     machine: Machine,
     lost: bool,
     etcd_addresses: Sequence[str],
-    before: Sequence[str],
+    prerequisites: Sequence[str],
     *,
     rolling: bool = False,
 ) -> str:
     """Add one machine's steps and return the last ID. With `rolling`, wait for its workloads after the drain."""
     name = machine.name
-    last_steps = list(before)
+    last_steps = list(prerequisites)
     other_members = [address for address in etcd_addresses if address != machine.address]
-    if machine.role == "control-plane" and draft.cloud_machines and get_managed_dns_name(draft):
-        last_steps = [add_dns_removal_step(draft, machine, other_members, *last_steps)]
+    if machine.role == "control-plane" and builder.cloud_machines and get_managed_dns_name(builder):
+        last_steps = [add_dns_removal_step(builder, machine, other_members, *last_steps)]
     if rolling and not lost:
-        drain_step = _add_drain(draft, machine, [add_workload_baseline(draft, [machine], *last_steps)])
-        last_steps = [add_workload_wait(draft, [machine], drain_step)]
+        drain_step = _add_drain(builder, machine, [add_workload_baseline(builder, [machine], *last_steps)])
+        last_steps = [add_workload_wait(builder, [machine], drain_step)]
     elif not lost:
-        last_steps = [_add_drain(draft, machine, last_steps)]
-    if draft.mode == "omni":
-        last_steps = [_add_omni_release(draft, machine, lost, last_steps)]
+        last_steps = [_add_drain(builder, machine, last_steps)]
+    if builder.mode == "omni":
+        last_steps = [_add_omni_release(builder, machine, lost, last_steps)]
     elif not lost:
-        last_steps = [_add_wipe(draft, machine, last_steps)]
+        last_steps = [_add_wipe(builder, machine, last_steps)]
     if machine.role == "control-plane":
-        if draft.mode == "direct":
-            last_steps = [_add_etcd_member_removal(draft, machine, other_members, last_steps)]
+        if builder.mode == "direct":
+            last_steps = [_add_etcd_member_removal(builder, machine, other_members, last_steps)]
         last_steps = [
-            draft.add(
+            builder.add(
                 f"talos/etcd-without-{name}",
                 "talos.etcd-voters",
                 f"Wait for {len(other_members)} etcd voters",
@@ -159,7 +163,7 @@ def _add_retirement(
             )
         ]
     last_steps = [
-        draft.add(
+        builder.add(
             f"kubernetes/node-{name}",
             "kubernetes.node",
             f"Delete the Node object {name}",
@@ -171,14 +175,18 @@ def _add_retirement(
             natural_key=f"Node {name}",
         )
     ]
-    if machine not in draft.cloud_machines:
+    if machine not in builder.cloud_machines:
         return last_steps[0]
-    termination_step = add_instance_removal_steps(draft, machine, *last_steps)
-    return _add_omni_unlink(draft, machine, termination_step) if draft.mode == "omni" else termination_step
+    termination_step = add_instance_removal_steps(builder, machine, *last_steps)
+    return (
+        _add_omni_unlink(builder, machine, termination_step) if builder.mode == "omni" else termination_step
+    )
 
 
-def _add_omni_release(draft: PlanBuilder, machine: Machine, lost: bool, before: Sequence[str]) -> str:
-    return draft.add(
+def _add_omni_release(
+    builder: PlanBuilder, machine: Machine, lost: bool, prerequisites: Sequence[str]
+) -> str:
+    return builder.add(
         f"omni/member-{machine.name}",
         "omni.member",
         f"{'Remove' if lost else 'Remove and wipe'} {machine.name} through Omni",
@@ -186,7 +194,7 @@ def _add_omni_release(draft: PlanBuilder, machine: Machine, lost: bool, before: 
         if lost
         else "Omni removes any etcd membership, then destroys the cluster's keys and data on the node's disk.",
         RESET_DURATION,
-        *before,
+        *prerequisites,
         intent="remove",
         settings={"address": machine.address, "lost": lost},
         natural_key=f"the machine at {machine.address} in Omni",
@@ -194,56 +202,56 @@ def _add_omni_release(draft: PlanBuilder, machine: Machine, lost: bool, before: 
     )
 
 
-def _add_omni_unlink(draft: PlanBuilder, machine: Machine, before: str) -> str:
-    return draft.add(
+def _add_omni_unlink(builder: PlanBuilder, machine: Machine, prerequisite: str) -> str:
+    return builder.add(
         f"omni/forgotten-{machine.name}",
         "omni.forgotten",
         f"Remove {machine.name} from Omni",
         "Omni would otherwise list the terminated instance as disconnected.",
         CALL_DURATION,
-        before,
+        prerequisite,
         intent="remove",
         settings={"addresses": [machine.address]},
     )
 
 
 def _add_etcd_member_removal(
-    draft: PlanBuilder, machine: Machine, others: Sequence[str], before: Sequence[str]
+    builder: PlanBuilder, machine: Machine, other_members: Sequence[str], prerequisites: Sequence[str]
 ) -> str:
     name = machine.name
-    return draft.add(
+    return builder.add(
         f"talos/member-{name}",
         "talos.member",
         f"Remove etcd member {name}",
         "A departed etcd member counts towards quorum until it is removed.",
         CALL_DURATION,
-        *before,
+        *prerequisites,
         intent="remove",
-        settings={"machine": name, "address": machine.address, "control_plane": others},
+        settings={"machine": name, "address": machine.address, "control_plane": other_members},
         natural_key=f"etcd member at {machine.address}",
     )
 
 
-def _add_drain(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
+def _add_drain(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[str]) -> str:
     name = machine.name
-    return draft.add(
+    return builder.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
         f"Drain {name}",
         "Evicts pods gracefully so that they are rescheduled on other nodes.",
         DRAIN_DURATION,
-        *before,
+        *prerequisites,
         settings={"node": name},
         effects=(Effect(name, during=State.DOWN),),
     )
 
 
-def _add_wipe(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> str:
+def _add_wipe(builder: PlanBuilder, machine: Machine, prerequisites: Sequence[str]) -> str:
     name = machine.name
-    last_steps = list(before)
+    last_steps = list(prerequisites)
     if machine.role == "control-plane":
         last_steps = [
-            draft.add(
+            builder.add(
                 f"talos/forfeit-{name}",
                 "talos.forfeit",
                 f"Move etcd leadership off {name}",
@@ -253,7 +261,7 @@ def _add_wipe(draft: PlanBuilder, machine: Machine, before: Sequence[str]) -> st
                 settings={"address": machine.address},
             )
         ]
-    return draft.add(
+    return builder.add(
         f"talos/wipe-{name}",
         "talos.config",
         f"Wipe {name}",

@@ -29,21 +29,21 @@ def plan_snapshot(topology: Topology, target: Target, subject: SnapshotSubject) 
         The spec has no Vault, no Vault token is available, or etcd has no quorum.
     """
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         if subject == "vault":
-            add_vault_snapshot(draft, require_vault_access(draft, observed))
+            add_vault_snapshot(builder, require_vault_access(builder, observed))
         elif observed.etcd is None:  # without quorum, a member's data may be stale
             raise CannotPlan(
                 "cannot snapshot etcd without quorum: `--recover etcd` backs up the remaining data first"
             )
         else:
-            add_etcd_snapshot(draft, observed.etcd.source_address)
+            add_etcd_snapshot(builder, observed.etcd.source_address)
 
     return build_plan(topology, target, f"Snapshot {subject} in {topology.name}", add_steps)
 
 
 def require_vault_access(
-    draft: PlanBuilder, observed: ObservedState, *, allow_migration: bool = False
+    builder: PlanBuilder, observed: ObservedState, *, allow_migration: bool = False
 ) -> list[str]:
     """Check that a Vault token is available, and return the names of Vault's pods.
 
@@ -52,11 +52,11 @@ def require_vault_access(
     CannotPlan
         There is no Vault or no token, or a seal migration is in progress and `allow_migration` is not set.
     """
-    workload = draft.find_vault()
+    workload = builder.find_vault()
     if workload is None:
         raise CannotPlan("the spec has no Vault workload")
     store = observed.context.strongbox
-    if not has_token(draft.target, store):
+    if not has_token(builder.target, store):
         raise CannotPlan(
             "Vault's root token was revoked: set vault_token_file in the target, or do this manually with the key"
             " shares (`bao operator`, `vault operator`)"
@@ -66,22 +66,24 @@ def require_vault_access(
     return vault.list_pod_names(workload.replicas)
 
 
-def add_vault_snapshot(draft: PlanBuilder, pods: list[str], *needs: str, name: str = "vault/save") -> str:
+def add_vault_snapshot(
+    builder: PlanBuilder, pods: list[str], *prerequisites: str, name: str = "vault/save"
+) -> str:
     """Add a step that takes a Vault snapshot, and return its ID."""
-    return draft.add(
+    return builder.add(
         name,
         "vault.save",
         "Take a Vault snapshot",
         "Saves an encrypted Raft snapshot in the state directory; `--recover vault` restores it.",
         SNAPSHOT_DURATION,
-        *needs,
+        *prerequisites,
         settings={"pods": pods},
     )
 
 
-def add_etcd_snapshot(draft: PlanBuilder, address: str) -> str:
+def add_etcd_snapshot(builder: PlanBuilder, address: str) -> str:
     """Add a step that takes a snapshot of the etcd member at `address`, and return its ID."""
-    return draft.add(
+    return builder.add(
         "etcd/save",
         "talos.save-etcd",
         "Take an etcd snapshot",

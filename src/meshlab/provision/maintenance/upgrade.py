@@ -80,9 +80,9 @@ def plan_upgrade(
     target_version = topology.versions.talos if software == "talos" else topology.versions.kubernetes
     images = parse_installer_images(topology, installer_images)
 
-    def build_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def build_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         refuse_unmanaged(software, target_version)
-        if images and draft.mode == "omni":
+        if images and builder.mode == "omni":
             raise CannotPlan("Omni selects the installer image: omit --installer-image")
         if not compare_live:
             refuse_newer_talos(topology.versions.talos)
@@ -96,18 +96,18 @@ def plan_upgrade(
             else topology.machines
         )
         if software == "kubernetes":
-            add_upgrade = add_omni_kubernetes_upgrade if draft.mode == "omni" else _add_kubernetes_upgrade
-            add_upgrade(draft, machines, target_version)
+            add_upgrade = add_omni_kubernetes_upgrade if builder.mode == "omni" else _add_kubernetes_upgrade
+            add_upgrade(builder, machines, target_version)
             return
-        installations = read_installations(observed.context, machines, draft.mode) if compare_live else {}
-        refuse_lost_extensions(installations, images, target_version, draft.mode)
-        if draft.mode == "omni":
-            add_omni_talos_upgrade(draft, machines, versions.talos, target_version)
+        installations = read_installations(observed.context, machines, builder.mode) if compare_live else {}
+        refuse_lost_extensions(installations, images, target_version, builder.mode)
+        if builder.mode == "omni":
+            add_omni_talos_upgrade(builder, machines, versions.talos, target_version)
             return
         last_steps: list[str] = []
         for machine in machines:
             last_steps = _add_talos_upgrade(
-                draft, machine, installations.get(machine.name), images.get(machine.name, ""), last_steps
+                builder, machine, installations.get(machine.name), images.get(machine.name, ""), last_steps
             )
 
     def matches_request(plan: Plan) -> bool:
@@ -142,59 +142,61 @@ def get_upgrade_target(plan: Plan) -> tuple[Software, str] | None:
 
 
 def _select_outdated_machines(
-    topology: Topology, versions: RunningVersions, software: Software, desired: str
+    topology: Topology, versions: RunningVersions, software: Software, target_version: str
 ) -> list[Machine]:
     """Validate the upgrade path, and return the outdated machines in upgrade order."""
     current = versions.talos if software == "talos" else versions.kubernetes
-    require_supported_path(software.capitalize(), current, desired)
+    require_supported_path(software.capitalize(), current, target_version)
     for machine in topology.machines:
         if software == "talos":
-            require_compatible_versions(desired, versions.kubernetes[machine.name])
+            require_compatible_versions(target_version, versions.kubernetes[machine.name])
         else:
             refuse_newer_talos(versions.talos[machine.name])
-            require_compatible_versions(versions.talos[machine.name], desired)
-    return [machine for machine in versions.get_upgrade_order(topology) if current[machine.name] != desired]
+            require_compatible_versions(versions.talos[machine.name], target_version)
+    return [
+        machine for machine in versions.get_upgrade_order(topology) if current[machine.name] != target_version
+    ]
 
 
 def _add_talos_upgrade(
-    draft: PlanBuilder,
+    builder: PlanBuilder,
     machine: Machine,
     installation: Installation | None,
-    explicit: str,
-    before: Sequence[str],
+    explicit_image: str,
+    prerequisites: Sequence[str],
 ) -> list[str]:
     """Add one machine's steps, and return the IDs that the next machine must wait for."""
     name = machine.name
-    target_version = draft.topology.versions.talos
+    target_version = builder.topology.versions.talos
     settings = {"address": machine.address, "version": target_version}
-    if explicit:
-        settings["image"] = explicit
-    image = explicit or (
+    if explicit_image:
+        settings["image"] = explicit_image
+    image = explicit_image or (
         installation.select_image(target_version) if installation else "an image with the same extensions"
     )
-    install_step = draft.add(
+    install_step = builder.add(
         f"talos/install-{name}",
         "talos.install",
         f"Install Talos {target_version} on {name} for the next boot",
         f"Installs {image} while the node keeps running. The current version is kept for rollback.",
         PULL_DURATION,
-        *before,
+        *prerequisites,
         settings=settings,
-        caution=format_extension_warning(name, installation, explicit),
+        caution=format_extension_warning(name, installation, explicit_image),
     )
-    last_step = draft.add(
+    last_step = builder.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
         f"Drain {name}",
         "Stops pods gracefully: a chain node that is killed loses unflushed data and must replay it.",
         DRAIN_DURATION,
-        add_workload_baseline(draft, [machine], install_step),
+        add_workload_baseline(builder, [machine], install_step),
         settings={"node": name},
         preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.DOWN),),
     )
     if machine.role == "control-plane":
-        last_step = draft.add(
+        last_step = builder.add(
             f"talos/forfeit-{name}",
             "talos.forfeit",
             f"Move etcd leadership off {name}",
@@ -203,7 +205,7 @@ def _add_talos_upgrade(
             last_step,
             settings={"address": machine.address},
         )
-    last_step = draft.add(
+    last_step = builder.add(
         f"talos/upgrade-{name}",
         "talos.upgrade",
         f"Reboot {name} into Talos {target_version}",
@@ -214,7 +216,7 @@ def _add_talos_upgrade(
         natural_key=f"boot ID of {machine.address}",
         effects=(Effect(name, during=State.BOOTING),),
     )
-    config_step = draft.add(
+    config_step = builder.add(
         f"talos/installer-{name}",
         "talos.image",
         f"Update the installer image in the machine config of {name}",
@@ -223,8 +225,8 @@ def _add_talos_upgrade(
         last_step,
         settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": target_version},
     )
-    last_step = add_machine_wait(draft, machine, add_control_plane_waits(draft, machine, config_step))
-    last_step = draft.add(
+    last_step = add_machine_wait(builder, machine, add_control_plane_waits(builder, machine, config_step))
+    last_step = builder.add(
         f"kubernetes/uncordon-{name}",
         "kubernetes.uncordon",
         f"Uncordon {name}",
@@ -233,20 +235,20 @@ def _add_talos_upgrade(
         last_step,
         settings={"node": name},
     )
-    return [add_workload_wait(draft, [machine], *add_vault_and_chain_recovery(draft, machine, last_step))]
+    return [add_workload_wait(builder, [machine], *add_vault_and_chain_recovery(builder, machine, last_step))]
 
 
-def _add_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], desired: str) -> None:
+def _add_kubernetes_upgrade(builder: PlanBuilder, machines: Sequence[Machine], target_version: str) -> None:
     """Add a step per component and machine. API servers go first, because no component may be newer than they are."""
     control_plane = [machine for machine in machines if machine.role == "control-plane"]
     prerequisites: list[str] = []
     for component, config_path in IMAGE_CONFIG_PATHS.items():
         for machine in machines if component == "kubelet" else control_plane:
             is_api_server = component == "kube-apiserver"
-            last_step = draft.add(
+            last_step = builder.add(
                 f"kubernetes/{component}-{machine.name}",
                 "kubernetes.version",
-                f"Upgrade {component} on {machine.name} to {desired}",
+                f"Upgrade {component} on {machine.name} to {target_version}",
                 _COMPONENT_EXPLANATIONS.get(
                     component,
                     "This component is upgraded one node at a time; another replica takes over as leader.",
@@ -258,18 +260,18 @@ def _add_kubernetes_upgrade(draft: PlanBuilder, machines: Sequence[Machine], des
                     "node": machine.name,
                     "program": component,
                     "place": config_path,
-                    "version": desired,
+                    "version": target_version,
                 },
             )
             if is_api_server:
-                last_step = draft.add(
+                last_step = builder.add(
                     f"kubernetes/api-after-{machine.name}",
                     "kubernetes.api",
                     "Wait for all Kubernetes API servers",
                     "This API server must be ready before the next one is upgraded.",
                     COMPONENT_DURATION,
                     last_step,
-                    settings={"control_plane": draft.control_plane},
+                    settings={"control_plane": builder.control_plane},
                 )
             prerequisites = [last_step]
 

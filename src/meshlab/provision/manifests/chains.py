@@ -33,13 +33,13 @@ class ChainContainer:
         The RPC port, and an HTTP path that responds once the program serves, even if it is not in sync.
     readiness_command
         A shell command that succeeds while the head is no older than `MAX_HEAD_AGE_S`.
-    peers
+    peer_ports
         The protocol and number of each peer-to-peer port. These are also host ports.
-    share
+    resource_fraction
         Its fraction of the workload's CPU and memory.
     image
         Its image, if not the one in the spec.
-    stop
+    pre_stop_command
         The preStop command.
     io_uring
         Whether it needs io_uring, which the runtime's default seccomp profile denies.
@@ -51,10 +51,10 @@ class ChainContainer:
     startup_path: str
     readiness_command: str = ""
     command: tuple[str, ...] = ()
-    peers: tuple[tuple[str, int], ...] = ()
-    share: float = 1.0
+    peer_ports: tuple[tuple[str, int], ...] = ()
+    resource_fraction: float = 1.0
     image: str = ""
-    stop: tuple[str, ...] = ()
+    pre_stop_command: tuple[str, ...] = ()
     io_uring: bool = False
 
 
@@ -64,14 +64,14 @@ class ChainDeployment:
 
     images: tuple[str, ...]
     mode: str
-    programs: tuple[ChainContainer, ...]
+    containers: tuple[ChainContainer, ...]
     grace_s: int
     host_network: bool = False
 
     @property
     def port(self) -> int:
         """The node's RPC port."""
-        return self.programs[0].port
+        return self.containers[0].port
 
 
 def _repeat_option(option: str, *values: str) -> tuple[str, ...]:
@@ -116,7 +116,7 @@ _SOLANA = ChainContainer(
     "' http://$POD_IP:8899 | "
     f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {MAX_HEAD_AGE_S}'",
     command=("agave-validator",),
-    stop=("agave-validator", "--ledger", "/data", "exit", "--force"),
+    pre_stop_command=("agave-validator", "--ledger", "/data", "exit", "--force"),
     io_uring=True,
 )
 _GETH = ChainContainer(
@@ -133,8 +133,8 @@ _GETH = ChainContainer(
     # eth.syncing is also false if no consensus client has ever connected.
     f"geth attach --exec 'Date.now() / 1000 - eth.getBlock(\"latest\").timestamp < {MAX_HEAD_AGE_S}'"
     " /data/geth/geth.ipc | grep -qx true",
-    peers=(("TCP", 30303), ("UDP", 30303)),
-    share=0.75,
+    peer_ports=(("TCP", 30303), ("UDP", 30303)),
+    resource_fraction=0.75,
 )
 # github.com/sigp/lighthouse book/src/run_a_node.md
 _LIGHTHOUSE = ChainContainer(
@@ -153,8 +153,8 @@ _LIGHTHOUSE = ChainContainer(
     5052,
     "/eth/v1/node/version",
     command=("lighthouse",),
-    peers=(("TCP", 9000), ("UDP", 9000), ("UDP", 9001)),
-    share=0.25,
+    peer_ports=(("TCP", 9000), ("UDP", 9000), ("UDP", 9001)),
+    resource_fraction=0.25,
     image=CONSENSUS_IMAGE,
 )
 # github.com/tronprotocol/tron-docker single_node/README.md; uses the image's entrypoint and mainnet config
@@ -165,7 +165,7 @@ _TRON = ChainContainer(
     "/wallet/getnowblock",
     "curl -sf http://127.0.0.1:8090/wallet/getnowblock | "
     f"jq -e '.block_header.raw_data.timestamp / 1000 > now - {MAX_HEAD_AGE_S}'",
-    peers=(("TCP", 18888), ("UDP", 18888)),
+    peer_ports=(("TCP", 18888), ("UDP", 18888)),
 )
 CHAINS = {
     # Solana uses the host network: it advertises the address and ports that it binds, and reads net.core.*.
@@ -249,7 +249,7 @@ def build_stateful_set(
         "containers": [
             _build_container(container_spec, container_spec.image or image, cores, memory)
             | {"volumeMounts": mounts}
-            for container_spec in chain.programs
+            for container_spec in chain.containers
         ],
         "volumes": volumes,
     }
@@ -277,12 +277,15 @@ def build_stateful_set(
     }
 
 
-def _build_container(program: ChainContainer, image: str, cores: float, memory: int) -> Manifest:
+def _build_container(container_spec: ChainContainer, image: str, cores: float, memory: int) -> Manifest:
     """Return a container that is Ready while its head is recent. It has no liveness probe: a sync can take days."""
-    memory_mib = int(memory * program.share)
-    resources = {"cpu": f"{int(cores * program.share * 1000)}m", "memory": f"{memory_mib}Mi"}
+    memory_mib = int(memory * container_spec.resource_fraction)
+    resources = {
+        "cpu": f"{int(cores * container_spec.resource_fraction * 1000)}m",
+        "memory": f"{memory_mib}Mi",
+    }
     env: list[Manifest] = [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}]
-    if program is _TRON:  # the vendor's ratio, 12 GB of 16; the rest is for off-heap memory
+    if container_spec is _TRON:  # the vendor's ratio, 12 GB of 16; the rest is for off-heap memory
         heap = memory_mib * 3 // 4
         env.append({"name": "JAVA_OPTS", "value": f"-Xms{heap}m -Xmx{heap}m"})
     peers = [
@@ -292,35 +295,35 @@ def _build_container(program: ChainContainer, image: str, cores: float, memory: 
             "hostPort": port,
             "protocol": protocol,
         }
-        for protocol, port in program.peers
+        for protocol, port in container_spec.peer_ports
     ]
     container: Manifest = {
-        "name": program.name,
+        "name": container_spec.name,
         "image": image,
-        "args": list(program.args),
+        "args": list(container_spec.args),
         "env": env,
-        "ports": [{"name": "rpc", "containerPort": program.port, "protocol": "TCP"}, *peers],
+        "ports": [{"name": "rpc", "containerPort": container_spec.port, "protocol": "TCP"}, *peers],
         "resources": {"requests": resources, "limits": dict(resources)},
         "startupProbe": {
-            "httpGet": {"path": program.startup_path, "port": program.port},
+            "httpGet": {"path": container_spec.startup_path, "port": container_spec.port},
             "periodSeconds": 5,
             "timeoutSeconds": 5,
             "failureThreshold": _STARTUP_TIMEOUT_S // 5,
         },
     }
-    if program.command:
-        container["command"] = list(program.command)
-    if program.io_uring:
+    if container_spec.command:
+        container["command"] = list(container_spec.command)
+    if container_spec.io_uring:
         container["securityContext"] = {"seccompProfile": {"type": "Unconfined"}}
-    if program.readiness_command:
+    if container_spec.readiness_command:
         container["readinessProbe"] = {
-            "exec": {"command": ["sh", "-c", program.readiness_command]},
+            "exec": {"command": ["sh", "-c", container_spec.readiness_command]},
             "periodSeconds": 10,
             "timeoutSeconds": 10,
             "failureThreshold": 3,
         }
-    if program.stop:
-        container["lifecycle"] = {"preStop": {"exec": {"command": list(program.stop)}}}
+    if container_spec.pre_stop_command:
+        container["lifecycle"] = {"preStop": {"exec": {"command": list(container_spec.pre_stop_command)}}}
     return container
 
 

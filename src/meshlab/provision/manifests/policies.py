@@ -33,7 +33,10 @@ def build_chain_policy(role: str) -> Manifest | None:
     chain = chains.CHAINS[role]
     if chain.host_network:
         return None
-    open_to_all = [("TCP", chain.port), *(peer for program in chain.programs for peer in program.peers)]
+    open_to_all = [
+        ("TCP", chain.port),
+        *(peer for program in chain.containers for peer in program.peer_ports),
+    ]
     return _build_policy(
         role, chains.NAMESPACE, chains.build_labels(role), {"ports": _build_ports(open_to_all)}
     )

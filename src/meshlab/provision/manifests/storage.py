@@ -22,7 +22,7 @@ def build_local_volume(
     *,
     machine: str,
     path: str,
-    storage: int,
+    storage_mib: int,
     claim: tuple[str, str] | None = None,
     class_name: str = STORAGE_CLASS,
 ) -> Manifest:
@@ -30,14 +30,14 @@ def build_local_volume(
 
     Parameters
     ----------
-    storage
+    storage_mib
         In MiB.
     claim
         The namespace and name of the claim that it is reserved for. With None, any claim of its class can bind it.
     """
     term = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
     spec: Manifest = {
-        "capacity": {"storage": f"{storage}Mi"},
+        "capacity": {"storage": f"{storage_mib}Mi"},
         "accessModes": ["ReadWriteOnce"],
         "volumeMode": "Filesystem",
         "persistentVolumeReclaimPolicy": "Retain",

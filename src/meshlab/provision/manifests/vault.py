@@ -58,12 +58,12 @@ def render_server_config(
     region: str = "",
     key: str = "",
     multiplier: int = DEFAULT_MULTIPLIER,
-    leaves_kms: bool = False,
+    migrates_from_kms: bool = False,
 ) -> str:
     """Return the server configuration in HCL. Each pod gets its own name from its environment.
 
     Requests are audited to standard output and, with `audit_file`, also to a volume. `multiplier` scales the
-    Raft timeouts. Set `leaves_kms` when migrating from KMS to Shamir, which still needs the KMS key.
+    Raft timeouts. Set `migrates_from_kms` when migrating from KMS to Shamir, which still needs the KMS key.
     """
     joins = "\n".join(
         f"""  retry_join {{
@@ -100,8 +100,8 @@ service_registration "kubernetes" {{}}
         text += _render_audit_stanza("stdout", "stdout") + (
             _render_audit_stanza("file", AUDIT_FILE) if audit_file else ""
         )
-    if seal == "awskms" or leaves_kms:
-        disabled = '  disabled   = "true"\n' if leaves_kms else ""
+    if seal == "awskms" or migrates_from_kms:
+        disabled = '  disabled   = "true"\n' if migrates_from_kms else ""
         text += f'\nseal "awskms" {{\n  region     = "{region}"\n  kms_key_id = "{key}"\n{disabled}}}\n'
     return text
 

@@ -17,9 +17,9 @@ _MIB = 2**20
 class VaultMaintenance:
     """The sizes of the audit and snapshot volumes in MiB (0 for no volume), and the snapshot interval."""
 
-    audit: int = 0
-    snapshots: int = 0
-    every_s: int = 0
+    audit_mib: int = 0
+    snapshots_mib: int = 0
+    snapshot_interval_s: int = 0
 
     @classmethod
     def from_workload(cls, workload: Workload) -> VaultMaintenance:
@@ -32,7 +32,11 @@ class VaultMaintenance:
     @property
     def volumes(self) -> dict[str, int]:
         """The size in MiB of each enabled volume, by name."""
-        return {name: size for name, size in (("audit", self.audit), ("snapshots", self.snapshots)) if size}
+        return {
+            name: size
+            for name, size in (("audit", self.audit_mib), ("snapshots", self.snapshots_mib))
+            if size
+        }
 
     @property
     def files(self) -> dict[str, str]:
@@ -47,6 +51,7 @@ class VaultMaintenance:
         if not self.volumes:
             return server
         script = (
-            f"sh config/{SCRIPT} {server[0]} 1 {self.audit * 1024} {self.snapshots * 1024} {self.every_s}"
+            f"sh config/{SCRIPT} {server[0]} 1 {self.audit_mib * 1024}"
+            f" {self.snapshots_mib * 1024} {self.snapshot_interval_s}"
         )
         return ["sh", "-c", f"{script} & exec {' '.join(server)}"]

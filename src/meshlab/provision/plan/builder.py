@@ -51,7 +51,7 @@ class PlanBuilder:
         title: str,
         why: str,
         duration: StepDuration,
-        *needs: str,
+        *prerequisites: str,
         **step_fields: Any,
     ) -> str:
         """Add a step and return its id. Its system defaults to the first segment of the id."""
@@ -63,7 +63,7 @@ class PlanBuilder:
                 title=title,
                 why=why,
                 operation=operation,
-                needs=tuple(dict.fromkeys(needs)),
+                needs=tuple(dict.fromkeys(prerequisites)),
                 duration=duration.for_target(self.target),
                 **step_fields,
             )

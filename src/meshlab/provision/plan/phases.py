@@ -16,17 +16,23 @@ _PHASE_BY_SYSTEM = {
     "chains": "Workloads",
     "verify": "Verification",
 }
-AWS_NETWORK = frozenset(
+AWS_NETWORK_OPERATIONS = frozenset(
     f"aws.{name}"
     for name in ("preflight", "vpc", "vpc-dns", "subnet", "gateway", "route-table", "security-group")
 )
 """AWS operations that cost nothing, and so need not wait for the on-premises machines."""
-_PREPARATION = ("omni.account", "omni.join-token", "omni.joined", "omni.inspected", "talos.waits-for-config")
+_PREPARATION_OPERATIONS = (
+    "omni.account",
+    "omni.join-token",
+    "omni.joined",
+    "omni.inspected",
+    "talos.waits-for-config",
+)
 
 
 def prepares_machines(step: Step) -> bool:
     """Return whether a step finds or inspects on-premises machines, or lets them join Omni."""
-    return step.operation in _PREPARATION and not step.settings.get("made_by")
+    return step.operation in _PREPARATION_OPERATIONS and not step.settings.get("made_by")
 
 
 def phases(plan: Plan, topology: Topology) -> dict[str, str]:
@@ -63,7 +69,7 @@ def _get_system_phase(step: Step) -> str:
 
 
 def _get_layer_phase(step: Step, topology: Topology) -> str:
-    launches = step.system == "aws" and step.operation not in AWS_NETWORK
+    launches = step.system == "aws" and step.operation not in AWS_NETWORK_OPERATIONS
     if launches or prepares_machines(step) or step.operation == "omni.joined":
         return "Machines"
     if step.system in ("omni", "strongbox"):

@@ -63,7 +63,7 @@ class Plan:
         The explanation of each step's action.
     edits
         The masked field differences of each step that changes an existing resource.
-    below
+    missing_prerequisites
         The missing prerequisite, a step or a credential, of each step that could not be probed. Not saved.
     unlooked
         The unprobed steps that an earlier run completed. Their resources may still exist.
@@ -84,9 +84,9 @@ class Plan:
     reasons: Mapping[str, str] = field(default_factory=dict)
     edits: Mapping[str, tuple[FieldDiff, ...]] = field(default_factory=dict)
     unlooked: tuple[str, ...] = ()
-    below: Mapping[str, str] = field(default_factory=dict, compare=False)
+    missing_prerequisites: Mapping[str, str] = field(default_factory=dict, compare=False)
     format: int = VERSIONS["plan"]
-    observed: Topology | None = field(default=None, compare=False, repr=False)
+    observed_topology: Topology | None = field(default=None, compare=False, repr=False)
     """The spec with the workloads that ran when the plan was made, for the drain preview. It is not saved."""
 
     def __post_init__(self) -> None:

@@ -40,7 +40,7 @@ from meshlab.provision.state.seal import seal, verify
 from meshlab.provision.state.secret_store import SecretStore
 from meshlab.provision.state.workspace import ClientsRequired, RunDirectory, Workspace
 
-RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
+RUNNER_COMMAND = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
 START_TIMEOUT_S = 300.0
 """Generous, because a busy machine starts processes slowly. A runner that exits is noticed immediately."""
@@ -72,7 +72,7 @@ def start_or_attach(
     approval: Approval | None = None,
     *,
     override: Approval | None = None,
-    runner: Sequence[str] = RUNNER,
+    runner: Sequence[str] = RUNNER_COMMAND,
     until: str | None = None,
     step: bool = False,
     pause_before_irreversible: bool = False,
@@ -144,7 +144,7 @@ class RunHandle:
     """A handle for watching and controlling a run. All state is on disk, so a handle can be recreated at any time."""
 
     def __init__(
-        self, plan: Plan, topology: Topology, target: Target, runner: Sequence[str] = RUNNER
+        self, plan: Plan, topology: Topology, target: Target, runner: Sequence[str] = RUNNER_COMMAND
     ) -> None:
         self.plan = plan
         self.topology = topology
@@ -226,7 +226,7 @@ class RunHandle:
     def step(self) -> None:
         """Start `next_steps` and pause afterwards. Calling it again while they are running adds nothing."""
         steps = self.next_steps
-        self._advance(steps[-1].id if steps else None, single=True)
+        self._advance(steps[-1].id if steps else None, single_step=True)
 
     def run_to(self, step_id: str) -> None:
         """Start the steps up to and including this one, in plan order, and pause afterwards.
@@ -236,7 +236,7 @@ class RunHandle:
         InputError
             The step is unknown or inside a time-critical sequence.
         """
-        check_stop(self.plan, str(step_id), where="run_to")
+        check_stop(self.plan, str(step_id), option_name="run_to")
         self._advance(step_id)
 
     def resume(self) -> None:
@@ -267,7 +267,7 @@ class RunHandle:
                 update_stops(self._directory, self.plan, lambda stops: replace(stops, until=limit))
             self._ensure_runner()
 
-    def _advance(self, until: str | None, *, single: bool = False) -> None:
+    def _advance(self, until: str | None, *, single_step: bool = False) -> None:
         status = self.read_status()
         if status.outcome is Outcome.DONE:
             return
@@ -292,7 +292,7 @@ class RunHandle:
             self.end()  # the waiting runner has other credentials than the ones bound now
         # Continuing confirms only the step that the run has stopped in front of.
         confirmed_steps: set[str] = set()
-        if status.next_step and (status.paused or (single and not status.alive)):
+        if status.next_step and (status.paused or (single_step and not status.alive)):
             confirmed_steps = {status.next_step.id} & status.stops.unconfirmed_steps(self.plan) & steps
         update_stops(
             self._directory,
@@ -484,7 +484,7 @@ def find_open_plan(target: Target, cluster: str, matches: Callable[[Plan], bool]
     return None
 
 
-def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER) -> RunHandle:
+def attach(target: Target, cluster: str, run: str, *, runner: Sequence[str] = RUNNER_COMMAND) -> RunHandle:
     """Attach to a run by id, using its saved plan and topology."""
     from meshlab.model.spec import load
 

@@ -22,7 +22,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.run.resolve import resolve
 from meshlab.provision.run.tokens import client_token
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
-from meshlab.provision.state.records import SETTLED, Record, RecordKind, find_open_intent
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind, find_open_intent
 from meshlab.provision.state.secret_store import SecretStoreError
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
@@ -55,7 +55,7 @@ class StepAttempt:
         self._run = run
         self._step = step
         self._journal = journal
-        self._boundary = boundary
+        self._on_boundary = boundary
         self._context = context
         self._operation: Operation = create_operation(step)
         self._attempts = 0
@@ -99,7 +99,7 @@ class StepAttempt:
         self._token_generation = sum(bool(record.data.get("spent")) for record in run_records)
         intent = find_open_intent(history)
         if intent is not None:
-            result = self._resolve(intent)
+            result = self._resolve_open_intent(intent)
             if result is not None:
                 return result
         elif self._step.intent != "check":
@@ -150,16 +150,16 @@ class StepAttempt:
             return self._adopt("already in place", probe.result)
         return None
 
-    def _resolve(self, intent: Record) -> Result | None:
+    def _resolve_open_intent(self, intent: Record) -> Result | None:
         """Resolve an intent without a recorded outcome. Return None if the step must, or safely can, be repeated."""
         repeatable = self._operation.repeatable or self._step.intent in ("remove", "check")
         if repeatable and not self._step.irreversible and intent.run == self._run:
             return None
         resolution = resolve(self._operation, self._make_context(), intent.time)
         if resolution.verdict == "adopted":
-            self._boundary("before-result", self._step.id)
+            self._on_boundary("before-result", self._step.id)
             adopted = self._adopt(resolution.reason, resolution.result or {})
-            self._boundary("after-result", self._step.id)
+            self._on_boundary("after-result", self._step.id)
             return adopted
         if resolution.verdict == "needs-you":
             raise StepFailed(resolution.reason, "needs-you")
@@ -172,7 +172,7 @@ class StepAttempt:
         """Refuse to repeat an irreversible step that the journal records as done, regardless of the live state."""
         if not self._step.irreversible or self._step.intent == "remove":
             return
-        completions = [record for record in history if record.kind in SETTLED]
+        completions = [record for record in history if record.kind in COMPLETION_KINDS]
         if completions:
             timestamp = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(completions[-1].time))
             raise StepFailed(
@@ -195,11 +195,11 @@ class StepAttempt:
                     raise
                 self._record_failure(error)
                 if error.reaction == "unknown":
-                    self._boundary("after-effect", self._step.id)
+                    self._on_boundary("after-effect", self._step.id)
                     intent = find_open_intent(
                         [record for record in self._read_history() if record.run == self._run]
                     )
-                    result = self._resolve(intent) if intent else None
+                    result = self._resolve_open_intent(intent) if intent else None
                     if result is not None:
                         return result
                 backoff_s = self._back_off(backoff_s, str(error))
@@ -214,7 +214,7 @@ class StepAttempt:
         self._attempts += 1
         context = self._make_context()
         marks_resources = self._operation.marks_resources and self._step.intent == "ensure"
-        self._boundary("before-intent", self._step.id)
+        self._on_boundary("before-intent", self._step.id)
         self._journal.add(
             self._run,
             self._step.id,
@@ -225,17 +225,17 @@ class StepAttempt:
             natural_key=self._step.natural_key,
             data={"owner": context.ownership.owner_id()} if marks_resources else {},
         )
-        self._boundary("after-intent", self._step.id)
+        self._on_boundary("after-intent", self._step.id)
         if self._step.intent == "remove":
             result = self._operation.undo(context)
         else:
             result = self._operation.perform(context)
-        self._boundary("after-effect", self._step.id)
+        self._on_boundary("after-effect", self._step.id)
         if self._step.intent == "check" and not result.get("holds", True):
             raise VerificationFailed(
                 f"{self._step.title}: {result.get('said', 'a claim does not hold')}", result
             )
-        self._boundary("before-result", self._step.id)
+        self._on_boundary("before-result", self._step.id)
         self._journal.add(
             self._run,
             self._step.id,
@@ -246,7 +246,7 @@ class StepAttempt:
             request_id=str(result.get("request_id", "")),
             data=result,
         )
-        self._boundary("after-result", self._step.id)
+        self._on_boundary("after-result", self._step.id)
         return result
 
     def _make_context(self) -> OperationContext:

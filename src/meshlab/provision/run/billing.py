@@ -10,11 +10,11 @@ from meshlab.planning.tables import load_prices
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import format_monthly_cost
 from meshlab.provision.plan.step import Cost, Step
-from meshlab.provision.state.records import SETTLED, Record, RecordKind, find_open_intent
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind, find_open_intent
 
 _HOURS_PER_MONTH = Cost(per_hour=1.0).monthly
 DESTROY_POLICY_HINT = "A destroy needs its own IAM policy, which `meshlab plan --destroy --policy` prints."
-_RESOURCES = {
+_RESOURCE_LABELS = {
     "aws.instance": "instance {machine} ({instance_type}, with volume and public IP)",
     "aws.address": "Elastic IP of {machine}",
     "aws.disk-key": "KMS key {alias}",
@@ -90,7 +90,7 @@ def compute_billing(
     failed_launch = _find_failed_launch(history.get("aws/running", []))
     for name in dict.fromkeys([*steps, *history]):
         rows = history.get(name, [])
-        last_completion = next((row for row in reversed(rows) if row.kind in SETTLED), None)
+        last_completion = next((row for row in reversed(rows) if row.kind in COMPLETION_KINDS), None)
         open_intent = find_open_intent(rows)
         exists = (
             last_completion is not None
@@ -108,9 +108,9 @@ def compute_billing(
         # Price a resource from the plan that created it: this plan may change or omit it.
         source_plan = load_plan(last_completion.run) if last_completion else plan
         step = next((candidate for candidate in source_plan if candidate.id == name), steps.get(name))
-        if step is not None and step.operation in _RESOURCES:
+        if step is not None and step.operation in _RESOURCE_LABELS:
             cost = Cost(load_prices()["public-ipv4"].mid) if step.operation == "aws.address" else step.cost
-            resource = _RESOURCES[step.operation].format(**step.settings)
+            resource = _RESOURCE_LABELS[step.operation].format(**step.settings)
             resource_id = str(last_completion.data.get("id", "")) if last_completion and exists else ""
             confirmed = exists and (open_intent is None or open_intent.step == name)
             if step.operation == "aws.instance" and last_completion and last_completion.seq < failed_launch:
@@ -134,7 +134,7 @@ def _find_failed_launch(waits: list[Record]) -> int:
     The wait reports only the first such instance, so the state of the others is unknown too.
     """
     for row in reversed(waits):
-        if row.kind in SETTLED:
+        if row.kind in COMPLETION_KINDS:
             break
         if row.kind is RecordKind.FAILED and ("is terminated" in row.text or "is shutting-down" in row.text):
             return row.seq

@@ -137,8 +137,8 @@ class DistributedLease:
         self._identity = _make_identity(workspace)
         self._last_observed: tuple[Any, float] = (None, 0.0)
         self._acquired = False
-        self._forbidden = ""
-        self._quit = threading.Event()
+        self._denial_message = ""
+        self._stop_event = threading.Event()
         self._renewal_thread: threading.Thread | None = None
         self.other_holder = ""
         """A description of the other active holder, or "" if there is none."""
@@ -154,15 +154,15 @@ class DistributedLease:
         while self.try_acquire_or_renew() == "another's":
             if self.other_holder:
                 raise Busy(f"{self.other_holder}. Follow its progress with `meshlab status --follow`")
-            self._quit.wait(self._lease_s / 10)
-        if self._forbidden:
-            raise Busy(f"cannot check whether another run is active on this cluster: {self._forbidden}")
+            self._stop_event.wait(self._lease_s / 10)
+        if self._denial_message:
+            raise Busy(f"cannot check whether another run is active on this cluster: {self._denial_message}")
         self._renewal_thread = threading.Thread(target=self._renew, name="turn", daemon=True)
         self._renewal_thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._quit.set()
+        self._stop_event.set()
         if self._renewal_thread is not None:
             self._renewal_thread.join()
         lease = self._read()
@@ -222,8 +222,8 @@ class DistributedLease:
 
     def _record_denial(self, error: Exception) -> None:
         if isinstance(error, LeaseForbidden):
-            self._forbidden = str(error)
+            self._denial_message = str(error)
 
     def _renew(self) -> None:
-        while not self._quit.wait(self._lease_s / 3) and not self.other_holder:
+        while not self._stop_event.wait(self._lease_s / 3) and not self.other_holder:
             self.try_acquire_or_renew()

@@ -74,18 +74,18 @@ class Executor:
         self._topology = topology
         self._guard = guard
         self._gate = self._new_gate()
-        self._stops = stops
+        self._read_stop_points = stops
         self._on_pause = on_pause
         self._boundary = boundary
         self._waits_on_hold = waits_on_hold
-        self._permit = permit
+        self._ensure_lease = permit
         self._results: dict[str, Result] = {}
         self._in_flight: dict[Future[Result | None], Step] = {}
-        self._in_order = {step.id for step in plan if not _is_in_place(plan, step)}
-        self._failed: list[str] = []
+        self._strictly_ordered_steps = {step.id for step in plan if not _is_in_place(plan, step)}
+        self._failed_steps: list[str] = []
         self._halted = False
         self._outcome = Outcome.DONE
-        self._text = ""
+        self._outcome_message = ""
 
     def run(self) -> Outcome:
         """Execute the plan, then journal and return its outcome.
@@ -101,15 +101,15 @@ class Executor:
         with ThreadPoolExecutor(self._workers, thread_name_prefix="step") as pool:
             try:
                 while self._submit_ready_steps(pool) or self._in_flight:
-                    self._collect()
+                    self._collect_finished_steps()
             except BaseException:
                 self._context.stop.set()
                 raise
         if self._outcome is Outcome.DONE and self._plan.purpose == "destroy" and not self._plan.aws_only:
             self._journal.end_generation()
-        if len(self._failed) > 1:
-            self._text += f"; also failed: {', '.join(self._failed[1:])}"
-        self._journal.set_outcome(run, self._outcome, self._text)
+        if len(self._failed_steps) > 1:
+            self._outcome_message += f"; also failed: {', '.join(self._failed_steps[1:])}"
+        self._journal.set_outcome(run, self._outcome, self._outcome_message)
         return self._outcome
 
     def _submit_ready_steps(self, pool: ThreadPoolExecutor) -> bool:
@@ -118,7 +118,7 @@ class Executor:
             step = self._pick_next_step()
             if step is not None:
                 self._in_flight[pool.submit(self._execute_step, step)] = step
-            elif self._in_flight or self._failed or not self._list_ready_steps():
+            elif self._in_flight or self._failed_steps or not self._list_ready_steps():
                 break
             else:
                 self._pause()
@@ -138,7 +138,7 @@ class Executor:
         self._on_pause()
         self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
         while self._pick_next_step() is None:
-            self._permit()
+            self._ensure_lease()
             if self._context.stop.wait(HOLD_POLL_S):
                 if on_hold:
                     self._halt(Outcome.FAILED, "the runner was stopped while the run was paused")
@@ -158,8 +158,8 @@ class Executor:
             self._plan,
             self._topology,
             self._guard,
-            done=lambda: list(self._results),
-            overridden=lambda: self._journal.has_override(self._plan.hash, self._plan.run),
+            get_completed_steps=lambda: list(self._results),
+            is_overridden=lambda: self._journal.has_override(self._plan.hash, self._plan.run),
         )
 
     def _pick_next_step(self) -> Step | None:
@@ -167,11 +167,11 @@ class Executor:
         on_hold = self._journal.held
         if on_hold and self._context.stop.is_set():
             return None
-        allowed = self._stops().allowed_steps(self._plan, self._results, on_hold=on_hold)
+        allowed = self._read_stop_points().allowed_steps(self._plan, self._results, on_hold=on_hold)
         return next((step for step in self._list_ready_steps() if step.id in allowed), None)
 
     def _list_ready_steps(self) -> list[Step]:
-        started = {*self._results, *self._failed, *(step.id for step in self._in_flight.values())}
+        started = {*self._results, *self._failed_steps, *(step.id for step in self._in_flight.values())}
         return [
             step
             for step in self._plan
@@ -182,7 +182,9 @@ class Executor:
         return all(need in self._results for need in step.needs)
 
     def _can_adopt_early(self, step: Step) -> bool:
-        return step.id not in self._in_order and all(name in self._results for name in step.reads)
+        return step.id not in self._strictly_ordered_steps and all(
+            name in self._results for name in step.reads
+        )
 
     def _execute_step(self, step: Step) -> Result | None:
         """Execute a step. Return None if an early adoption failed, so that it must run in order."""
@@ -193,14 +195,14 @@ class Executor:
         results = dict(self._results)
         context = self._context.with_changes(results=results, say=report_progress, journal=self._journal)
         attempt = StepAttempt(self._plan.run, step, context, self._journal, self._boundary, self._gate)
-        with permission.guard_requests(self._permit):
+        with permission.guard_requests(self._ensure_lease):
             return (
                 attempt.execute()
                 if all(need in results for need in step.needs)
                 else attempt.try_adopt_early()
             )
 
-    def _collect(self) -> None:
+    def _collect_finished_steps(self) -> None:
         if not self._in_flight:
             return
         done, _ = wait(self._in_flight, STOPS_POLL_S, return_when=FIRST_COMPLETED)
@@ -209,7 +211,7 @@ class Executor:
             try:
                 result = future.result()
                 if result is None:
-                    self._in_order.add(step.id)
+                    self._strictly_ordered_steps.add(step.id)
                 else:
                     self._results[step.id] = result
             except (Fenced, JournalError):
@@ -227,9 +229,9 @@ class Executor:
 
     def _fail(self, step: Step, outcome: Outcome, error: MeshlabError) -> None:
         """Record a failed step. Only its dependents are blocked."""
-        self._failed.append(step.id)
+        self._failed_steps.append(step.id)
         if self._outcome is Outcome.DONE:
-            self._outcome, self._text = outcome, str(error)
+            self._outcome, self._outcome_message = outcome, str(error)
         if self._context.stop.is_set():
             self._halted = True
 
@@ -238,7 +240,7 @@ class Executor:
         self._halted = True
         if self._outcome is Outcome.DONE:
             self._outcome = outcome
-            self._text = text
+            self._outcome_message = text
 
 
 def _is_in_place(plan: Plan, step: Step) -> bool:

@@ -41,9 +41,9 @@ def run_interactively(
     *,
     override: str | None = None,
     show_verdicts: Callable[[Mapping[str, GuardVerdict]], None] | None = None,
-    pace: PauseOptions | None = None,
-    status: LineReporter | None = None,
-    offered: str | None = None,
+    pause_options: PauseOptions | None = None,
+    draw_status: LineReporter | None = None,
+    offered_phrase: str | None = None,
 ) -> RunHandle:
     """Start or resume a plan's run, and follow it until it ends or reaches a stop point.
 
@@ -58,11 +58,11 @@ def run_interactively(
         The phrase that the user typed to override the guard, if any.
     report
         Receives each progress line.
-    pace
+    pause_options
         Where to pause. It replaces the stop points of a run that has already started.
-    status
+    draw_status
         Redraws a progress line. If given, `report` receives only phases, problems and slow steps.
-    offered
+    offered_phrase
         An approval phrase supplied in advance. It allows a plan without changes to run its probe pods.
 
     Raises
@@ -76,40 +76,45 @@ def run_interactively(
     LiveError
         A live system failed. Repeating the call resumes the run.
     """
-    pace = pace or PauseOptions()
-    check_stop(plan, pace.until, pace.step, "--until")
+    pause_options = pause_options or PauseOptions()
+    check_stop(plan, pause_options.until, pause_options.step, "--until")
     handle = RunHandle(plan, topology, target)
 
     def advance() -> None:
         if start_if_new(
-            handle, prompt, pace, override=override, show_verdicts=show_verdicts, offered=offered
+            handle,
+            prompt,
+            pause_options,
+            override=override,
+            show_verdicts=show_verdicts,
+            offered_phrase=offered_phrase,
         ):
             return
         run_status = handle.read_status()
         if not run_status.open:
             return
-        handle.pause_before_irreversible = pace.pause_before_irreversible
+        handle.pause_before_irreversible = pause_options.pause_before_irreversible
         report(f"resuming run {plan.run}: {run_status.progress_label} steps done")
-        if pace.step:
+        if pause_options.step:
             handle.step()
-        elif pace.until is not None:
-            handle.run_to(pace.until)
+        elif pause_options.until is not None:
+            handle.run_to(pause_options.until)
         else:
             handle.resume()
 
-    watch(handle, report, advance, "run the same command to continue", status=status)
+    watch(handle, report, advance, "run the same command to continue", draw_status=draw_status)
     return handle
 
 
 def start_if_new(
     handle: RunHandle,
     prompt: Callable[[str], str],
-    pace: PauseOptions,
+    pause_options: PauseOptions,
     *,
     override: str | None = None,
     show_verdicts: Callable[[Mapping[str, GuardVerdict]], None] | None = None,
     replace_paused: bool = False,
-    offered: str | None = None,
+    offered_phrase: str | None = None,
 ) -> bool:
     """Approve and start a plan's run, and return True. If the run exists, only record the override.
 
@@ -134,7 +139,7 @@ def start_if_new(
                 if override_approval is None:
                     guard.require_safe(plan)
             approval = approve(plan, prompt(format_approval_phrase(plan)), journal)
-        elif offered == format_approval_phrase(plan):
+        elif offered_phrase == format_approval_phrase(plan):
             approval = approve(plan, format_approval_phrase(plan), journal)
     for run in list_open_runs(target, plan.cluster) if replace_paused else ():
         other_handle = attach(target, plan.cluster, run)
@@ -146,9 +151,9 @@ def start_if_new(
         target,
         approval,
         override=override_approval,
-        until=pace.until,
-        step=pace.step,
-        pause_before_irreversible=pace.pause_before_irreversible,
+        until=pause_options.until,
+        step=pause_options.step,
+        pause_before_irreversible=pause_options.pause_before_irreversible,
     )
     return True
 
@@ -161,7 +166,7 @@ def watch(
     *,
     stop_on_hold: bool = False,
     timeout_s: float | None = None,
-    status: LineReporter | None = None,
+    draw_status: LineReporter | None = None,
 ) -> None:
     """Call `advance`, then report progress until the run ends or pauses. Ctrl-C pauses the run.
 
@@ -178,7 +183,9 @@ def watch(
         step_id for step_id, state in compute_step_states(plan, records).items() if state in COMPLETED_STATES
     ]
     phase_reporter = (
-        PhaseReporter(plan, completed, report, status, phases(plan, handle.topology)) if status else None
+        PhaseReporter(plan, completed, report, draw_status, phases(plan, handle.topology))
+        if draw_status
+        else None
     )
     reporter = phase_reporter or ProgressReporter(plan, completed, report)
     try:

@@ -18,9 +18,9 @@ from meshlab.provision.systems.interface import WaitOperation
 from meshlab.provision.systems.operations import create_operation
 from meshlab.provision.systems.verify import PASSED_PREFIX
 
-_CHECK_AND_REPAIR = ("vault.certificate", "vault.audit")
+_CHECK_AND_REPAIR_OPERATIONS = ("vault.certificate", "vault.audit")
 """Operations that act only if their check fails."""
-SLOW_S = (60.0, 300.0)
+SLOW_THRESHOLD_RANGE_S = (60.0, 300.0)
 """A step is reported as slow after its p95 duration, clamped to this range."""
 _PROBLEM_LABELS = {
     RecordKind.FAILED: "failed",
@@ -47,7 +47,7 @@ class ProgressReporter:
         self._plan = plan
         self._completed = set(completed)
         self._report = report
-        self._adopted: list[Step] = []
+        self._unreported_adoptions: list[Step] = []
         self._last_estimate = ""
         self._reported_waits: set[tuple[str, str]] = set()
 
@@ -59,7 +59,7 @@ class ProgressReporter:
         if event.kind in (RecordKind.RESULT, RecordKind.ADOPTED) and event.step in titles:
             self._completed.add(event.step)
         if event.kind is RecordKind.ADOPTED and event.step in titles:
-            self._adopted.append(self._plan[event.step])
+            self._unreported_adoptions.append(self._plan[event.step])
             return
         if event.kind is RecordKind.RESULT:
             self._report(
@@ -84,7 +84,7 @@ class ProgressReporter:
 
     def flush(self) -> None:
         """Report the steps adopted since the last line."""
-        adopted_steps, self._adopted = self._adopted, []
+        adopted_steps, self._unreported_adoptions = self._unreported_adoptions, []
         if not adopted_steps:
             return
         check_count = sum(format_step_status(step, "adopted") == "passed" for step in adopted_steps)
@@ -127,30 +127,30 @@ class PhaseReporter(ProgressReporter):
         phases: Mapping[str, str],
     ) -> None:
         super().__init__(plan, completed, report)
-        self._status = status
+        self._draw_status = status
         self._phases = phases
-        self._due: dict[str, float] = {}
+        self._slow_deadlines: dict[str, float] = {}
         self._reasons: dict[str, str] = {}
-        self._failed: set[str] = set()
+        self._failed_steps: set[str] = set()
         self._lock = threading.Lock()
 
     def handle_event(self, event: ProgressEvent) -> None:
         with self._lock:
             if event.kind is RecordKind.FAILED and event.step in self._phases:
                 # Report retries once; the caller raises the error that ends the run.
-                if event.step not in self._failed:
+                if event.step not in self._failed_steps:
                     self._report_line(
                         f"attempt failed: {prefix_title(self._plan[event.step].title, event.text)}"
                     )
-                self._failed.add(event.step)
+                self._failed_steps.add(event.step)
             elif event.kind in _PROBLEM_LABELS or self._needs_attention(event):
-                self._status("")
+                self._draw_status("")
                 super().handle_event(event)
             if event.step not in self._phases or event.step in self._completed:
                 return
             if event.kind in (RecordKind.RESULT, RecordKind.ADOPTED):
                 self._completed.add(event.step)
-                self._due.pop(event.step, None)
+                self._slow_deadlines.pop(event.step, None)
                 # A result's text names a snapshot, a pending reboot or a resource left behind.
                 if event.kind is RecordKind.RESULT and event.text:
                     self._report_line(prefix_title(self._plan[event.step].title, event.text))
@@ -158,10 +158,13 @@ class PhaseReporter(ProgressReporter):
                 if all(step in self._completed for step, name in self._phases.items() if name == phase):
                     self._report_line(f"{phase}: done")
             elif event.kind in _PROBLEM_LABELS:
-                self._due.pop(event.step, None)
+                self._slow_deadlines.pop(event.step, None)
             else:
                 p95_s = self._plan[event.step].duration.quantile(0.95)
-                self._due.setdefault(event.step, time.monotonic() + min(max(p95_s, SLOW_S[0]), SLOW_S[1]))
+                self._slow_deadlines.setdefault(
+                    event.step,
+                    time.monotonic() + min(max(p95_s, SLOW_THRESHOLD_RANGE_S[0]), SLOW_THRESHOLD_RANGE_S[1]),
+                )
                 self._reasons[event.step] = event.text if event.kind is RecordKind.PROGRESS else ""
 
     def _needs_attention(self, event: ProgressEvent) -> bool:
@@ -173,21 +176,22 @@ class PhaseReporter(ProgressReporter):
         return manual or event.text.startswith(("warning:", "FAILED"))
 
     def _report_line(self, text: str) -> None:
-        self._status("")
+        self._draw_status("")
         self._report(f"{self.progress_label} steps  {text}")
 
     def refresh(self, now: float) -> None:
         """Report the steps that are overdue at this monotonic time, and redraw the progress line."""
         with self._lock:
-            for step in [step for step, due in self._due.items() if now >= due]:
-                self._due[step] = now + SLOW_S[1]
+            for step in [step for step, due in self._slow_deadlines.items() if now >= due]:
+                self._slow_deadlines[step] = now + SLOW_THRESHOLD_RANGE_S[1]
                 self._report_line(
                     f"still waiting: {prefix_title(self._plan[step].title, self._reasons[step])}"
                 )
-            if self._due:
+            if self._slow_deadlines:
                 remaining = format_seconds(estimate_remaining_s(self._plan, self._completed))
-                self._status(
-                    f"{self.progress_label} steps, about {remaining} left: {self._plan[next(iter(self._due))].title}"
+                self._draw_status(
+                    f"{self.progress_label} steps, about {remaining} left:"
+                    f" {self._plan[next(iter(self._slow_deadlines))].title}"
                 )
 
     @contextmanager
@@ -206,7 +210,7 @@ class PhaseReporter(ProgressReporter):
         finally:
             finished.set()
             thread.join()
-            self._status("")
+            self._draw_status("")
 
 
 def prefix_title(title: str, text: str) -> str:
@@ -220,7 +224,7 @@ def prefix_title(title: str, text: str) -> str:
 
 def format_step_status(step: Step, status: str) -> str:
     """Return a step's status for display: a finished check or wait has "passed"."""
-    if status == "adopted" and step.operation in _CHECK_AND_REPAIR:
+    if status == "adopted" and step.operation in _CHECK_AND_REPAIR_OPERATIONS:
         return "passed"
     return "passed" if status in COMPLETED_STATES and is_check(step) else status
 

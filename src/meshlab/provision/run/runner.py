@@ -207,7 +207,7 @@ def _create_distributed_leases(
     def describe_progress() -> str:
         return format_lease_status(plan, journal)
 
-    if connections.foreign and has_only_checks(plan):
+    if connections.is_foreign_cluster and has_only_checks(plan):
         return []  # taking the Lease would be this plan's only write
     # Without etcd quorum, every API server would time out and delay the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)

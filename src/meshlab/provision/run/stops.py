@@ -15,8 +15,8 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.workspace import RunDirectory
 
-FORMAT = 1
-_DESTRUCTIVE = frozenset(
+FORMAT_VERSION = 1
+_DESTRUCTIVE_OPERATIONS = frozenset(
     {
         ("ensure", "talos.empty"),
         ("ensure", "talos.empty-etcd"),
@@ -54,20 +54,22 @@ class StopPoints:
     confirmed: tuple[str, ...] = ()
     requested: tuple[str, ...] = ()
 
-    def allowed_steps(self, plan: Plan, completed: Collection[str], *, on_hold: bool = False) -> set[str]:
+    def allowed_steps(
+        self, plan: Plan, completed_steps: Collection[str], *, on_hold: bool = False
+    ) -> set[str]:
         """Return the unfinished steps that may run before the next pause."""
         allowed: set[str] = set()
         for sequence in find_critical_sequences(plan):
-            if sequence.steps[0] in completed:
+            if sequence.steps[0] in completed_steps:
                 allowed.update(sequence.steps)
-        unconfirmed = self.unconfirmed_steps(plan).difference(completed)
+        unconfirmed = self.unconfirmed_steps(plan).difference(completed_steps)
         for step in plan:
             if on_hold or step.id in unconfirmed:
                 break
             allowed.add(step.id)
             if step.id == self.until:
                 break
-        return allowed.difference(completed)
+        return allowed.difference(completed_steps)
 
     def unconfirmed_steps(self, plan: Plan) -> frozenset[str]:
         """Return the irreversible steps that the run has to pause before."""
@@ -77,7 +79,7 @@ class StopPoints:
 
     def save(self, directory: RunDirectory) -> None:
         """Write the stop points atomically and durably."""
-        replace_durably(directory.stops, json.dumps({"format": FORMAT, **asdict(self)}).encode())
+        replace_durably(directory.stops, json.dumps({"format": FORMAT_VERSION, **asdict(self)}).encode())
 
     @classmethod
     def load(cls, directory: RunDirectory, plan: Plan, *, required: bool = False) -> StopPoints:
@@ -92,7 +94,7 @@ class StopPoints:
             return cls()
         hint = "delete the file, then continue the run with a new stop point (--until or --step)"
         match read_json(directory.stops, hint):
-            case {"format": int(version)} if version > FORMAT:
+            case {"format": int(version)} if version > FORMAT_VERSION:
                 raise InputError.single(
                     directory.stops, "this file was written by a newer release of meshlab", "upgrade meshlab"
                 )
@@ -123,7 +125,7 @@ class CriticalSequence:
     reason: str
 
 
-_CRITICAL = (
+_CRITICAL_SEQUENCES = (
     (
         "omni/talos-version",
         "vault/kept-unsealed",
@@ -151,7 +153,7 @@ def find_critical_sequences(plan: Plan) -> list[CriticalSequence]:
     ids = tuple(step.id for step in plan)
     return [
         CriticalSequence(ids[ids.index(first_id) : ids.index(last_id) + 1 if last_id else None], reason)
-        for first_id, last_id, reason in _CRITICAL
+        for first_id, last_id, reason in _CRITICAL_SEQUENCES
         if first_id in ids and (last_id is None or last_id in ids)
     ]
 
@@ -169,19 +171,19 @@ def is_irreversible(plan: Plan, step: Step) -> bool:
         return step.intent == "remove"
     if step.operation == "omni.cluster":  # on creation, Omni installs Talos to disk and bootstraps etcd
         return plan.actions.get(step.id) is not Action.CHANGE
-    return step.irreversible or (step.intent, step.operation) in _DESTRUCTIVE
+    return step.irreversible or (step.intent, step.operation) in _DESTRUCTIVE_OPERATIONS
 
 
-def next_steps(plan: Plan, completed: Collection[str]) -> tuple[Step, ...]:
+def next_steps(plan: Plan, completed_steps: Collection[str]) -> tuple[Step, ...]:
     """Return the first unfinished step, with the rest of its time-critical sequence if it is part of one."""
-    remaining = [step for step in plan if step.id not in completed]
+    remaining = [step for step in plan if step.id not in completed_steps]
     for sequence in find_critical_sequences(plan):
         if remaining and remaining[0].id in sequence.steps:
             return tuple(step for step in remaining if step.id in sequence.steps)
     return tuple(remaining[:1])
 
 
-def find_step(plan: Plan, name: str, where: str = "step") -> Step:
+def find_step(plan: Plan, name: str, option_name: str = "step") -> Step:
     """Return the step with this id, or raise an `InputError` that suggests the nearest one."""
     ids = [step.id for step in plan]
     if name in ids:
@@ -196,37 +198,37 @@ def find_step(plan: Plan, name: str, where: str = "step") -> Step:
         if suggestions
         else "`meshlab plan --all` and plan.to_frame() list the step ids"
     )
-    raise InputError.single(where, f"the plan has no step {text[:80]!r}", hint)
+    raise InputError.single(option_name, f"the plan has no step {text[:80]!r}", hint)
 
 
-def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "until") -> None:
+def check_stop(plan: Plan, until: str | None, step: bool = False, option_name: str = "until") -> None:
     """Raise an `InputError` unless the run can pause where requested."""
     if until is None:
         return
     if step:
         raise InputError.single(
-            where, "cannot be combined with running a single step", "use either --until or --step"
+            option_name, "cannot be combined with running a single step", "use either --until or --step"
         )
-    find_step(plan, until, where)
+    find_step(plan, until, option_name)
     for sequence in find_critical_sequences(plan):
         if until in sequence.steps[:-1]:
             raise InputError.single(
-                where,
+                option_name,
                 f"the run cannot pause after {until}: {sequence.reason}",
                 f"stop before {sequence.steps[0]}, or at {sequence.steps[-1]}",
             )
 
 
-def format_pause_warnings(plan: Plan, completed: Collection[str]) -> list[str]:
+def format_pause_warnings(plan: Plan, completed_steps: Collection[str]) -> list[str]:
     """Warn about anything that stays degraded or exposed while the run is paused here."""
-    pending_steps = [step for step in plan if step.id not in completed]
+    pending_steps = [step for step in plan if step.id not in completed_steps]
     warnings = [
         f"{step.settings['node']} stays cordoned until {step.id} has run"
         for step in pending_steps
         if step.operation == "kubernetes.uncordon"
-        and f"kubernetes/drain-{step.settings['node']}" in completed
+        and f"kubernetes/drain-{step.settings['node']}" in completed_steps
     ]
-    effects = [effect for step in plan if step.id in completed for effect in step.effects]
+    effects = [effect for step in plan if step.id in completed_steps for effect in step.effects]
     for machine in dict.fromkeys(effect.component for effect in effects if effect.disturbs):
         unseal = [
             step.id
@@ -235,6 +237,8 @@ def format_pause_warnings(plan: Plan, completed: Collection[str]) -> list[str]:
         ]
         if unseal:
             warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")
-    if "omni/join-token" in completed and any(step.id == "omni/token-revoked" for step in pending_steps):
+    if "omni/join-token" in completed_steps and any(
+        step.id == "omni/token-revoked" for step in pending_steps
+    ):
         warnings.append("the Omni join token stays valid until omni/token-revoked has run")
     return warnings

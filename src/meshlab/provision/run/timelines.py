@@ -11,7 +11,7 @@ from meshlab.model import Event, Interval, IntervalBuilder, State, Timeline, Top
 from meshlab.model.timeline import NOT_CREATED_YET
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.records import SETTLED, Record, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind
 from meshlab.provision.systems.effects import resolve_effects
 
 Span = tuple[Step, float, float]
@@ -20,28 +20,30 @@ DOWNTIME_KEY = "away"
 """The result key under which a step that monitors a rollout stores each component's downtime, in Unix time."""
 
 
-def schedule(plan: Plan, quantile: float = 0.5, done: Collection[str] = ()) -> dict[str, tuple[float, float]]:
+def schedule(
+    plan: Plan, quantile: float = 0.5, completed_steps: Collection[str] = ()
+) -> dict[str, tuple[float, float]]:
     """Return each step's earliest start and end time, in seconds.
 
     Parameters
     ----------
     quantile
         The quantile of each step's duration to use. The planned timeline uses 0.5.
-    done
+    completed_steps
         Completed steps, which take no time.
     """
     changes = {step.id for step in plan.changes}
     times: dict[str, tuple[float, float]] = {}
     for step in plan:
         start = max((times[need][1] for need in step.needs), default=0.0)
-        idle = step.id in done or (step.id not in changes and step.intent != "check")
+        idle = step.id in completed_steps or (step.id not in changes and step.intent != "check")
         times[step.id] = (start, start + (0.0 if idle else step.duration.quantile(quantile)))
     return times
 
 
 def estimate_remaining_s(plan: Plan, completed: Collection[str]) -> float:
     """Estimate a run's remaining time from the median durations on its critical path."""
-    return max((end for _, end in schedule(plan, done=completed).values()), default=0.0)
+    return max((end for _, end in schedule(plan, completed_steps=completed).values()), default=0.0)
 
 
 def build_planned_timeline(plan: Plan, topology: Topology) -> Timeline:
@@ -70,7 +72,7 @@ def build_executed_timeline(plan: Plan, topology: Topology, records: Iterable[Re
         if row.step in step_ids:
             if row.kind is RecordKind.INTENT:
                 starts.setdefault(row.step, time)
-            if row.kind in SETTLED:
+            if row.kind in COMPLETION_KINDS:
                 spans.append((plan[row.step], starts.get(row.step, time), time))
                 observed = row.data.get(DOWNTIME_KEY, {})
                 downtime |= {

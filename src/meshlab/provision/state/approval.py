@@ -38,7 +38,7 @@ def format_approval_phrase(plan: Plan, purpose: Literal["apply", "override"] = "
     return f"{verb if purpose == 'apply' else 'override'} {plan.short}"
 
 
-def split_phrase(typed: str) -> tuple[str, tuple[str, ...]]:
+def split_phrase(typed_phrase: str) -> tuple[str, tuple[str, ...]]:
     """Separate a plan's phrase from the ``wipe DISK`` pairs that follow it.
 
     Examples
@@ -46,7 +46,7 @@ def split_phrase(typed: str) -> tuple[str, tuple[str, ...]]:
     >>> split_phrase("apply c0dc5391 wipe worker-1:sda:S4X9")
     ('apply c0dc5391', ('worker-1:sda:S4X9',))
     """
-    words = typed.split()
+    words = typed_phrase.split()
     if len(words) % 2 or set(words[2::2]) != {"wipe"}:
         return " ".join(words), ()
     return " ".join(words[:2]), tuple(words[3::2])
@@ -54,15 +54,15 @@ def split_phrase(typed: str) -> tuple[str, tuple[str, ...]]:
 
 def approve(
     plan: Plan,
-    typed: str,
+    typed_phrase: str,
     journal: Journal,
     *,
     purpose: Literal["apply", "override"] = "apply",
     lifetime_s: float = LIFETIME_S,
 ) -> Approval:
-    """Record an approval in the journal. Raises `NotApproved` if `typed` is not the plan's phrase."""
+    """Record an approval in the journal. Raises `NotApproved` if `typed_phrase` is not the plan's phrase."""
     expected = format_approval_phrase(plan, purpose)
-    actual, wipes = split_phrase(typed)
+    actual, wipes = split_phrase(typed_phrase)
     if actual != expected or (wipes and purpose != "apply"):
         raise NotApproved(f"to {purpose} this plan, type exactly: {expected}")
     approval = Approval(secrets.token_hex(8), plan.hash, purpose, time.time() + lifetime_s, wipes)

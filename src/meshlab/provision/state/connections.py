@@ -65,7 +65,7 @@ class Connections:
         self.cluster = cluster
         self.secret_store = secret_store
         self.reach = AccessRouter(target, cluster)
-        self._bound = target.clients or Clients()
+        self._bound_clients = target.clients or Clients()
         self._lock = threading.RLock()
         self._exit_stack = ExitStack()
         self._probe_exit_stack = ExitStack()
@@ -96,12 +96,12 @@ class Connections:
             "kubernetes": KUBECONFIG in stored,
             "vault": VAULT_AUTHORITY in stored,
         }
-        return tuple(name for name in SYSTEMS if available[name] or name in self._bound.systems)
+        return tuple(name for name in SYSTEMS if available[name] or name in self._bound_clients.systems)
 
     @property
-    def foreign(self) -> bool:
+    def is_foreign_cluster(self) -> bool:
         """Whether the user's clients belong to a running cluster whose secrets are not in the secret store."""
-        bound = self._bound
+        bound = self._bound_clients
         if bound.talos is not None:
             stored = self.talosconfig
             if stored is None or stored is bound.talos or stored.cluster != bound.talos.cluster:
@@ -176,10 +176,10 @@ class Connections:
         from meshlab.live.omni.accounts import require_account
         from meshlab.live.omni.client import OmniClient
 
-        if isinstance(self._bound.omni, OmniClient):
-            yield self._bound.omni
+        if isinstance(self._bound_clients.omni, OmniClient):
+            yield self._bound_clients.omni
             return
-        if self.target.clients is not None and self._bound.omni is None:
+        if self.target.clients is not None and self._bound_clients.omni is None:
             raise NoRouteError(describe_unbound("omni"))
         if not self.target.omni_endpoint:
             raise NoRouteError("the target has no Omni URL: set omni_endpoint")
@@ -204,7 +204,7 @@ class Connections:
 
         stored = self.secret_store.get(TALOSCONFIG)
         if stored is None:
-            bound: Talosconfig | None = self._bound.talos
+            bound: Talosconfig | None = self._bound_clients.talos
             return bound
         with self._lock:
             if self._talosconfig_cache is None or self._talosconfig_cache[0] != stored:
@@ -220,7 +220,7 @@ class Connections:
         from meshlab.live.secret import Secret
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
-        if self.foreign:
+        if self.is_foreign_cluster:
             raise SecretStoreError(
                 f"the Talos secrets of the bound cluster are not in {self.target.directory}: import the cluster with"
                 " `meshlab import --live TALOSCONFIG` and bind its target file"
@@ -259,8 +259,8 @@ class Connections:
         """
         from meshlab.live.talos.errors import TalosError
 
-        config = None if maintenance else self._bound.talos or self.talosconfig
-        if config is None and not maintenance and self.foreign:
+        config = None if maintenance else self._bound_clients.talos or self.talosconfig
+        if config is None and not maintenance and self.is_foreign_cluster:
             raise NoRouteError(describe_unbound("talos"))
         timeout = self.target.patience.call if timeout_s is None else timeout_s
         breaker = self._breaker
@@ -301,12 +301,12 @@ class Connections:
         KubernetesError
             The target's kubeconfig file cannot be read (reported as 403).
         """
-        if self._bound.kubernetes is not None:
+        if self._bound_clients.kubernetes is not None:
             from meshlab.live.kubernetes_bound import BoundKubernetesApi
 
             with self._lock:
                 self._kubernetes = self._kubernetes or BoundKubernetesApi(
-                    self._bound.kubernetes, self._timeouts
+                    self._bound_clients.kubernetes, self._timeouts
                 )
                 return self._kubernetes
         if self.target.clients is not None and KUBECONFIG not in self.secret_store:
@@ -327,7 +327,7 @@ class Connections:
         return self._connect(self.secret_store.require(KUBECONFIG))
 
     @property
-    def named_kubeconfig_has_our_ca(self) -> bool:
+    def target_kubeconfig_has_cluster_ca(self) -> bool:
         """Whether the target's kubeconfig trusts only this cluster's CAs. Omni's CA is shared by all clusters."""
         from meshlab.live.kubeconfig import Kubeconfig
         from meshlab.live.kubernetes import KubernetesError
@@ -364,7 +364,7 @@ class Connections:
     def is_api_ready(self, address: str) -> bool:
         """Return whether a control-plane node's API server is ready. Through Omni, any ready server counts."""
         api = self.kubernetes
-        if self._bound.kubernetes is not None:  # the user's client has one URL
+        if self._bound_clients.kubernetes is not None:  # the user's client has one URL
             return api.ready()
         # Among stored kubeconfigs, only Omni's have a token.
         through_omni = self.through_omni if self.target.kubeconfig else bool(api.auth_headers)
@@ -401,7 +401,7 @@ class Connections:
             timeout = self.target.patience.call
             with (
                 self.vault(pod) as pod_client,
-                BoundVaultClient(self._bound.vault, timeout_s=timeout) as bound_client,
+                BoundVaultClient(self._bound_clients.vault, timeout_s=timeout) as bound_client,
             ):
                 cluster_ids = {pod_client.health().cluster, bound_client.health().cluster}
                 if "" in cluster_ids:
@@ -421,8 +421,8 @@ class Connections:
         # Fail over to a responsive API server before forwarding the port.
         api.text("GET", "/version")
 
-        def dial(proven: bool) -> ssl.SSLSocket:
-            if not proven:
+        def dial(verify_certificate: bool) -> ssl.SSLSocket:
+            if not verify_certificate:
                 return open_pod_tls(api, NAMESPACE, pod, PORT, None)
             stored_ca = self.secret_store.get(VAULT_AUTHORITY)
             if stored_ca is None:

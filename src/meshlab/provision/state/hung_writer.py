@@ -20,7 +20,7 @@ _WRITE_LOCK_OFFSET = 120
 """The byte of the -shm file that a writer locks (sqlite.org/walformat.html 2.3.2: WAL_WRITE_LOCK)."""
 _SAMPLES = 100
 _SAMPLE_INTERVAL_S = 0.01
-_protected: set[Path] = set()
+_protected_journals: set[Path] = set()
 
 
 def protect_this_process(journal: Path) -> None:
@@ -28,7 +28,7 @@ def protect_this_process(journal: Path) -> None:
 
     If the cluster has no state yet, the exemption is written when this process first opens the journal.
     """
-    _protected.add(journal)
+    _protected_journals.add(journal)
     if journal.parent.is_dir():
         mark_if_protected(journal)
 
@@ -36,7 +36,7 @@ def protect_this_process(journal: Path) -> None:
 def mark_if_protected(journal: Path) -> None:
     """Write this process's exemption, if it has requested one."""
     marker = _get_marker_path(journal, os.getpid())
-    if journal in _protected and not marker.exists():
+    if journal in _protected_journals and not marker.exists():
         marker.touch(mode=0o600)
         atexit.register(marker.unlink, missing_ok=True)
 

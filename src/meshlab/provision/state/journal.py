@@ -22,7 +22,7 @@ from meshlab.model import LiveError
 from meshlab.model.formats import VERSIONS, check_format
 from meshlab.provision.state import hash_chain
 from meshlab.provision.state.hung_writer import kill_hung_writer, mark_if_protected
-from meshlab.provision.state.records import SETTLED, Outcome, Record, RecordKind, checksum, dumps
+from meshlab.provision.state.records import COMPLETION_KINDS, Outcome, Record, RecordKind, checksum, dumps
 
 BUSY_TIMEOUT_S = 10.0
 """How long to wait for another writer. A healthy write takes less than a hundredth of this."""
@@ -237,7 +237,7 @@ class Journal:
 
     def read_results(self, run: str) -> dict[str, Mapping[str, Any]]:
         """Return the results of a run's completed steps, by step id."""
-        return {record.step: record.data for record in self.records(run) if record.kind in SETTLED}
+        return {record.step: record.data for record in self.records(run) if record.kind in COMPLETION_KINDS}
 
     def read_step_history(self, step: str) -> list[Record]:
         """Return a step's intents and their resolutions from all runs of the current generation."""
@@ -342,11 +342,11 @@ class Journal:
 
     # -- state: hold flag, fencing token, lease, generation
 
-    def hold(self, on: bool, by: str = "") -> None:
+    def hold(self, enabled: bool, by: str = "") -> None:
         """Durably set or clear the hold flag, which pauses the runner between changes. `by` is the user's name."""
         with self._transaction() as db:
-            self._write_state(db, "hold", "1" if on else "0")
-            self._write_state(db, "held-by", by if on else "")
+            self._write_state(db, "hold", "1" if enabled else "0")
+            self._write_state(db, "held-by", by if enabled else "")
 
     @property
     def held(self) -> bool:

@@ -49,8 +49,8 @@ class Lease:
         self._lease_s = lease_s
         self._clock = clock
         self._expires_at = 0.0
-        self._lock: int | None = None
-        self._quit = threading.Event()
+        self._lock_descriptor: int | None = None
+        self._stop_event = threading.Event()
         self._heartbeat_thread: threading.Thread | None = None
         self.lost = threading.Event()
         self.journal: Journal
@@ -68,10 +68,10 @@ class Lease:
 
     def _acquire_lock(self, current_expiry: float) -> float:
         path = self._workspace.lock
-        self._lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        if not _try_lock(self._lock, LOCK_RETRY_S):
-            os.close(self._lock)
-            self._lock = None
+        self._lock_descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        if not _try_lock(self._lock_descriptor, LOCK_RETRY_S):
+            os.close(self._lock_descriptor)
+            self._lock_descriptor = None
             remaining_s = current_expiry - self._clock()
             if remaining_s > 0:
                 raise Busy(
@@ -79,8 +79,8 @@ class Lease:
                     " attach to it instead"
                 )
             replacement = path.with_suffix(".new")
-            self._lock = os.open(replacement, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            self._lock_descriptor = os.open(replacement, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            fcntl.flock(self._lock_descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             replacement.replace(path)
         self._expires_at = self._clock() + self._lease_s
         return self._expires_at
@@ -88,7 +88,7 @@ class Lease:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._quit.set()
+        self._stop_event.set()
         if self._heartbeat_thread:
             self._heartbeat_thread.join()
         if not self.lost.is_set():
@@ -121,7 +121,7 @@ class Lease:
         self._expires_at = until
 
     def _run_heartbeat(self) -> None:
-        while not self._quit.wait(self._lease_s / 4) and not self.lost.is_set():
+        while not self._stop_event.wait(self._lease_s / 4) and not self.lost.is_set():
             try:
                 self._renew()
             except JournalError:
@@ -129,8 +129,8 @@ class Lease:
 
     def _close(self) -> None:
         self.journal.close()
-        if self._lock is not None:
-            os.close(self._lock)
+        if self._lock_descriptor is not None:
+            os.close(self._lock_descriptor)
 
 
 def is_runner_alive(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:

@@ -19,7 +19,7 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import SETTLED, Record, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind
 from meshlab.provision.state.secret_store import SecretStore
 
 ENTRY = "ownership"
@@ -114,13 +114,13 @@ class Ownership:
         )
         return [row for row in unmarked if row.step == step]
 
-    def created_by_legacy_step(self, step: str, created: datetime | None) -> bool:
+    def created_by_legacy_step(self, step: str, created_at: datetime | None) -> bool:
         """Return whether a resource existed when an earlier release finished the step, or appeared as it began."""
-        if created is None:
+        if created_at is None:
             return False
         for row in self.legacy_rows(step):
-            delay = created.timestamp() - row.time
-            if row.kind in SETTLED and delay <= CLOCK_TOLERANCE_S:
+            delay = created_at.timestamp() - row.time
+            if row.kind in COMPLETION_KINDS and delay <= CLOCK_TOLERANCE_S:
                 return True
             if row.kind is RecordKind.INTENT and abs(delay) <= CLOCK_TOLERANCE_S:
                 return True

@@ -48,7 +48,7 @@ class Outcome(StrEnum):
         return self not in (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)
 
 
-SETTLED = frozenset({RecordKind.RESULT, RecordKind.ADOPTED})
+COMPLETION_KINDS = frozenset({RecordKind.RESULT, RecordKind.ADOPTED})
 """The record kinds that complete a step."""
 
 
@@ -102,7 +102,11 @@ def find_open_intent(history: list[Record]) -> Record | None:
     for record in history:
         if record.kind is RecordKind.INTENT:
             intent = record
-        elif record.kind in SETTLED or record.kind is RecordKind.NEVER_HAPPENED or _had_no_effect(record):
+        elif (
+            record.kind in COMPLETION_KINDS
+            or record.kind is RecordKind.NEVER_HAPPENED
+            or _had_no_effect(record)
+        ):
             intent = None
     return intent
 

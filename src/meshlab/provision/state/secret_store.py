@@ -17,7 +17,7 @@ from meshlab.model.formats import check_format
 from meshlab.model.parsing import read_bytes
 from meshlab.provision.state.durable import replace_durably
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.temporary_key import KEY_BYTES, KeyUnavailable, is_temporary, relocate_key
 from meshlab.provision.state.workspace import Workspace
 
@@ -73,7 +73,9 @@ class SecretStore:
                 secret_records = [
                     record
                     for record in journal.records()
-                    if record.life == generation and record.data.get("kept") and record.kind in SETTLED
+                    if record.life == generation
+                    and record.data.get("kept")
+                    and record.kind in COMPLETION_KINDS
                 ]
             if secret_records:
                 raise SecretStoreError(

@@ -34,12 +34,12 @@ def is_temporary(key_file: Path) -> bool:
     return folder.name == TEMPORARY_FOLDER and os.path.realpath(folder) != os.path.realpath(get_keys_root())
 
 
-def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Path:
+def relocate_key(workspace: Workspace, can_decrypt: Callable[[bytes], bool]) -> Path:
     """Move a temporary key to the user's key folder, and return the key file to use.
 
     Parameters
     ----------
-    decrypts
+    can_decrypt
         Whether a key decrypts the workspace's secret store.
 
     Raises
@@ -62,12 +62,14 @@ def relocate_key(workspace: Workspace, decrypts: Callable[[bytes], bool]) -> Pat
         (
             candidate
             for candidate in (source_key, _read_copy(destination))
-            if candidate and decrypts(candidate)
+            if candidate and can_decrypt(candidate)
         ),
         None,
     )
     if key is None:
-        raise KeyUnavailable(_explain(workspace, source, destination, trusted=source_key is not None))
+        raise KeyUnavailable(
+            _describe_unusable_key(workspace, source, destination, trusted=source_key is not None)
+        )
     try:
         _copy(key, destination)
         if is_lock_held(workspace):  # a runner of an earlier release keeps reading the source
@@ -132,7 +134,7 @@ def _is_writable_only_by_user(descriptor: int) -> bool:
     return status.st_uid == os.geteuid() and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
 
 
-def _explain(workspace: Workspace, source: Path, destination: Path, *, trusted: bool) -> str:
+def _describe_unusable_key(workspace: Workspace, source: Path, destination: Path, *, trusted: bool) -> str:
     if trusted:
         problem = "does not decrypt it (wrong key or damaged store)"
     elif os.path.lexists(source):

@@ -157,7 +157,7 @@ class VerificationResult:
         return "failed" if self.ran else "not run"
 
     @property
-    def blocks(self) -> bool:
+    def is_blocking(self) -> bool:
         """Whether this result makes the verification fail."""
         return self.required and not self.holds
 
@@ -184,7 +184,7 @@ class VerificationSubject:
     """The expected cluster, as recorded in the settings of the verification step."""
 
     machines: list[dict[str, str]]
-    parts: Mapping[str, Any]
+    expectations: Mapping[str, Any]
     """The expectations of each system, by system name (see `System.build_expectations`)."""
 
     @property
@@ -201,15 +201,15 @@ VerificationCheck = Callable[[OperationContext, VerificationSubject], Iterator[V
 """A function that yields verification results. Its docstring is shown to the user if it cannot run."""
 
 
-def _add_no_steps(draft: PlanBuilder) -> None:
+def _add_no_steps(builder: PlanBuilder) -> None:
     """Leave the plan unchanged."""
 
 
-def _expect_nothing(draft: PlanBuilder) -> Any:
+def _expect_nothing(builder: PlanBuilder) -> Any:
     return []
 
 
-def _require_no_permissions(part: Any) -> set[Permission]:
+def _require_no_permissions(expectations: Any) -> set[Permission]:
     return set()
 
 

@@ -15,7 +15,7 @@ class Permission:
     ----------
     verb
         The IAM action, RBAC verb or Vault capability.
-    on
+    resource
         The resource in kubectl notation (``statefulsets.apps``, ``pods/exec``), or the Vault path.
     namespace, name
         Restrict a Kubernetes permission. Empty means any.
@@ -23,7 +23,7 @@ class Permission:
 
     system: Literal["aws", "kubernetes", "vault"]
     verb: str
-    on: str = ""
+    resource: str = ""
     namespace: str = ""
     name: str = ""
 
@@ -77,7 +77,7 @@ def format_permissions(permissions: Iterable[Permission]) -> list[str]:
     verbs: dict[tuple[str, str, str, str], list[str]] = {}
     for permission in sorted(set(permissions)):
         verbs.setdefault(
-            (permission.system, permission.on, permission.namespace, permission.name), []
+            (permission.system, permission.resource, permission.namespace, permission.name), []
         ).append(permission.verb)
     names: dict[tuple[str, str, str, str], list[str]] = {}
     for (system, resource, namespace, name), shared_verbs in sorted(verbs.items()):

@@ -14,11 +14,11 @@ from meshlab.provision.systems.context import OperationContext
 
 @contextmanager
 def open_context(
-    target: Target, cluster: str, say: Callable[[str], None] | None = None
+    target: Target, cluster: str, report_progress: Callable[[str], None] | None = None
 ) -> Iterator[OperationContext]:
     """Yield a context for a cluster. Local state is created only if its journal or secret store is written."""
     workspace = Workspace.locate(target, cluster)
     secret_store = SecretStore.for_workspace(workspace)
     with workspace.open_journal() as journal, Connections(target, cluster, secret_store) as connections:
         context = OperationContext(target, cluster, secret_store, connections, journal)
-        yield context.with_changes(say=say) if say else context
+        yield context.with_changes(say=report_progress) if report_progress else context

@@ -57,16 +57,16 @@ class VerifyCluster(Operation):
         if not skip_reason:
             probe_pods.remove_probes(context, pods)
         outcomes = verify(context, VerificationSubject(self.settings["machines"], self.settings["parts"]))
-        if not skip_reason and any(outcome.blocks for outcome in outcomes):
+        if not skip_reason and any(outcome.is_blocking for outcome in outcomes):
             skip_reason = "other checks must pass first"
         outcomes += (
             probe_pods.skip_checks(skip_reason) if skip_reason else probe_pods.run_probes(context, pods)
         )
         for outcome in outcomes:
-            label = outcome.status.upper() if outcome.blocks else outcome.status
+            label = outcome.status.upper() if outcome.is_blocking else outcome.status
             context.say(f"{label}: {outcome.claim} ({outcome.measured})")
         result: Result = {
-            "holds": not any(outcome.blocks for outcome in outcomes),
+            "holds": not any(outcome.is_blocking for outcome in outcomes),
             "claims": [outcome.to_dict() for outcome in outcomes if outcome.required],
             "skipped": [outcome.to_dict() for outcome in outcomes if not outcome.required],
         }
@@ -124,7 +124,9 @@ def verify(context: OperationContext, subject: VerificationSubject) -> list[Veri
     deadline = time.monotonic() + context.target.patience.retries
     while time.monotonic() < deadline:
         failing_checks = [
-            check for check, results in results_by_check.items() if any(result.blocks for result in results)
+            check
+            for check, results in results_by_check.items()
+            if any(result.is_blocking for result in results)
         ]
         if not failing_checks or context.stop.wait(context.target.patience.poll):
             break
@@ -142,20 +144,20 @@ def _run_check(
         return [VerificationResult(description, f"could not be checked: {error}", False, ran=False)]
 
 
-def add_verification_step(draft: PlanBuilder) -> None:
+def add_verification_step(builder: PlanBuilder) -> None:
     """Add the verification step after all other steps."""
-    pods = probe_pods.plan_placement(draft.topology) if draft.target.real else {}
+    pods = probe_pods.plan_placement(builder.topology) if builder.target.real else {}
     caution = (
         f"verification creates {', '.join(pods)} ({probe.IMAGE}) in namespace {probe.NAMESPACE} and deletes these pods"
         " again, if the plan is approved"
     )
-    draft.add(
+    builder.add(
         VERIFY_STEP_ID,
         "verify.claims",
         "Verify the cluster against the spec",
         "Runs every verification check on the live cluster.",
         VERIFY_DURATION,
-        *draft.leaf_steps,
+        *builder.leaf_steps,
         intent="check",
         settings={
             "machines": [
@@ -165,9 +167,9 @@ def add_verification_step(draft: PlanBuilder) -> None:
                     "address": machine.address,
                     "place": machine.place,
                 }
-                for machine in draft.topology.machines
+                for machine in builder.topology.machines
             ],
-            "parts": {system.name: system.build_expectations(draft) for system in SYSTEMS},
+            "parts": {system.name: system.build_expectations(builder) for system in SYSTEMS},
             **({"probe": pods} if pods else {}),
         },
         caution=caution if pods else "",

@@ -6,7 +6,7 @@ from meshlab.model.topology import Topology
 from meshlab.review.upgrade.imported_settings import find_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
 
-_CHANGELOG = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"
+_CHANGELOG_URL = "https://github.com/kubernetes/kubernetes/blob/master/CHANGELOG/CHANGELOG-{}.md"
 _PUBLIC_REGISTRIES = (
     "docker.io",
     "gcr.io",
@@ -51,7 +51,7 @@ CHANGES = (
         (1, 34),
         "error",
         "the kubelet will not start on {parts}: --cloud-config was removed",
-        _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
+        _CHANGELOG_URL.format("1.34") + "#urgent-upgrade-notes",
         _UNKNOWN_FLAG_REASON,
         "First remove the flag from `machine.kubelet.extraArgs`; the cloud controller reads that file.",
         lambda topology: find_settings(topology, "machine.kubelet.extraArgs.cloud-config"),
@@ -62,7 +62,7 @@ CHANGES = (
         (1, 34),
         "warning",
         "static pods on {parts} will not start if they reference a Secret, ConfigMap or service account",
-        _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
+        _CHANGELOG_URL.format("1.34") + "#urgent-upgrade-notes",
         "The kubelet now rejects such pods. They used to run without those objects, invisible to the API server.",
         "First check `machine.pods`, and move pods that need API objects to a DaemonSet.",
         lambda topology: find_settings(topology, "machine.pods"),
@@ -73,7 +73,7 @@ CHANGES = (
         (1, 34),
         "info",
         "alerts that use the old labels of the API server's cache and etcd metrics stop matching",
-        _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
+        _CHANGELOG_URL.format("1.34") + "#urgent-upgrade-notes",
     ),
     VendorChange(
         "kubelet-without-pause-image",
@@ -81,7 +81,7 @@ CHANGES = (
         (1, 35),
         "error",
         "the kubelet will not start on {parts}: --pod-infra-container-image was removed",
-        _CHANGELOG.format("1.35") + "#urgent-upgrade-notes",
+        _CHANGELOG_URL.format("1.35") + "#urgent-upgrade-notes",
         _UNKNOWN_FLAG_REASON,
         "First remove the flag from `machine.kubelet.extraArgs`; containerd sets the pause image.",
         lambda topology: find_settings(topology, "machine.kubelet.extraArgs.pod-infra-container-image"),
@@ -92,7 +92,7 @@ CHANGES = (
         (1, 35),
         "warning",
         "feature gates are set on {parts}; a component will not start if a gate depends on a disabled one",
-        _CHANGELOG.format("1.35") + "#api-change",
+        _CHANGELOG_URL.format("1.35") + "#api-change",
         "Since 1.35, feature gate dependencies are checked at startup; AllAlpha=true alone now fails.",
         "First compare your feature gates with the new release, and remove those now enabled by default.",
         lambda topology: find_settings(
@@ -105,7 +105,7 @@ CHANGES = (
         (1, 35),
         "warning",
         "kube-proxy's ipvs mode, configured on {parts}, is deprecated",
-        _CHANGELOG.format("1.35") + "#deprecation",
+        _CHANGELOG_URL.format("1.35") + "#deprecation",
         "kube-proxy only warns for now, but will fail to start once ipvs mode is removed.",
         "Change `cluster.proxy.mode` to nftables while both modes are supported.",
         lambda topology: find_settings(topology, "cluster.proxy.mode"),
@@ -116,7 +116,7 @@ CHANGES = (
         (1, 35),
         "info",
         "pods need registry credentials for the image of {parts}, even if the node has it cached",
-        _CHANGELOG.format("1.35") + "#api-change",
+        _CHANGELOG_URL.format("1.35") + "#api-change",
         "Pods that relied on an image pulled by another pod now fail with ErrImagePull. Public registries are "
         "unaffected.",
         "First set imagePullSecrets on every pod that uses a private image.",
@@ -128,7 +128,7 @@ CHANGES = (
         (1, 36),
         "info",
         "pods with a gitRepo volume do not start",
-        _CHANGELOG.format("1.36") + "#deprecation",
+        _CHANGELOG_URL.format("1.36") + "#deprecation",
     ),
     VendorChange(
         "kubelet-without-cadvisor-arguments",
@@ -136,7 +136,7 @@ CHANGES = (
         (1, 37),
         "error",
         "the kubelet will not start on {parts}: the configured cAdvisor flags were removed",
-        _CHANGELOG.format("1.37") + "#dependency",
+        _CHANGELOG_URL.format("1.37") + "#dependency",
         _UNKNOWN_FLAG_REASON,
         "First remove all cAdvisor flags except housekeeping-interval from `machine.kubelet.extraArgs`.",
         lambda topology: find_settings(
@@ -157,6 +157,6 @@ CHANGES = (
         (1, 37),
         "info",
         "scheduling.k8s.io/v1alpha2 objects must be deleted before the upgrade",
-        _CHANGELOG.format("1.37") + "#urgent-upgrade-notes",
+        _CHANGELOG_URL.format("1.37") + "#urgent-upgrade-notes",
     ),
 )

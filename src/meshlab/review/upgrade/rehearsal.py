@@ -110,7 +110,7 @@ def _check_version_mismatch(design: Topology, step: int) -> Iterator[UpgradeFind
         yield UpgradeFinding(**asdict(finding), source=check_kubernetes_talos_mismatch.sources[0], step=step)
 
 
-def _check_meshlab_support(design: Topology, step: UpgradeStep, number: int) -> Iterator[UpgradeFinding]:
+def _check_meshlab_support(design: Topology, step: UpgradeStep, step_number: int) -> Iterator[UpgradeFinding]:
     """Report a step to a Talos version that meshlab can review but cannot configure."""
     row = find_compatibility_range("meshlab", "talos")
     if step.software != "talos" or row is None or not row.includes(step.before) or row.includes(step.after):
@@ -124,12 +124,12 @@ def _check_meshlab_support(design: Topology, step: UpgradeStep, number: int) -> 
         f"meshlab supports Talos {format_version(row.lowest)} to {format_version(row.highest)}",
         "If meshlab manages this cluster, wait for a meshlab release that supports this Talos version.",
         row.source.partition(" ")[2],
-        number,
+        step_number,
     )
 
 
 def _report_unchecked(
-    topology: Topology, steps: list[UpgradeStep], unchecked: list[VendorChange]
+    topology: Topology, steps: list[UpgradeStep], unchecked_changes: list[VendorChange]
 ) -> Iterator[UpgradeFinding]:
     """Summarize everything that could not be checked in one final finding."""
     uncovered_releases = [
@@ -147,7 +147,7 @@ def _report_unchecked(
     notes = [
         f"meshlab has no release notes for {join_names(uncovered_releases)}" if uncovered_releases else "",
         f"the current version of {join_names(assumed_products)} is assumed" if assumed_products else "",
-        *(change.message for change in unchecked),
+        *(change.message for change in unchecked_changes),
     ]
     if any(notes):
         yield UpgradeFinding(
@@ -157,7 +157,7 @@ def _report_unchecked(
             f"not checked: {'; '.join(filter(None, notes))}",
             "The spec does not show whether these changes affect you. Extra flags for etcd, the kubelet and the API "
             "server are known only if the machine configuration was imported.",
-            "; ".join(dict.fromkeys(change.source for change in unchecked)) or "versions",
+            "; ".join(dict.fromkeys(change.source for change in unchecked_changes)) or "versions",
             "Check the listed changes by hand before upgrading; `meshlab import` reads Talos "
             "configurations and Omni templates.",
             step=len(steps),

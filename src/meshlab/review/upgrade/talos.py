@@ -12,10 +12,10 @@ from meshlab.review.interface import join_names
 from meshlab.review.upgrade.imported_settings import find_settings
 from meshlab.review.upgrade.interface import ChangeImpact, VendorChange
 
-_DOCS = "https://docs.siderolabs.com/talos/v1.14/"
-_NOTES = f"{_DOCS}getting-started/what's-new-in-talos"
-_UPGRADING = f"{_DOCS}configure-your-talos-cluster/lifecycle-management/upgrading-talos"
-_SOURCE = "https://github.com/siderolabs/talos/blob/v1.14.0-rc.1/internal/"
+_DOCS_URL = "https://docs.siderolabs.com/talos/v1.14/"
+_RELEASE_NOTES_URL = f"{_DOCS_URL}getting-started/what's-new-in-talos"
+_UPGRADE_GUIDE_URL = f"{_DOCS_URL}configure-your-talos-cluster/lifecycle-management/upgrading-talos"
+_SOURCE_CODE_URL = "https://github.com/siderolabs/talos/blob/v1.14.0-rc.1/internal/"
 _NVIDIA_INSTANCE_PATTERN = re.compile(r"(p\d|gr?\d)(?!ad)[\w-]*\.")
 """EC2 instance families with NVIDIA GPUs, which excludes g4ad."""
 
@@ -130,7 +130,7 @@ CHANGES = (
         (1, 12),
         "info",
         "Talos now kills pods under memory pressure, starting with {parts} if no memory limit is set",
-        f"{_DOCS}configure-your-talos-cluster/system-configuration/oom",
+        f"{_DOCS_URL}configure-your-talos-cluster/system-configuration/oom",
         "The Talos OOM handler acts before the kernel's and kills the largest pod without a memory limit. A killed "
         "blockchain node may have to repair or resync its database.",
         "First set memory limits equal to requests, as meshlab's manifests do, or add an OOMConfig.",
@@ -142,7 +142,7 @@ CHANGES = (
         (1, 13),
         "warning",
         "GPU pods on {parts} will not start until the old NVIDIA device plugin is removed",
-        f"{_UPGRADING}#nvidia-gpu-users",
+        f"{_UPGRADE_GUIDE_URL}#nvidia-gpu-users",
         "Talos now exposes devices through CDI, which conflicts with the old RuntimeClass and device plugin.",
         "First uninstall the nvidia-device-plugin Helm release and delete the nvidia RuntimeClass. After the upgrade, "
         "install the GPU Operator.",
@@ -154,7 +154,7 @@ CHANGES = (
         (1, 14),
         "warning",
         "the upgrade may silently drop the kernel arguments configured on {parts}",
-        _UPGRADING,
+        _UPGRADE_GUIDE_URL,
         "The upgrade API in Talos 1.13+ does not pass kernel arguments to the installer. This affects GRUB machines "
         "with a configuration from before 1.12.",
         "Add the kernel arguments to the Image Factory schematic and set grubUseUKICmdline, or use "
@@ -167,7 +167,7 @@ CHANGES = (
         (1, 14),
         "error",
         "Talos 1.14 needs etcd 3.6 or later, but an older version runs on {parts}",
-        f"{_NOTES}#etcd",
+        f"{_RELEASE_NOTES_URL}#etcd",
         "Talos 1.14 starts etcd with flags that 3.5 does not support.",
         "First upgrade to etcd 3.6, or unpin etcd to use the version bundled with Talos.",
         _find_outdated_etcd,
@@ -178,7 +178,7 @@ CHANGES = (
         (1, 14),
         "warning",
         "etcd metrics and health checks move from port 2379 to 2383, which is blocked by {parts}",
-        f"{_NOTES}#etcd",
+        f"{_RELEASE_NOTES_URL}#etcd",
         "Scrapes from outside the control plane will fail, and alerts on etcd metrics will not fire.",
         "First open TCP 2383 to the sources allowed on 2379. After the upgrade, scrape 2383 with the "
         "same client certificate.",
@@ -190,7 +190,7 @@ CHANGES = (
         (1, 14),
         "error",
         "etcd will not start on {parts}: some configured flags are no longer allowed",
-        f"{_SOURCE}app/machined/pkg/system/services/etcd.go",
+        f"{_SOURCE_CODE_URL}app/machined/pkg/system/services/etcd.go",
         "Talos now sets these flags itself, and TLS 1.3 ciphers are not configurable. Any such flag stops etcd, so "
         "each control-plane node that you upgrade loses its etcd member.",
         "First remove these flags from `cluster.etcd.extraArgs`.",
@@ -214,7 +214,7 @@ CHANGES = (
         (1, 14),
         "error",
         "the API server will not start on {parts}: its configuration sets tls-min-version",
-        f"{_SOURCE}app/machined/pkg/controllers/k8s/control_plane_final.go",
+        f"{_SOURCE_CODE_URL}app/machined/pkg/controllers/k8s/control_plane_final.go",
         "Talos now enforces TLS 1.3 and does not create the API server pod if this is overridden.",
         "First remove `tls-min-version` from `cluster.apiServer.extraArgs`.",
         lambda topology: find_settings(topology, "cluster.apiServer.extraArgs.tls-min-version"),
@@ -225,7 +225,7 @@ CHANGES = (
         (1, 14),
         "warning",
         "`ghcr.io/siderolabs/installer` has no Talos 1.14 image, so upgrading {parts} from it fails",
-        f"{_UPGRADING}#talosctl-upgrade",
+        f"{_UPGRADE_GUIDE_URL}#talosctl-upgrade",
         "Installer images now come only from Image Factory, with the extensions in their schematic.",
         "Run `talosctl upgrade --image factory.talos.dev/metal-installer/SCHEMATIC:VERSION` with the machine's "
         "original schematic.",
@@ -237,7 +237,7 @@ CHANGES = (
         (1, 14),
         "warning",
         "time sync now uses NTS, and fails on {parts} unless outbound TCP 4460 is open",
-        f"{_SOURCE}app/machined/pkg/controllers/network/timeserver_config.go",
+        f"{_SOURCE_CODE_URL}app/machined/pkg/controllers/network/timeserver_config.go",
         "Unless the configuration or DHCP sets a time server, Talos uses time.cloudflare.com with NTS, so UDP 123 "
         "alone is not enough. Without time sync, etcd and the kubelet do not start.",
         "First allow outbound TCP 4460, or set your own `time-servers`.",
@@ -271,7 +271,7 @@ CHANGES = (
         (1, 14),
         "info",
         "the API server and etcd reject clients without TLS 1.3",
-        f"{_NOTES}#tls-1-3-minimum-version",
+        f"{_RELEASE_NOTES_URL}#tls-1-3-minimum-version",
     ),
     VendorChange(
         "no-flexvolume",
@@ -279,6 +279,6 @@ CHANGES = (
         (1, 14),
         "info",
         "FlexVolume volumes are no longer mounted",
-        f"{_NOTES}#flexvolume-host-path-removed",
+        f"{_RELEASE_NOTES_URL}#flexvolume-host-path-removed",
     ),
 )

@@ -38,11 +38,11 @@ class TournamentQueue(NamedTuple):
     empty leaves.
     """
 
-    when: NDArray[np.float64]
-    bits: NDArray[np.int64]
+    times: NDArray[np.float64]
+    time_bits: NDArray[np.int64]
     leaf: NDArray[np.int64]
     keys: NDArray[np.int64]
-    free: NDArray[np.int64]
+    free_leaves: NDArray[np.int64]
     size: NDArray[np.int64]
 
 
@@ -82,7 +82,7 @@ def push(queue: TournamentQueue, time: float, key: int) -> None:
         _grow(queue)
         if size[FULL]:
             return
-    leaf = queue.free[np.uint64(size[COUNT])]
+    leaf = queue.free_leaves[np.uint64(size[COUNT])]
     size[COUNT] += 1
     _sift_up(queue, _store_event(queue, leaf, time, key))
 
@@ -95,9 +95,9 @@ def close_hole(queue: TournamentQueue) -> int:
         size[HOLE] = 0
         leaf = queue.leaf[_ONE]
         size[COUNT] -= 1
-        queue.free[np.uint64(size[COUNT])] = leaf
+        queue.free_leaves[np.uint64(size[COUNT])] = leaf
         node = np.uint64(size[LEAVES] + leaf)
-        queue.bits[node] = _NEVER
+        queue.time_bits[node] = _NEVER
         _update_ancestors(queue, node)
     return int(size[COUNT])
 
@@ -105,7 +105,7 @@ def close_hole(queue: TournamentQueue) -> int:
 @inlined
 def peek_time(queue: TournamentQueue) -> float:
     """Return the earliest event's time. Call `close_hole` first."""
-    return float(queue.when[_ONE])
+    return float(queue.times[_ONE])
 
 
 @inlined
@@ -123,13 +123,13 @@ def pop(queue: TournamentQueue) -> None:
 @inlined
 def is_occupied(queue: TournamentQueue, leaf: int) -> bool:
     """Return whether a leaf holds an event. Call `close_hole` first."""
-    return bool(queue.bits[queue.size[LEAVES] + leaf] != _NEVER)
+    return bool(queue.time_bits[queue.size[LEAVES] + leaf] != _NEVER)
 
 
 @inlined
 def _update_ancestors(queue: TournamentQueue, node: np.uint64) -> None:
     """Recompute the winners from a leaf to the root, using the sign of the time difference as a selection mask."""
-    bits = queue.bits
+    bits = queue.time_bits
     leaves = queue.leaf
     keys = queue.keys
     time = bits[node]
@@ -154,14 +154,14 @@ def _store_event(queue: TournamentQueue, leaf: int, time: float, key: int) -> np
     """Store an event in a leaf and return the leaf's node index."""
     queue.keys[np.uint64(leaf)] = key
     node = np.uint64(queue.size[LEAVES] + leaf)
-    queue.when[node] = time + 0.0  # normalise -0.0, whose bit pattern differs
+    queue.times[node] = time + 0.0  # normalise -0.0, whose bit pattern differs
     return node
 
 
 @inlined
 def _sift_up(queue: TournamentQueue, node: np.uint64) -> None:
     """Propagate a newly filled leaf upwards until it loses. Most new events are late, so this stops early."""
-    bits = queue.bits
+    bits = queue.time_bits
     leaves = queue.leaf
     keys = queue.keys
     time = bits[node]
@@ -182,7 +182,7 @@ def _sift_up(queue: TournamentQueue, node: np.uint64) -> None:
 @subroutine
 def rebuild_tree(queue: TournamentQueue) -> None:
     """Recompute all inner nodes after leaf times have changed."""
-    bits = queue.bits
+    bits = queue.time_bits
     leaves = queue.leaf
     keys = queue.keys
     for node in range(queue.size[LEAVES] - 1, 0, -1):
@@ -199,9 +199,9 @@ def rebuild_tree(queue: TournamentQueue) -> None:
 @subroutine
 def _clear_leaf(queue: TournamentQueue, leaf: int) -> None:
     node = queue.size[LEAVES] + leaf
-    queue.bits[node] = _NEVER
+    queue.time_bits[node] = _NEVER
     queue.leaf[node] = leaf
-    queue.free[leaf] = leaf
+    queue.free_leaves[leaf] = leaf
 
 
 @subroutine
@@ -214,7 +214,7 @@ def _grow(queue: TournamentQueue) -> None:
         return
     size[LEAVES] = 2 * leaves
     for leaf in range(leaves):
-        queue.bits[2 * leaves + leaf] = queue.bits[leaves + leaf]
+        queue.time_bits[2 * leaves + leaf] = queue.time_bits[leaves + leaf]
         queue.leaf[2 * leaves + leaf] = leaf
         _clear_leaf(queue, leaves + leaf)
     rebuild_tree(queue)
@@ -222,17 +222,17 @@ def _grow(queue: TournamentQueue) -> None:
 
 @compiled
 def run_timers(
-    queue: TournamentQueue, gaps: NDArray[np.float64], turn: NDArray[np.int64], until: float
+    queue: TournamentQueue, intervals: NDArray[np.float64], positions: NDArray[np.int64], until: float
 ) -> tuple[int, float]:
     """Benchmark model: run repeating timers, where timer i cycles through ``intervals[i]``.
 
     `queue` must be empty. ``positions[i]`` indexes the next interval of timer i. Return the number of expiries
     before `until` and the sum of their times.
     """
-    timer_count, interval_count = gaps.shape
+    timer_count, interval_count = intervals.shape
     for timer in range(timer_count):
-        push(queue, gaps[timer, turn[timer]], timer)
-        turn[timer] = (turn[timer] + 1) % interval_count
+        push(queue, intervals[timer, positions[timer]], timer)
+        positions[timer] = (positions[timer] + 1) % interval_count
     expiries = 0
     total = 0.0
     while close_hole(queue) > 0 and peek_time(queue) < until:
@@ -241,9 +241,9 @@ def run_timers(
         pop(queue)
         expiries += 1
         total += now
-        position = turn[timer]
-        push(queue, now + gaps[timer, position], timer)
-        turn[timer] = position + 1 if position + 1 < interval_count else 0
+        position = positions[timer]
+        push(queue, now + intervals[timer, position], timer)
+        positions[timer] = position + 1 if position + 1 < interval_count else 0
     return expiries, total
 
 

@@ -34,42 +34,42 @@ def count_ticks(phase: float, tick: float, now: float) -> int:
 
 
 @subroutine
-def schedule_event(g: GroupArrays, time: float, key: int, kind: int, i: int, a: int, b: int) -> None:
+def schedule_event(group: GroupArrays, time: float, key: int, kind: int, i: int, a: int, b: int) -> None:
     """Schedule an event for member i. `key` breaks ties between simultaneous events."""
-    free_slots = g.tally[layout.FREE]
+    free_slots = group.counters[layout.FREE_SLOTS]
     if free_slots == 0:
-        g.tally[layout.OVERFLOW] = 1
+        group.counters[layout.OVERFLOW] = 1
         return
-    g.tally[layout.FREE] = free_slots - 1
-    slot = g.free[free_slots - 1]
-    row = g.slots[slot]
+    group.counters[layout.FREE_SLOTS] = free_slots - 1
+    slot = group.free_slots[free_slots - 1]
+    row = group.slots[slot]
     row[layout.KIND] = kind
-    row[layout.AT] = i
-    row[layout.A] = a
-    row[layout.B] = b
-    push(g.queue, time, (key << layout.KEY_BITS) | slot)
+    row[layout.TARGET] = i
+    row[layout.PAYLOAD_A] = a
+    row[layout.PAYLOAD_B] = b
+    push(group.queue, time, (key << layout.KEY_BITS) | slot)
 
 
 @inlined
-def arm_election_timer(g: GroupArrays, s: KernelSettings, i: int) -> None:
+def arm_election_timer(group: GroupArrays, settings: KernelSettings, i: int) -> None:
     """Ensure that a timer event is scheduled no later than member i's election deadline."""
-    member = g.member[i]
-    due = member[layout.BASE] + member[layout.TIMEOUT]
+    member = group.member[i]
+    due = member[layout.TIMER_START] + member[layout.TIMEOUT]
     if member[layout.TIMER] < 0 or due < member[layout.TIMER]:
         member[layout.TIMER] = due
-        schedule_event(g, g.phase[i] + due * s.tick, 64 + i, layout.TIMER_DUE, i, due, 0)
+        schedule_event(group, group.phase[i] + due * settings.tick, 64 + i, layout.TIMER_DUE, i, due, 0)
 
 
 @inlined
-def schedule_heartbeat(g: GroupArrays, s: KernelSettings, i: int, tick: int) -> None:
-    g.member[i, layout.TICK] = tick
-    schedule_event(g, g.phase[i] + tick * s.tick, 128 + i, layout.TICK_DUE, i, tick, 0)
+def schedule_heartbeat(group: GroupArrays, settings: KernelSettings, i: int, tick: int) -> None:
+    group.member[i, layout.TICK] = tick
+    schedule_event(group, group.phase[i] + tick * settings.tick, 128 + i, layout.TICK_DUE, i, tick, 0)
 
 
 @inlined
-def draw_timeout(g: GroupArrays, s: KernelSettings, i: int) -> int:
-    size = g.phase.shape[0]
-    return s.ticks + int(uniform(g.stream, size * size + i) * s.ticks)
+def draw_timeout(group: GroupArrays, settings: KernelSettings, i: int) -> int:
+    size = group.phase.shape[0]
+    return settings.election_ticks + int(uniform(group.stream, size * size + i) * settings.election_ticks)
 
 
 # --- log
@@ -98,44 +98,44 @@ def find_conflict_by_term(leaderships: NDArray[np.int64], log: int, index: int, 
 
 @inlined
 def send(
-    out: NDArray[np.int64], member: NDArray[np.int64], tally: NDArray[np.int64], i: int, kind: int, to: int,
+    outbox: NDArray[np.int64], member: NDArray[np.int64], counters: NDArray[np.int64], i: int, kind: int, to: int,
     term: int, a: int, b: int, c: int, d: int, e: int,
 ) -> None:  # fmt: skip
     """Queue a message in member i's outbox."""
-    position = member[i, layout.OUT]
-    if position >= out.shape[1]:
-        tally[layout.OVERFLOW] = 2
+    position = member[i, layout.OUTBOX_SIZE]
+    if position >= outbox.shape[1]:
+        counters[layout.OVERFLOW] = 2
         return
-    member[i, layout.OUT] = position + 1
-    row = out[i, position]
+    member[i, layout.OUTBOX_SIZE] = position + 1
+    row = outbox[i, position]
     row[layout.KIND] = kind
-    row[layout.AT] = to
+    row[layout.TARGET] = to
     row[layout.FROM] = i
     row[layout.MSG_TERM] = term
-    row[layout.A] = a
-    row[layout.B] = b
-    row[layout.C] = c
-    row[layout.D] = d
-    row[layout.E] = e
+    row[layout.PAYLOAD_A] = a
+    row[layout.PAYLOAD_B] = b
+    row[layout.PAYLOAD_C] = c
+    row[layout.PAYLOAD_D] = d
+    row[layout.PAYLOAD_E] = e
 
 
 @subroutine
-def send_append(g: GroupArrays, i: int, j: int, even_if_empty: bool) -> bool:
+def send_append(group: GroupArrays, i: int, j: int, even_if_empty: bool) -> bool:
     """Send follower j its missing entries and return whether a message was sent (maybeSendAppend)."""
-    member = g.member[i]
-    progress = g.progress[i, j]
+    member = group.member[i]
+    progress = group.progress[i, j]
     if not progress[layout.REPLICATING] and progress[layout.PROBED]:
         return False
-    last_index = member[layout.LAST]
+    last_index = member[layout.LAST_INDEX]
     prev_index = progress[layout.NEXT] - 1
     has_entries = prev_index < last_index
     if not has_entries and not even_if_empty:
         return False
-    log = find_leadership(g.leaderships, member[layout.LOG], prev_index)
+    log = find_leadership(group.leaderships, member[layout.LOG], prev_index)
     send(
-        g.out,
-        g.member,
-        g.tally,
+        group.outbox,
+        group.member,
+        group.counters,
         i,
         layout.APPEND,
         j,
@@ -155,23 +155,23 @@ def send_append(g: GroupArrays, i: int, j: int, even_if_empty: bool) -> bool:
 
 
 @subroutine
-def broadcast_append(g: GroupArrays, i: int) -> None:
-    for j in range(g.phase.shape[0]):
+def broadcast_append(group: GroupArrays, i: int) -> None:
+    for j in range(group.phase.shape[0]):
         if j != i:
-            send_append(g, i, j, True)
+            send_append(group, i, j, True)
 
 
 @inlined
 def record_event(
     history: NDArray[np.float64],
-    tally: NDArray[np.int64],
+    counters: NDArray[np.int64],
     member: NDArray[np.int64],
     now: float,
     i: int,
     kind: int,
 ) -> None:
     """Append a row to the history if there is space."""
-    position = tally[layout.HISTORY_ROWS]
+    position = counters[layout.HISTORY_ROWS]
     if position < history.shape[0]:
         history[position, 0], history[position, 1], history[position, 2], history[position, 3] = (
             now,
@@ -179,22 +179,22 @@ def record_event(
             member[i, layout.TERM],
             kind,
         )
-        tally[layout.HISTORY_ROWS] = position + 1
+        counters[layout.HISTORY_ROWS] = position + 1
 
 
 # --- roles
 
 
 @subroutine
-def abandon_requests(g: GroupArrays, s: KernelSettings, now: float) -> None:
+def abandon_requests(group: GroupArrays, settings: KernelSettings, now: float) -> None:
     """Make the clients of a lost leader retry when their requests time out."""
-    clients = g.waiting.shape[0]
+    clients = group.pending_index.shape[0]
     for client in range(clients):
-        if g.waiting[client] >= 0:
-            g.waiting[client] = -1
+        if group.pending_index[client] >= 0:
+            group.pending_index[client] = -1
             schedule_event(
-                g,
-                max(now, g.requested_at[client] + s.client_timeout),
+                group,
+                max(now, group.requested_at[client] + settings.client_timeout),
                 256 + client,
                 layout.REQUEST,
                 0,
@@ -204,43 +204,45 @@ def abandon_requests(g: GroupArrays, s: KernelSettings, now: float) -> None:
 
 
 @subroutine
-def become_follower(g: GroupArrays, s: KernelSettings, i: int, term: int, lead: int, now: float) -> None:
+def become_follower(
+    group: GroupArrays, settings: KernelSettings, i: int, term: int, lead: int, now: float
+) -> None:
     """Follow `lead` in `term`. A `lead` of -1 means that the leader is unknown."""
-    member = g.member[i]
+    member = group.member[i]
     if member[layout.ROLE] == layout.LEADER:
-        record_event(g.history, g.tally, g.member, now, i, layout.STEPPED_DOWN)
-        abandon_requests(g, s, now)
+        record_event(group.history, group.counters, group.member, now, i, layout.STEPPED_DOWN)
+        abandon_requests(group, settings, now)
     if term != member[layout.TERM]:
         member[layout.TERM] = term
         member[layout.VOTE] = -1
         member[layout.DIRTY] = 1
     member[layout.ROLE] = layout.FOLLOWER
     member[layout.LEAD] = lead
-    member[layout.BASE] = count_ticks(g.phase[i], s.tick, now)
-    member[layout.TIMEOUT] = draw_timeout(g, s, i)
-    arm_election_timer(g, s, i)
+    member[layout.TIMER_START] = count_ticks(group.phase[i], settings.tick, now)
+    member[layout.TIMEOUT] = draw_timeout(group, settings, i)
+    arm_election_timer(group, settings, i)
 
 
 @subroutine
-def maybe_commit(g: GroupArrays, i: int) -> bool:
+def maybe_commit(group: GroupArrays, i: int) -> bool:
     """Advance the leader's commit index to the majority's match index and return whether it changed.
 
     As in etcd 3.5, the leader counts itself immediately. `apply_committed` waits for its disk write.
     """
-    size = g.phase.shape[0]
-    member = g.member[i]
+    size = group.phase.shape[0]
+    member = group.member[i]
     quorum_index = member[layout.COMMIT]
     for j in range(size):
-        match_index = g.progress[i, j, layout.MATCH]
+        match_index = group.progress[i, j, layout.MATCH]
         if match_index > quorum_index:
             count = 0
             for k in range(size):
-                count += g.progress[i, k, layout.MATCH] >= match_index
+                count += group.progress[i, k, layout.MATCH] >= match_index
             if count > size // 2:
                 quorum_index = match_index
     if (
         quorum_index == member[layout.COMMIT]
-        or quorum_index < g.leaderships[member[layout.LOG], layout.LEAD_START]
+        or quorum_index < group.leaderships[member[layout.LOG], layout.LEAD_START]
     ):
         return False
     member[layout.COMMIT] = quorum_index
@@ -248,141 +250,145 @@ def maybe_commit(g: GroupArrays, i: int) -> bool:
 
 
 @subroutine
-def apply_committed(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
+def apply_committed(group: GroupArrays, settings: KernelSettings, i: int, now: float) -> None:
     """Apply the committed entries that the leader has persisted, and reply to their clients."""
-    size = g.phase.shape[0]
-    member = g.member[i]
+    size = group.phase.shape[0]
+    member = group.member[i]
     apply_limit = min(member[layout.COMMIT], member[layout.ON_DISK + 2])
     if apply_limit <= member[layout.APPLIED]:
         return
-    start = g.leaderships[member[layout.LOG], layout.LEAD_START]
+    start = group.leaderships[member[layout.LOG], layout.LEAD_START]
     if member[layout.APPLIED] < start <= apply_limit:
-        record_event(g.history, g.tally, g.member, now, i, layout.COMMITTED)
-        if g.tally[layout.NEW_LEADER] == i and g.tally[layout.NEW_TERM] == member[layout.TERM]:
-            g.outcome[layout.SERVING] = now - s.measure_from
-    if g.waiting.shape[0]:
-        client_table = g.tables.shape[0] - 1
+        record_event(group.history, group.counters, group.member, now, i, layout.COMMITTED)
+        if group.counters[layout.NEW_LEADER] == i and group.counters[layout.NEW_TERM] == member[layout.TERM]:
+            group.outcome[layout.SERVING] = now - settings.measure_from
+    if group.pending_index.shape[0]:
+        client_table = group.tables.shape[0] - 1
         for index in range(member[layout.APPLIED] + 1, apply_limit + 1):
-            client = g.owner[index & (g.owner.shape[0] - 1)]
-            if g.waiting[client] == index:
-                g.waiting[client] = -1
+            client = group.client_by_entry[index & (group.client_by_entry.shape[0] - 1)]
+            if group.pending_index[client] == index:
+                group.pending_index[client] = -1
                 reply_delay = quantile(
-                    g.tables[client_table], uniform(g.stream, size * size + 2 * size + 1 + client)
+                    group.tables[client_table], uniform(group.stream, size * size + 2 * size + 1 + client)
                 )
-                schedule_event(g, now + s.apply + reply_delay, 256 + client, layout.REPLY, 0, client, 0)
+                schedule_event(
+                    group, now + settings.apply + reply_delay, 256 + client, layout.REPLY, 0, client, 0
+                )
     member[layout.APPLIED] = apply_limit
 
 
 @subroutine
-def become_leader(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
+def become_leader(group: GroupArrays, settings: KernelSettings, i: int, now: float) -> None:
     """Take over as leader and broadcast an empty entry for the new term."""
-    size = g.phase.shape[0]
-    member = g.member[i]
-    number = g.tally[layout.LEADERSHIPS]
-    if number >= g.leaderships.shape[0]:
-        g.tally[layout.OVERFLOW] = 3
+    size = group.phase.shape[0]
+    member = group.member[i]
+    number = group.counters[layout.LEADERSHIPS]
+    if number >= group.leaderships.shape[0]:
+        group.counters[layout.OVERFLOW] = 3
         return
-    g.tally[layout.LEADERSHIPS] = number + 1
-    row = g.leaderships[number]
+    group.counters[layout.LEADERSHIPS] = number + 1
+    row = group.leaderships[number]
     row[layout.LEAD_TERM] = member[layout.TERM]
-    row[layout.LEAD_START] = member[layout.LAST] + 1
+    row[layout.LEAD_START] = member[layout.LAST_INDEX] + 1
     row[layout.LEAD_BEFORE] = member[layout.LOG]
     for j in range(size):
-        progress = g.progress[i, j]
+        progress = group.progress[i, j]
         progress[layout.MATCH] = 0
-        progress[layout.NEXT] = member[layout.LAST] + 1
+        progress[layout.NEXT] = member[layout.LAST_INDEX] + 1
         progress[layout.REPLICATING] = progress[layout.PROBED] = progress[layout.ACTIVE] = 0
-    member[layout.LAST] += 1
+    member[layout.LAST_INDEX] += 1
     member[layout.LOG] = number
     member[layout.ROLE] = layout.LEADER
     member[layout.LEAD] = i
     member[layout.ELAPSED] = 0
     member[layout.DIRTY] = 1
-    g.progress[i, i, layout.MATCH] = member[layout.LAST]
-    record_event(g.history, g.tally, g.member, now, i, layout.BECAME_LEADER)
-    if now >= s.measure_from and g.tally[layout.NEW_LEADER] < 0:
-        g.tally[layout.NEW_LEADER] = i
-        g.tally[layout.NEW_TERM] = member[layout.TERM]
-        g.outcome[layout.ELECTED] = now - s.measure_from
-    maybe_commit(g, i)
-    broadcast_append(g, i)
-    schedule_heartbeat(g, s, i, count_ticks(g.phase[i], s.tick, now) + 1)
+    group.progress[i, i, layout.MATCH] = member[layout.LAST_INDEX]
+    record_event(group.history, group.counters, group.member, now, i, layout.BECAME_LEADER)
+    if now >= settings.measure_from and group.counters[layout.NEW_LEADER] < 0:
+        group.counters[layout.NEW_LEADER] = i
+        group.counters[layout.NEW_TERM] = member[layout.TERM]
+        group.outcome[layout.ELECTED] = now - settings.measure_from
+    maybe_commit(group, i)
+    broadcast_append(group, i)
+    schedule_heartbeat(group, settings, i, count_ticks(group.phase[i], settings.tick, now) + 1)
 
 
 @subroutine
-def become_candidate(g: GroupArrays, s: KernelSettings, i: int, now: float) -> None:
+def become_candidate(group: GroupArrays, settings: KernelSettings, i: int, now: float) -> None:
     """Increment the term and request votes."""
-    size = g.phase.shape[0]
-    member = g.member[i]
+    size = group.phase.shape[0]
+    member = group.member[i]
     member[layout.ROLE] = layout.CANDIDATE
     member[layout.TERM] += 1
     member[layout.VOTE] = i
     member[layout.LEAD] = -1
     member[layout.DIRTY] = 1
-    member[layout.BASE] = count_ticks(g.phase[i], s.tick, now)
-    member[layout.TIMEOUT] = draw_timeout(g, s, i)
+    member[layout.TIMER_START] = count_ticks(group.phase[i], settings.tick, now)
+    member[layout.TIMEOUT] = draw_timeout(group, settings, i)
     member[layout.GRANTED] = 1 << i
     member[layout.REFUSED] = 0
-    record_event(g.history, g.tally, g.member, now, i, layout.BECAME_CANDIDATE)
-    if now >= s.measure_from:
-        g.tally[layout.CAMPAIGNS] += 1
+    record_event(group.history, group.counters, group.member, now, i, layout.BECAME_CANDIDATE)
+    if now >= settings.measure_from:
+        group.counters[layout.CAMPAIGNS] += 1
     if size == 1:
-        become_leader(g, s, i, now)
+        become_leader(group, settings, i, now)
         return
     for j in range(size):
         if j != i:
             send(
-                g.out,
-                g.member,
-                g.tally,
+                group.outbox,
+                group.member,
+                group.counters,
                 i,
-                layout.ASK_VOTE,
+                layout.REQUEST_VOTE,
                 j,
                 member[layout.TERM],
-                member[layout.LAST],
+                member[layout.LAST_INDEX],
                 member[layout.LOG],
                 0,
                 0,
                 0,
             )
-    arm_election_timer(g, s, i)
+    arm_election_timer(group, settings, i)
 
 
 @subroutine
-def handle_election_timeout(g: GroupArrays, s: KernelSettings, i: int, now: float, tick: int) -> None:
+def handle_election_timeout(
+    group: GroupArrays, settings: KernelSettings, i: int, now: float, tick: int
+) -> None:
     """Start a pre-vote if enabled, or else an election."""
-    size = g.phase.shape[0]
-    member = g.member[i]
+    size = group.phase.shape[0]
+    member = group.member[i]
     if member[layout.ROLE] == layout.CANDIDATE:
-        record_event(g.history, g.tally, g.member, now, i, layout.SPLIT)
-        if now >= s.measure_from:
-            g.tally[layout.SPLITS] += 1
-    member[layout.BASE] = tick
-    if not s.prevote or size == 1:
-        become_candidate(g, s, i, now)
+        record_event(group.history, group.counters, group.member, now, i, layout.SPLIT)
+        if now >= settings.measure_from:
+            group.counters[layout.SPLITS] += 1
+    member[layout.TIMER_START] = tick
+    if not settings.prevote or size == 1:
+        become_candidate(group, settings, i, now)
         return
     member[layout.ROLE] = layout.PRECANDIDATE
     member[layout.LEAD] = -1
     member[layout.GRANTED] = 1 << i
     member[layout.REFUSED] = 0
-    record_event(g.history, g.tally, g.member, now, i, layout.BECAME_PRECANDIDATE)
+    record_event(group.history, group.counters, group.member, now, i, layout.BECAME_PRECANDIDATE)
     for j in range(size):
         if j != i:
             send(
-                g.out,
-                g.member,
-                g.tally,
+                group.outbox,
+                group.member,
+                group.counters,
                 i,
                 layout.PREVOTE,
                 j,
                 member[layout.TERM] + 1,
-                member[layout.LAST],
+                member[layout.LAST_INDEX],
                 member[layout.LOG],
                 0,
                 0,
                 0,
             )
-    arm_election_timer(g, s, i)
+    arm_election_timer(group, settings, i)
 
 
 @inlined
@@ -399,36 +405,46 @@ def count_bits(bits: int) -> int:
 
 @subroutine
 def handle_vote_request(
-    g: GroupArrays, s: KernelSettings, i: int, j: int, pre: bool, term: int, last: int, log: int, now: float
+    group: GroupArrays,
+    settings: KernelSettings,
+    i: int,
+    j: int,
+    is_prevote: bool,
+    term: int,
+    last_index: int,
+    log: int,
+    now: float,
 ) -> None:
     """Grant or reject j's vote or pre-vote request. The caller has already handled the term."""
-    member = g.member[i]
-    kind = layout.PREVOTE_REPLY if pre else layout.VOTE_REPLY
+    member = group.member[i]
+    kind = layout.PREVOTE_REPLY if is_prevote else layout.VOTE_REPLY
     can_vote = (
         member[layout.VOTE] == j
         or (member[layout.VOTE] < 0 and member[layout.LEAD] < 0)
-        or (pre and term > member[layout.TERM])
+        or (is_prevote and term > member[layout.TERM])
     )
-    their_term = g.leaderships[log, layout.LEAD_TERM]
-    our_term = g.leaderships[member[layout.LOG], layout.LEAD_TERM]
-    if can_vote and (their_term > our_term or (their_term == our_term and last >= member[layout.LAST])):
-        if not pre:
-            member[layout.BASE] = count_ticks(g.phase[i], s.tick, now)
+    their_term = group.leaderships[log, layout.LEAD_TERM]
+    our_term = group.leaderships[member[layout.LOG], layout.LEAD_TERM]
+    if can_vote and (
+        their_term > our_term or (their_term == our_term and last_index >= member[layout.LAST_INDEX])
+    ):
+        if not is_prevote:
+            member[layout.TIMER_START] = count_ticks(group.phase[i], settings.tick, now)
             member[layout.VOTE] = j
             member[layout.DIRTY] = 1
-            arm_election_timer(g, s, i)
-        send(g.out, g.member, g.tally, i, kind, j, term, 0, 0, 0, 0, 0)
+            arm_election_timer(group, settings, i)
+        send(group.outbox, group.member, group.counters, i, kind, j, term, 0, 0, 0, 0, 0)
     else:
-        send(g.out, g.member, g.tally, i, kind, j, member[layout.TERM], 1, 0, 0, 0, 0)
+        send(group.outbox, group.member, group.counters, i, kind, j, member[layout.TERM], 1, 0, 0, 0, 0)
 
 
 @subroutine
 def handle_vote_reply(
-    g: GroupArrays, s: KernelSettings, i: int, j: int, pre: bool, refused: bool, now: float
+    group: GroupArrays, settings: KernelSettings, i: int, j: int, is_prevote: bool, refused: bool, now: float
 ) -> None:
     """Count a vote or pre-vote and change role once a majority has agreed."""
-    size = g.phase.shape[0]
-    member = g.member[i]
+    size = group.phase.shape[0]
+    member = group.member[i]
     if ((member[layout.GRANTED] | member[layout.REFUSED]) >> j) & 1:
         return
     if refused:
@@ -436,29 +452,36 @@ def handle_vote_reply(
     else:
         member[layout.GRANTED] |= 1 << j
     if count_bits(member[layout.GRANTED]) > size // 2:
-        if pre:
-            become_candidate(g, s, i, now)
+        if is_prevote:
+            become_candidate(group, settings, i, now)
         else:
-            become_leader(g, s, i, now)
+            become_leader(group, settings, i, now)
     elif count_bits(member[layout.REFUSED]) > size // 2:
-        if not pre:
-            record_event(g.history, g.tally, g.member, now, i, layout.SPLIT)
-            if now >= s.measure_from:
-                g.tally[layout.SPLITS] += 1
-        become_follower(g, s, i, member[layout.TERM], -1, now)
+        if not is_prevote:
+            record_event(group.history, group.counters, group.member, now, i, layout.SPLIT)
+            if now >= settings.measure_from:
+                group.counters[layout.SPLITS] += 1
+        become_follower(group, settings, i, member[layout.TERM], -1, now)
 
 
 @subroutine
 def handle_append(
-    g: GroupArrays, i: int, j: int, prev_index: int, log_before: int, last: int, log: int, commit: int
+    group: GroupArrays,
+    i: int,
+    j: int,
+    prev_index: int,
+    log_before: int,
+    last_index: int,
+    log: int,
+    commit: int,
 ) -> None:
     """Accept the leader's entries, or reject them with a hint (handleAppendEntries)."""
-    member = g.member[i]
+    member = group.member[i]
     if prev_index < member[layout.COMMIT]:
         send(
-            g.out,
-            g.member,
-            g.tally,
+            group.outbox,
+            group.member,
+            group.counters,
             i,
             layout.APPEND_REPLY,
             j,
@@ -471,28 +494,41 @@ def handle_append(
         )
         return
     if (
-        prev_index <= member[layout.LAST]
-        and find_leadership(g.leaderships, member[layout.LOG], prev_index) == log_before
+        prev_index <= member[layout.LAST_INDEX]
+        and find_leadership(group.leaderships, member[layout.LOG], prev_index) == log_before
     ):
-        if last > member[layout.LAST] or find_leadership(
-            g.leaderships, member[layout.LOG], last
-        ) != find_leadership(g.leaderships, log, last):
-            member[layout.LAST] = last
+        if last_index > member[layout.LAST_INDEX] or find_leadership(
+            group.leaderships, member[layout.LOG], last_index
+        ) != find_leadership(group.leaderships, log, last_index):
+            member[layout.LAST_INDEX] = last_index
             member[layout.LOG] = log
             member[layout.DIRTY] = 1
-        member[layout.COMMIT] = max(member[layout.COMMIT], min(commit, last))
-        send(g.out, g.member, g.tally, i, layout.APPEND_REPLY, j, member[layout.TERM], last, 0, 0, 0, 0)
+        member[layout.COMMIT] = max(member[layout.COMMIT], min(commit, last_index))
+        send(
+            group.outbox,
+            group.member,
+            group.counters,
+            i,
+            layout.APPEND_REPLY,
+            j,
+            member[layout.TERM],
+            last_index,
+            0,
+            0,
+            0,
+            0,
+        )
         return
     hint = find_conflict_by_term(
-        g.leaderships,
+        group.leaderships,
         member[layout.LOG],
-        min(prev_index, member[layout.LAST]),
-        g.leaderships[log_before, layout.LEAD_TERM],
+        min(prev_index, member[layout.LAST_INDEX]),
+        group.leaderships[log_before, layout.LEAD_TERM],
     )
     send(
-        g.out,
-        g.member,
-        g.tally,
+        group.outbox,
+        group.member,
+        group.counters,
         i,
         layout.APPEND_REPLY,
         j,
@@ -500,15 +536,15 @@ def handle_append(
         prev_index,
         1,
         hint,
-        find_leadership(g.leaderships, member[layout.LOG], hint),
+        find_leadership(group.leaderships, member[layout.LOG], hint),
         0,
     )
 
 
 @subroutine
 def handle_append_reply(
-    g: GroupArrays,
-    s: KernelSettings,
+    group: GroupArrays,
+    settings: KernelSettings,
     i: int,
     j: int,
     index: int,
@@ -518,25 +554,25 @@ def handle_append_reply(
     now: float,
 ) -> None:
     """Update a follower's progress from its reply (stepLeader, MsgAppResp)."""
-    member = g.member[i]
-    progress = g.progress[i, j]
+    member = group.member[i]
+    progress = group.progress[i, j]
     progress[layout.ACTIVE] = 1
     if refused:
         conflict_index = find_conflict_by_term(
-            g.leaderships,
+            group.leaderships,
             member[layout.LOG],
-            min(hint, member[layout.LAST]),
-            g.leaderships[hint_log, layout.LEAD_TERM],
+            min(hint, member[layout.LAST_INDEX]),
+            group.leaderships[hint_log, layout.LEAD_TERM],
         )
         if progress[layout.REPLICATING]:
             if index > progress[layout.MATCH]:
                 progress[layout.NEXT] = progress[layout.MATCH] + 1
                 progress[layout.REPLICATING] = progress[layout.PROBED] = 0
-                send_append(g, i, j, True)
+                send_append(group, i, j, True)
         elif progress[layout.NEXT] - 1 == index:
             progress[layout.NEXT] = max(min(index, conflict_index + 1), 1)
             progress[layout.PROBED] = 0
-            send_append(g, i, j, True)
+            send_append(group, i, j, True)
         return
     paused = not progress[layout.REPLICATING] and progress[layout.PROBED]
     progress[layout.NEXT] = max(progress[layout.NEXT], index + 1)
@@ -546,104 +582,155 @@ def handle_append_reply(
         if not progress[layout.REPLICATING]:
             progress[layout.REPLICATING] = 1
             progress[layout.NEXT] = index + 1
-        if maybe_commit(g, i):
-            broadcast_append(g, i)
+        if maybe_commit(group, i):
+            broadcast_append(group, i)
         elif paused:
-            send_append(g, i, j, True)
-        send_append(g, i, j, False)
+            send_append(group, i, j, True)
+        send_append(group, i, j, False)
 
 
 @subroutine
 def handle_term_mismatch(
-    g: GroupArrays, s: KernelSettings, i: int, j: int, kind: int, term: int, refused: bool, now: float
+    group: GroupArrays,
+    settings: KernelSettings,
+    i: int,
+    j: int,
+    kind: int,
+    term: int,
+    refused: bool,
+    now: float,
 ) -> bool:
     """Handle a message from a different term and return whether to continue processing it.
 
     `refused` applies only to vote and pre-vote replies.
     """
-    member = g.member[i]
+    member = group.member[i]
     if term > member[layout.TERM]:
-        is_vote_request = kind == layout.PREVOTE or kind == layout.ASK_VOTE
+        is_vote_request = kind == layout.PREVOTE or kind == layout.REQUEST_VOTE
         in_lease = (
             member[layout.ROLE] == layout.LEADER
-            or count_ticks(g.phase[i], s.tick, now) - member[layout.BASE] < s.ticks
+            or count_ticks(group.phase[i], settings.tick, now) - member[layout.TIMER_START]
+            < settings.election_ticks
         )
-        if is_vote_request and s.check_quorum and member[layout.LEAD] >= 0 and in_lease:
+        if is_vote_request and settings.check_quorum and member[layout.LEAD] >= 0 and in_lease:
             return False
         if kind == layout.PREVOTE or (kind == layout.PREVOTE_REPLY and not refused):
             return True
-        become_follower(g, s, i, term, j if kind == layout.APPEND or kind == layout.HEARTBEAT else -1, now)
+        become_follower(
+            group, settings, i, term, j if kind == layout.APPEND or kind == layout.HEARTBEAT else -1, now
+        )
         return True
     if kind == layout.APPEND or kind == layout.HEARTBEAT:
-        if s.check_quorum or s.prevote:
-            send(g.out, g.member, g.tally, i, layout.APPEND_REPLY, j, member[layout.TERM], 0, 0, 0, 0, 0)
+        if settings.check_quorum or settings.prevote:
+            send(
+                group.outbox,
+                group.member,
+                group.counters,
+                i,
+                layout.APPEND_REPLY,
+                j,
+                member[layout.TERM],
+                0,
+                0,
+                0,
+                0,
+                0,
+            )
     elif kind == layout.PREVOTE:
-        send(g.out, g.member, g.tally, i, layout.PREVOTE_REPLY, j, member[layout.TERM], 1, 0, 0, 0, 0)
+        send(
+            group.outbox,
+            group.member,
+            group.counters,
+            i,
+            layout.PREVOTE_REPLY,
+            j,
+            member[layout.TERM],
+            1,
+            0,
+            0,
+            0,
+            0,
+        )
     return False
 
 
 @inlined
 def receive(
-    g: GroupArrays, s: KernelSettings, i: int, j: int, kind: int, term: int,
+    group: GroupArrays, settings: KernelSettings, i: int, j: int, kind: int, term: int,
     a: int, b: int, c: int, d: int, e: int, now: float,
 ) -> None:  # fmt: skip
     """Handle a message from member j at member i (raft.Step)."""
-    member = g.member[i]
-    if term != member[layout.TERM] and not handle_term_mismatch(g, s, i, j, kind, term, a != 0, now):
+    member = group.member[i]
+    if term != member[layout.TERM] and not handle_term_mismatch(
+        group, settings, i, j, kind, term, a != 0, now
+    ):
         return
     role = member[layout.ROLE]
     if kind == layout.HEARTBEAT or kind == layout.APPEND:
         if role == layout.LEADER:
             return
         if role != layout.FOLLOWER:
-            become_follower(g, s, i, term, j, now)
+            become_follower(group, settings, i, term, j, now)
         member[layout.LEAD] = j
-        member[layout.BASE] = count_ticks(g.phase[i], s.tick, now)
+        member[layout.TIMER_START] = count_ticks(group.phase[i], settings.tick, now)
         if kind == layout.HEARTBEAT:
             member[layout.COMMIT] = max(member[layout.COMMIT], a)
-            send(g.out, g.member, g.tally, i, layout.HEARTBEAT_REPLY, j, term, 0, 0, 0, 0, 0)
+            send(
+                group.outbox, group.member, group.counters, i, layout.HEARTBEAT_REPLY, j, term, 0, 0, 0, 0, 0
+            )
         else:
-            handle_append(g, i, j, a, b, c, d, e)
+            handle_append(group, i, j, a, b, c, d, e)
     elif kind == layout.HEARTBEAT_REPLY:
         if role == layout.LEADER:
-            progress = g.progress[i, j]
+            progress = group.progress[i, j]
             progress[layout.ACTIVE] = 1
             progress[layout.PROBED] = 0
-            if progress[layout.MATCH] < member[layout.LAST]:
-                send_append(g, i, j, True)
+            if progress[layout.MATCH] < member[layout.LAST_INDEX]:
+                send_append(group, i, j, True)
     elif kind == layout.APPEND_REPLY:
         if role == layout.LEADER:
-            handle_append_reply(g, s, i, j, a, b != 0, c, d, now)
-    elif kind == layout.PREVOTE or kind == layout.ASK_VOTE:
-        handle_vote_request(g, s, i, j, kind == layout.PREVOTE, term, a, b, now)
+            handle_append_reply(group, settings, i, j, a, b != 0, c, d, now)
+    elif kind == layout.PREVOTE or kind == layout.REQUEST_VOTE:
+        handle_vote_request(group, settings, i, j, kind == layout.PREVOTE, term, a, b, now)
     elif kind == layout.PREVOTE_REPLY:
         if role == layout.PRECANDIDATE:
-            handle_vote_reply(g, s, i, j, True, a != 0, now)
+            handle_vote_reply(group, settings, i, j, True, a != 0, now)
     elif kind == layout.VOTE_REPLY and role == layout.CANDIDATE:
-        handle_vote_reply(g, s, i, j, False, a != 0, now)
+        handle_vote_reply(group, settings, i, j, False, a != 0, now)
 
 
 @inlined
-def tick_leader(g: GroupArrays, s: KernelSettings, i: int, now: float, tick: int) -> None:
+def tick_leader(group: GroupArrays, settings: KernelSettings, i: int, now: float, tick: int) -> None:
     """Send heartbeats, and check the quorum once per election timeout."""
-    size = g.phase.shape[0]
-    member = g.member[i]
+    size = group.phase.shape[0]
+    member = group.member[i]
     member[layout.ELAPSED] += 1
-    if member[layout.ELAPSED] >= s.ticks:
+    if member[layout.ELAPSED] >= settings.election_ticks:
         member[layout.ELAPSED] = 0
-        if s.check_quorum:
+        if settings.check_quorum:
             active_count = 1
             for j in range(size):
                 if j != i:
-                    active_count += g.progress[i, j, layout.ACTIVE]
-                    g.progress[i, j, layout.ACTIVE] = 0
+                    active_count += group.progress[i, j, layout.ACTIVE]
+                    group.progress[i, j, layout.ACTIVE] = 0
             if active_count <= size // 2:
-                become_follower(g, s, i, member[layout.TERM], -1, now)
+                become_follower(group, settings, i, member[layout.TERM], -1, now)
                 return
-    schedule_heartbeat(g, s, i, tick + 1)
+    schedule_heartbeat(group, settings, i, tick + 1)
     for j in range(size):
         if j != i:
-            safe_commit = min(g.progress[i, j, layout.MATCH], member[layout.COMMIT])
+            safe_commit = min(group.progress[i, j, layout.MATCH], member[layout.COMMIT])
             send(
-                g.out, g.member, g.tally, i, layout.HEARTBEAT, j, member[layout.TERM], safe_commit, 0, 0, 0, 0
+                group.outbox,
+                group.member,
+                group.counters,
+                i,
+                layout.HEARTBEAT,
+                j,
+                member[layout.TERM],
+                safe_commit,
+                0,
+                0,
+                0,
+                0,
             )

@@ -18,24 +18,24 @@ ROLE = 0
 TERM = 1
 VOTE = 2
 LEAD = 3
-BASE = 4
+TIMER_START = 4
 TIMEOUT = 5
-LAST = 6
+LAST_INDEX = 6
 LOG = 7
 COMMIT = 8
 ALIVE = 9
 PAUSED = 10
-LIFE = 11
+INCARNATION = 11
 GRANTED = 12
 REFUSED = 13
 ELAPSED = 14
 TIMER = 15
 TICK = 16
-BUSY = 17
+WRITING = 17
 DIRTY = 18
-CAPTURED = 19
-OUT = 20
-HELD = 21
+AWAITING_WRITE = 19
+OUTBOX_SIZE = 20
+WRITE_DEFERRED = 21
 ON_DISK = 22
 IN_FLIGHT = 26
 APPLIED = 30
@@ -66,14 +66,14 @@ By the log matching property, (last index, leadership) identifies a whole log, s
 """
 
 KIND = 0
-AT = 1
+TARGET = 1
 FROM = 2
 MSG_TERM = 3
-A = 4
-B = 5
-C = 6
-D = 7
-E = 8
+PAYLOAD_A = 4
+PAYLOAD_B = 5
+PAYLOAD_C = 6
+PAYLOAD_D = 7
+PAYLOAD_E = 8
 SLOT_COLUMNS = 10
 FAULT = 0
 TIMER_DUE = 1
@@ -85,18 +85,18 @@ HEARTBEAT = 8
 HEARTBEAT_REPLY = 9
 APPEND = 10
 APPEND_REPLY = 11
-PREVOTE, PREVOTE_REPLY, ASK_VOTE, VOTE_REPLY = 12, 13, 14, 15
+PREVOTE, PREVOTE_REPLY, REQUEST_VOTE, VOTE_REPLY = 12, 13, 14, 15
 """Columns (KIND to PAYLOAD_E) and kinds of a queued event. Kinds from HEARTBEAT upwards are Raft messages."""
 
-KILL, RESTART, PAUSE, RESUME, CUT, HEAL = 0, 1, 2, 3, 4, 5
+KILL, RESTART, PAUSE, RESUME, LINK_DOWN, LINK_UP = 0, 1, 2, 3, 4, 5
 """Fault actions. LINK_DOWN and LINK_UP apply to one direction of a link."""
 
 SEQUENCE = 0
-FREE = 1
+FREE_SLOTS = 1
 LEADERSHIPS = 2
 MESSAGES = 3
 EVENTS = 4
-PIVOT = 5
+LEADER_AT_FAULT = 5
 SPLITS = 6
 CAMPAIGNS = 7
 NEW_LEADER = 8
@@ -140,7 +140,7 @@ class KernelSettings(NamedTuple):
     """
 
     tick: float
-    ticks: int
+    election_ticks: int
     prevote: bool
     check_quorum: bool
     fast_forward: int
@@ -149,7 +149,7 @@ class KernelSettings(NamedTuple):
     stop_early: bool
     skip: bool
     max_delay: float
-    first: int
+    initial_leader: int
     client_timeout: float
     backoff: float
     warm_up: float
@@ -165,12 +165,12 @@ class GroupArrays(NamedTuple):
 
     queue: TournamentQueue
     slots: NDArray[np.int64]
-    free: NDArray[np.int64]
+    free_slots: NDArray[np.int64]
     member: NDArray[np.int64]
     progress: NDArray[np.int64]
-    out: NDArray[np.int64]
-    opened: NDArray[np.bool_]
-    arrived: NDArray[np.float64]
+    outbox: NDArray[np.int64]
+    link_up: NDArray[np.bool_]
+    last_arrival: NDArray[np.float64]
     phase: NDArray[np.float64]
     stream: NDArray[np.uint64]
     delay_of: NDArray[np.int64]
@@ -179,10 +179,10 @@ class GroupArrays(NamedTuple):
     leaderships: NDArray[np.int64]
     fault_at: NDArray[np.float64]
     fault: NDArray[np.int64]
-    owner: NDArray[np.int64]
+    client_by_entry: NDArray[np.int64]
     requested_at: NDArray[np.float64]
-    waiting: NDArray[np.int64]
-    tally: NDArray[np.int64]
+    pending_index: NDArray[np.int64]
+    counters: NDArray[np.int64]
     outcome: NDArray[np.float64]
     samples: NDArray[np.float64]
     history: NDArray[np.float64]
@@ -223,12 +223,12 @@ def allocate_group(
     return GroupArrays(
         queue=create_queue(slots),
         slots=np.zeros((slots, SLOT_COLUMNS), np.int64),
-        free=np.zeros(slots, np.int64),
+        free_slots=np.zeros(slots, np.int64),
         member=np.zeros((size, MEMBER_COLUMNS), np.int64),
         progress=np.zeros((size, size, 5), np.int64),
-        out=np.zeros((size, (64 + 16 * clients) * size * capacity_factor, SLOT_COLUMNS), np.int64),
-        opened=np.ones((size, size), np.bool_),
-        arrived=np.zeros((size, size)),
+        outbox=np.zeros((size, (64 + 16 * clients) * size * capacity_factor, SLOT_COLUMNS), np.int64),
+        link_up=np.ones((size, size), np.bool_),
+        last_arrival=np.zeros((size, size)),
         phase=np.zeros(size),
         stream=np.zeros(size * size + 2 * size + 1 + clients, np.uint64),
         delay_of=delay_of,
@@ -237,10 +237,10 @@ def allocate_group(
         leaderships=np.zeros((1024 * capacity_factor, 3), np.int64),
         fault_at=fault_at,
         fault=fault,
-        owner=np.zeros(window, np.int64),
+        client_by_entry=np.zeros(window, np.int64),
         requested_at=np.zeros(clients),
-        waiting=np.zeros(clients, np.int64),
-        tally=np.zeros(16, np.int64),
+        pending_index=np.zeros(clients, np.int64),
+        counters=np.zeros(16, np.int64),
         outcome=np.zeros(3),
         samples=np.zeros(samples),
         history=np.zeros((history_rows, 4)),

@@ -66,7 +66,7 @@ def simulate_clients(
     topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     groups: Iterable[RaftHistory],
     streams: RandomStreams,
     horizon: float,
@@ -88,7 +88,7 @@ def simulate_clients(
     if api is not None:
         rng = streams.get(f"{api.name}/connections")
         etcd = next((group.spec.name for group in groups if group.spec.engine == "etcd"), "")
-        outages += _simulate_connections(api.name, etcd, control, parameters, faults, rng, horizon)
+        outages += _simulate_connections(api.name, etcd, control_plane, parameters, faults, rng, horizon)
     return [outage for outage in outages if outage.start < min(outage.end, horizon)]
 
 
@@ -118,7 +118,7 @@ def _simulate_etcd_client(
     """Yield the outages of an etcd client, or of a Kubernetes client if `api_servers` is given."""
     timeout_s = parameters.value("etcd.request-timeout")
     for lost_at, restored_at, cause in _iter_group_outages(group):
-        if group.full.at(lost_at):
+        if group.over_quota.at(lost_at):
             yield ClientOutage(service, "write", lost_at, min(restored_at, horizon), cause)
             continue
         survivors = [
@@ -202,15 +202,15 @@ def _is_unresponsive(faults: FaultTracks, machine: str, time: float) -> bool:
 def _simulate_connections(
     service: str,
     etcd: str,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     parameters: Parameters,
     faults: FaultTracks,
     rng: np.random.Generator,
     horizon: float,
 ) -> Iterator[ClientOutage]:
     """Yield the outages of connections to unresponsive API servers."""
-    server_count = len(control.servers)
-    for machine, server in control.servers.items():
+    server_count = len(control_plane.servers)
+    for machine, server in control_plane.servers.items():
         for start, end, serving, cause in server.spans(horizon):
             if serving or start <= 0:
                 continue
@@ -233,7 +233,7 @@ def _simulate_connections(
             closed_at = min(tcp_deadline, ping_deadline, max(recovered_at, start))
             reason = f"dead connections to {machine} have not timed out yet ({cause})"
             yield ClientOutage(service, "open connection", start, min(closed_at, horizon), reason)
-            delisted_at = control.listed[machine].next_at(start, False)
+            delisted_at = control_plane.listed[machine].next_at(start, False)
             outage_end = min(delisted_at, end, horizon)
             reason = f"KubePrism still sends one in {server_count} new connections to {machine} ({cause})"
             yield ClientOutage(service, "new connection", start, outage_end, reason)

@@ -122,7 +122,7 @@ def run_control_plane(
     history.servers = servers
     history.listed = listed
     _record_api_states(api, history, servers, listed, parameters, faults, etcd, horizon)
-    over_quota = faults.get_full(etcd_name)
+    over_quota = faults.get_over_quota(etcd_name)
     accepts_writes = {member: subtract_track(server, over_quota) for member, server in servers.items()}
     history.controller = _simulate_controller(topology, parameters, accepts_writes, history, streams, horizon)
     _watch_nodes(history, api.members, topology, parameters, faults, overlay, streams, horizon)
@@ -130,7 +130,7 @@ def run_control_plane(
 
 
 def _watch_nodes(
-    control: ControlPlaneHistory,
+    history: ControlPlaneHistory,
     servers: tuple[str, ...],
     topology: Topology,
     parameters: Parameters,
@@ -140,30 +140,30 @@ def _watch_nodes(
     horizon: float,
 ) -> None:
     """Record lost nodes and evictions. Without `servers`, the control plane is external and reaches every node."""
-    controller = control.controller
+    controller = history.controller
     for machine in topology.machines:
         contact = build_contact_track(machine.name, servers, faults, overlay)
         contact = subtract_track(contact, faults.get_kubelet_down(machine.name))
         if not all(contact.values):
-            control.contact[machine.name] = contact
+            history.contact[machine.name] = contact
     lifecycle = simulate_node_lifecycle(
-        topology, parameters, control.contact, controller, control.responding, streams, horizon
+        topology, parameters, history.contact, controller, history.responding, streams, horizon
     )
-    control.evictions, control.node_outages = lifecycle.evictions, lifecycle.node_outages
-    control.events += lifecycle.events
-    control.no_pods, control.no_node = (
+    history.evictions, history.node_outages = lifecycle.evictions, lifecycle.node_outages
+    history.events += lifecycle.events
+    history.no_pods, history.no_node = (
         faults.no_pods,
         {member: build_missing_node_track(member, faults) for member in faults.no_node},
     )
-    for name, node_missing in control.no_node.items():
+    for name, node_missing in history.no_node.items():
         for deleted_at in iter_orphan_deletions(
-            name, node_missing, controller, control.responding, parameters, streams
+            name, node_missing, controller, history.responding, parameters, streams
         ):
-            control.orphaned.append((deleted_at, name))
-            control.evictions.setdefault(name, []).append(
-                (deleted_at, control.find_pod_sync_time(name, deleted_at))
+            history.orphaned.append((deleted_at, name))
+            history.evictions.setdefault(name, []).append(
+                (deleted_at, history.find_pod_sync_time(name, deleted_at))
             )
-            control.events.append(
+            history.events.append(
                 Event(deleted_at, name, f"pods on {name} are deleted: their Node is gone", "eviction")
             )
 
@@ -193,7 +193,7 @@ def _simulate_controller(
     topology: Topology,
     parameters: Parameters,
     servers: dict[str, Track[bool]],
-    control: ControlPlaneHistory,
+    history: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
 ) -> Track[bool]:
@@ -226,7 +226,7 @@ def _simulate_controller(
             if now < horizon:
                 has_leader.set(now, True, f"the {service.name} on {leader} is leader")
                 text = f"the {service.name} on {leader} is leader after {humanize_duration(now - lost_at)}"
-                control.events.append(Event(now, service.name, text, "controller"))
+                history.events.append(Event(now, service.name, text, "controller"))
     return has_leader
 
 
@@ -321,7 +321,7 @@ def _simulate_kubeprism(
 
 def _record_api_states(
     api: Service,
-    control: ControlPlaneHistory,
+    history: ControlPlaneHistory,
     servers: dict[str, Track[bool]],
     listed: dict[str, Track[bool]],
     parameters: Parameters,
@@ -333,7 +333,7 @@ def _record_api_states(
     leader_losses = [
         leadership.end for leadership in (etcd.leaderships if etcd else ()) if leadership.end < horizon
     ]
-    over_quota = faults.get_full(etcd.spec.name if etcd else "")
+    over_quota = faults.get_over_quota(etcd.spec.name if etcd else "")
     changes = {
         *collect_change_times(servers.values(), listed.values(), [over_quota, faults.no_pods]),
         *leader_losses,
@@ -369,8 +369,8 @@ def _record_api_states(
             builder = IntervalBuilder(api.name, state, reason if state is not State.UP else "")
         else:
             builder.set_state(now, state, reason)
-        control.responding.set(now, bool(serving_servers), reason)
-    control.intervals = (builder or IntervalBuilder(api.name)).build(horizon)
+        history.responding.set(now, bool(serving_servers), reason)
+    history.intervals = (builder or IntervalBuilder(api.name)).build(horizon)
 
 
 def _describe_etcd_outage(etcd: RaftHistory | None, now: float) -> str:

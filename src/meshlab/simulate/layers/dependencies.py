@@ -30,7 +30,7 @@ class _NetworkInstant(BooleanConditions):
     now: float
 
     def works(self, component: Component) -> bool:
-        return component is not self.topology.overlay or not self.overlay.closed.at(self.now)
+        return component is not self.topology.overlay or not self.overlay.mesh_down.at(self.now)
 
     def running(self, machine: str) -> bool:
         return True
@@ -82,7 +82,7 @@ def apply_dependencies(
                 *state.times,
                 *collect_change_times([client_nodes, server_nodes]),
                 *overlay.underlay.times,
-                *overlay.closed.times,
+                *overlay.mesh_down.times,
             }
         ):
             if not state.at(now).serving:

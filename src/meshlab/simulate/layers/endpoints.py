@@ -31,7 +31,7 @@ def simulate_endpoint(
     topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     etcd: RaftHistory | None,
     rng: Generator,
     horizon: float,
@@ -39,8 +39,10 @@ def simulate_endpoint(
     """Return the states of one endpoint."""
     broken = faults.get_broken(endpoint.name)
     if find_backend_api(topology, endpoint):
-        targets = {name: control.servers[name] for name in endpoint.targets if name in control.servers}
-        broken = union_tracks(broken, faults.get_full(etcd.spec.name if etcd else ""))
+        targets = {
+            name: control_plane.servers[name] for name in endpoint.targets if name in control_plane.servers
+        }
+        broken = union_tracks(broken, faults.get_over_quota(etcd.spec.name if etcd else ""))
     else:
         etcd = None
         targets = {name: _build_eligibility_track(name, faults, None) for name in endpoint.targets}
@@ -122,15 +124,15 @@ def _elect_vip_holders(
 
 
 def _draw_lease_expiry(
-    lost: float, parameters: Parameters, etcd: RaftHistory | None, rng: Generator
+    lost_at: float, parameters: Parameters, etcd: RaftHistory | None, rng: Generator
 ) -> float:
     if etcd is None:
-        return lost + float(parameters.distribution("endpoint.health-check").sample(rng))
+        return lost_at + float(parameters.distribution("endpoint.health-check").sample(rng))
     # The client renews after a third of the TTL, and a new etcd leader restarts every lease.
     ttl = parameters.value("endpoint.vip-lease")
-    expiry = lost + ttl * (1 - rng.random() / 3)
+    expiry = lost_at + ttl * (1 - rng.random() / 3)
     for leadership in etcd.leaderships:
-        if leadership.elected > lost:
+        if leadership.elected > lost_at:
             expiry = leadership.elected + ttl
         if leadership.end > expiry:
             return expiry

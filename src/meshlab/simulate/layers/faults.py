@@ -44,20 +44,20 @@ class FaultTracks:
     frozen: dict[str, Track[bool]] = field(default_factory=dict)
     broken: dict[str, Track[bool]] = field(default_factory=dict)
     halted: dict[str, Track[bool]] = field(default_factory=dict)
-    disks: list[tuple[str, float, float]] = field(default_factory=list)
+    disk_losses: list[tuple[str, float, float]] = field(default_factory=list)
     clean_stops: dict[str, set[float]] = field(default_factory=dict)
     crashed: dict[Process, list[Window]] = field(default_factory=dict)
     paused: dict[Process, Track[bool]] = field(default_factory=dict)
-    stalled: dict[str, Track[bool]] = field(default_factory=dict)
-    full: dict[str, Track[bool]] = field(default_factory=dict)
-    kubelets: dict[str, Track[bool]] = field(default_factory=dict)
+    disk_stalled: dict[str, Track[bool]] = field(default_factory=dict)
+    over_quota: dict[str, Track[bool]] = field(default_factory=dict)
+    kubelet_down: dict[str, Track[bool]] = field(default_factory=dict)
     removed: dict[Process, list[Window]] = field(default_factory=dict)
     sealed: dict[Process, list[Window]] = field(default_factory=dict)
     audit_blocked: dict[Process, Track[bool]] = field(default_factory=dict)
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     no_node: dict[str, list[Window]] = field(default_factory=dict)
     dead_voters: dict[str, list[Window]] = field(default_factory=dict)
-    narrow: dict[str, Track[bool]] = field(default_factory=dict)
+    mtu_blackhole: dict[str, Track[bool]] = field(default_factory=dict)
     no_disk: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
     events: list[Event] = field(default_factory=list)
@@ -81,14 +81,14 @@ class FaultTracks:
     def get_paused(self, component: str, machine: str) -> Track[bool]:
         return self.paused.get((component, machine)) or _NEVER
 
-    def get_stalled(self, machine: str) -> Track[bool]:
-        return self.stalled.get(machine) or _NEVER
+    def get_disk_stalled(self, machine: str) -> Track[bool]:
+        return self.disk_stalled.get(machine) or _NEVER
 
-    def get_full(self, group: str) -> Track[bool]:
-        return self.full.get(group) or _NEVER
+    def get_over_quota(self, group: str) -> Track[bool]:
+        return self.over_quota.get(group) or _NEVER
 
     def get_kubelet_down(self, machine: str) -> Track[bool]:
-        return self.kubelets.get(machine) or _NEVER
+        return self.kubelet_down.get(machine) or _NEVER
 
     def find_kubelet_up_time(self, machine: str, time: float) -> float:
         """Return the first time at or after `time` when the kubelet is running and can start containers."""
@@ -106,7 +106,7 @@ def apply_faults(
     sorted_faults = sorted(scenario.faults, key=lambda f: f.at)
     fault_effects = collect_effects(sorted_faults, topology)
     faults = FaultTracks(
-        disks=fault_effects.disks,
+        disk_losses=fault_effects.disks,
         clean_stops=fault_effects.clean_stops,
         removed=fault_effects.removed,
         sealed=fault_effects.sealed,
@@ -121,14 +121,14 @@ def apply_faults(
         (faults.broken, fault_effects.broken),
         (faults.frozen, fault_effects.frozen),
         (faults.halted, fault_effects.halted),
-        (faults.stalled, fault_effects.stalled),
-        (faults.full, fault_effects.full),
-        (faults.narrow, fault_effects.narrow),
+        (faults.disk_stalled, fault_effects.stalled),
+        (faults.over_quota, fault_effects.full),
+        (faults.mtu_blackhole, fault_effects.narrow),
     ):
         tracks.update({name: windows_to_track(periods) for name, periods in windows.items()})
     faults.crashed = {process: merge_windows(periods) for process, periods in fault_effects.ended.items()}
     faults.paused = {process: windows_to_track(periods) for process, periods in fault_effects.held.items()}
-    faults.kubelets = _build_kubelet_tracks(fault_effects, parameters, streams)
+    faults.kubelet_down = _build_kubelet_tracks(fault_effects, parameters, streams)
     faults.no_disk = _build_disk_outages(fault_effects, topology, parameters, streams)
     discovery = topology.discovery
     orchestrator = topology.orchestrator
@@ -224,7 +224,7 @@ def merge_windows(windows: list[Window]) -> list[Window]:
     return union
 
 
-def _build_power_track(windows: list[Window], boot: object, locked: Track[bool] | None) -> Track[State]:
+def _build_power_track(windows: list[Window], boot: object, disks_locked: Track[bool] | None) -> Track[State]:
     track: Track[State] = Track(State.UP)
     outages = merge_windows(windows)
     for index, (start, end, cause) in enumerate(outages):
@@ -236,8 +236,8 @@ def _build_power_track(windows: list[Window], boot: object, locked: Track[bool] 
         track.set(end, State.BOOTING, f"power is back at {humanize_duration(end)}" if end > start else cause)
         ready_at = end + boot_s
         reason = f"booted in {humanize_duration(boot_s)}"
-        if locked is not None:
-            unlocked_at = locked.next_at(ready_at, False)
+        if disks_locked is not None:
+            unlocked_at = disks_locked.next_at(ready_at, False)
             if unlocked_at > ready_at:
                 reason = "booted once Omni could unlock its disks"
             ready_at = unlocked_at

@@ -47,8 +47,8 @@ class NodeOutage:
     zone: str
     start: float
     end: float
-    unknown: float
-    tainted: float = FOREVER
+    unknown_at: float
+    tainted_at: float = FOREVER
     suspension_reported: bool = False
 
 
@@ -92,17 +92,17 @@ def simulate_node_lifecycle(
             )
     for outage in outages:
         text = f"node {outage.machine} is Unknown: lease expired"
-        lifecycle.events.append(Event(outage.unknown, outage.machine, text, "node"))
+        lifecycle.events.append(Event(outage.unknown_at, outage.machine, text, "node"))
     zone_sizes: dict[str, int] = {}
     for machine in topology.machines:
         zone = machine.zone or machine.site
         zone_sizes[zone] = zone_sizes.get(zone, 0) + 1
     _apply_taints(outages, zone_sizes, parameters, lifecycle.events)
     for outage in outages:
-        if outage.tainted == FOREVER:
+        if outage.tainted_at == FOREVER:
             continue
         deleted_at = find_all_true_time(
-            outage.tainted + parameters.value("node.toleration"), controller, api_up
+            outage.tainted_at + parameters.value("node.toleration"), controller, api_up
         )
         if deleted_at < min(outage.end, horizon):
             text = f"pods on {outage.machine} are evicted; those with local volumes cannot move"
@@ -174,33 +174,33 @@ def find_all_true_time(time: float, *tracks: Track[bool]) -> float:
 
 
 def _apply_taints(
-    outages: list[NodeOutage], sizes: dict[str, int], parameters: Parameters, events: list[Event]
+    outages: list[NodeOutage], zone_sizes: dict[str, int], parameters: Parameters, events: list[Event]
 ) -> None:
     """Set each outage's taint time, subject to the rate limit of its zone."""
     large_zone_size = parameters.value("node.large-cluster")
     normal_rate = parameters.value("node.eviction-rate")
     secondary_rate = parameters.value("node.secondary-eviction-rate")
     threshold = parameters.value("node.unhealthy-zone")
-    scheduled_times = {t for s in outages for t in (s.unknown, s.end) if t < FOREVER}
+    scheduled_times = {t for s in outages for t in (s.unknown_at, s.end) if t < FOREVER}
     times = sorted(scheduled_times)
     next_taint_at: dict[str, float] = {}  # when a zone may taint its next node
     while times:
         now = heapq.heappop(times)
-        unreachable = [s for s in outages if s.unknown <= now < s.end]
+        unreachable = [s for s in outages if s.unknown_at <= now < s.end]
         unhealthy_counts: dict[str, int] = {}
         for outage in unreachable:
             unhealthy_counts[outage.zone] = unhealthy_counts.get(outage.zone, 0) + 1
-        if len(unhealthy_counts) == len(sizes) and all(
-            unhealthy_counts[zone] == sizes[zone] for zone in sizes
+        if len(unhealthy_counts) == len(zone_sizes) and all(
+            unhealthy_counts[zone] == zone_sizes[zone] for zone in zone_sizes
         ):
             for outage in unreachable:
-                outage.tainted = FOREVER
+                outage.tainted_at = FOREVER
             continue
-        for outage in sorted(unreachable, key=lambda s: (s.unknown, s.machine)):
-            if outage.tainted < FOREVER:
+        for outage in sorted(unreachable, key=lambda s: (s.unknown_at, s.machine)):
+            if outage.tainted_at < FOREVER:
                 continue
             unhealthy = unhealthy_counts[outage.zone]
-            size = sizes[outage.zone]
+            size = zone_sizes[outage.zone]
             is_partial_disruption = 2 < unhealthy < size and unhealthy / size >= threshold
             rate = normal_rate
             if is_partial_disruption:
@@ -220,5 +220,5 @@ def _apply_taints(
                     scheduled_times.add(allowed_at)
                     heapq.heappush(times, allowed_at)
                 continue
-            outage.tainted = now
+            outage.tainted_at = now
             next_taint_at[outage.zone] = now + 1 / rate

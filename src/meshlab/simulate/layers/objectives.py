@@ -163,7 +163,7 @@ def build_process_intervals(
 ) -> list[Interval]:
     """Return the states of the processes in `running` that a fault targets."""
     intervals: list[Interval] = []
-    stuck_kubelets = ((KUBELET, machine) for machine in faults.narrow)
+    stuck_kubelets = ((KUBELET, machine) for machine in faults.mtu_blackhole)
     targeted_processes = {*faults.crashed, *faults.paused, *faults.removed, *faults.sealed, *stuck_kubelets}
     for process in sorted(running.keys() & targeted_processes):
         is_running = running[process]
@@ -252,7 +252,7 @@ class _MeshInstant(_ClusterInstant):
 
     def works(self, component: Component) -> bool:
         if component is self.topology.overlay:
-            return not self.overlay.closed.at(self.now)
+            return not self.overlay.mesh_down.at(self.now)
         return super().works(component)
 
 
@@ -274,7 +274,7 @@ def build_mesh_intervals(
     times = sorted(
         {
             *underlay.times,
-            *collect_change_times(flows, [broken, overlay.closed]),
+            *collect_change_times(flows, [broken, overlay.mesh_down]),
             *collect_change_times(faults.power.values()),
         }
     )
@@ -325,7 +325,7 @@ def _explain_disconnection(
     overlay: OverlayHistory, underlay: Underlay, a: str, b: str, flow: Track[bool], now: float
 ) -> str:
     for name in (a, b):
-        if name in overlay.joined and not overlay.joined[name].at(now):
+        if name in overlay.peers_discovered and not overlay.peers_discovered[name].at(now):
             return f"{name} has booted but has not discovered its KubeSpan peers yet"
     if underlay.get_path(a, b).at(now) and underlay.get_path(b, a).at(now):
         return f"no WireGuard handshake since {flow.cause_at(now)}"

@@ -49,13 +49,13 @@ if TYPE_CHECKING:
 class OverlayTimers:
     """WireGuard and KubeSpan timers in seconds. `p_stuck` is the probability that a pair stays down."""
 
-    rekey: float
-    reject: float
+    rekey_after: float
+    reject_after: float
     peer_down: float
     tick: float
-    endpoint: float
+    endpoint_timeout: float
     retry: float
-    stuck: float = 0.0
+    p_stuck: float = 0.0
 
     @classmethod
     def from_parameters(cls, parameters: Parameters) -> OverlayTimers:
@@ -80,8 +80,8 @@ class OverlayHistory:
     faults: FaultTracks
     streams: RandomStreams
     timers: OverlayTimers
-    joined: dict[str, Track[bool]]
-    closed: Track[bool]
+    peers_discovered: dict[str, Track[bool]]
+    mesh_down: Track[bool]
     events: list[Event] = field(default_factory=list)
     _flows: dict[tuple[str, str], tuple[Track[bool], Track[bool]]] = field(default_factory=dict)
 
@@ -96,7 +96,7 @@ class OverlayHistory:
     def is_always_up(self, a: str, b: str) -> bool:
         """Return whether nothing affects the tunnel in this replicate."""
         faults = self.faults
-        if {a, b} & (faults.power.keys() | faults.frozen.keys()) or any(self.closed.values):
+        if {a, b} & (faults.power.keys() | faults.frozen.keys()) or any(self.mesh_down.values):
             return False
         if self._has_black_holes and self._find_black_hole(a, b):
             return False
@@ -118,7 +118,7 @@ class OverlayHistory:
 
     def _simulate_pair(self, a: str, b: str) -> tuple[Track[bool], Track[bool]]:
         if self.is_always_up(a, b):
-            return _OPEN, _OPEN
+            return _ALWAYS_OPEN, _ALWAYS_OPEN
         if self._cannot_connect(a, b):
             reason = (
                 "are both behind NAT at different sites"
@@ -134,7 +134,7 @@ class OverlayHistory:
         return _TunnelSimulation(self, a, b).run()
 
 
-_OPEN: Track[bool] = Track(True)
+_ALWAYS_OPEN: Track[bool] = Track(True)
 OVERHEAD_BYTES = WIREGUARD_OVERHEAD
 
 
@@ -228,7 +228,7 @@ class _TunnelSimulation:
 
     def __init__(self, overlay: OverlayHistory, a: str, b: str) -> None:
         self.overlay = overlay
-        self.constants = overlay.timers
+        self.timers = overlay.timers
         self.names = (a, b)
         self.machines: tuple[Machine, Machine] = (overlay.topology.machine(a), overlay.topology.machine(b))
         self.rng: np.random.Generator = overlay.streams.get(f"tunnel/{a}/{b}")
@@ -244,16 +244,16 @@ class _TunnelSimulation:
         a, b = self.names
         power = [overlay.faults.get_power(n) for n in self.names]
         frozen = [overlay.faults.get_frozen(n) for n in self.names]
-        peers_discovered = [overlay.joined.get(n, _OPEN) for n in self.names]
+        peers_discovered = [overlay.peers_discovered.get(n, _ALWAYS_OPEN) for n in self.names]
         paths = (overlay.underlay.get_path(a, b), overlay.underlay.get_path(b, a))
         times = sorted(
             {
                 *collect_change_times(power),
-                *collect_change_times(frozen, peers_discovered, paths, [overlay.closed]),
+                *collect_change_times(frozen, peers_discovered, paths, [overlay.mesh_down]),
             }
         )
         flows: tuple[Track[bool], Track[bool]] = (Track(True), Track(True))
-        keyed_at = -float(self.rng.random()) * self.constants.rekey
+        keyed_at = -float(self.rng.random()) * self.timers.rekey_after
         has_session = bidirectional = True
         both_blocked = False
         rebooted_machine = ""
@@ -265,7 +265,9 @@ class _TunnelSimulation:
                 (n for n, p in zip(self.names, power, strict=True) if p.at(now) is not State.UP), ""
             )
             ready = (
-                not down_machine and all(j.at(now) for j in peers_discovered) and not overlay.closed.at(now)
+                not down_machine
+                and all(j.at(now) for j in peers_discovered)
+                and not overlay.mesh_down.at(now)
             )
             directions = tuple(p.at(now) and not any(f.at(now) for f in frozen) for p in paths)
             if down_machine:
@@ -303,7 +305,7 @@ class _TunnelSimulation:
                     bidirectional = False
                 for track, is_open in zip(flows, directions, strict=True):
                     track.set(now, is_open, cause)
-                expires_at = keyed_at + self.constants.reject
+                expires_at = keyed_at + self.timers.reject_after
                 if expires_at < until:
                     has_session = False
                     _set_both(flows, max(expires_at, now), False, f"WireGuard session keys expired ({cause})")
@@ -314,7 +316,7 @@ class _TunnelSimulation:
                 _set_both(flows, now, True, cause)
             elif all(directions):
                 if established_at == FOREVER:
-                    endpoint_rotated = now > keyed_at + self.constants.peer_down + self.constants.tick
+                    endpoint_rotated = now > keyed_at + self.timers.peer_down + self.timers.tick
                     just_discovered = bool(rebooted_machine) and any(now in j.times for j in peers_discovered)
                     established_at = now + self._draw_handshake_delay(
                         rebooted_machine, endpoint_rotated, just_discovered, both_blocked
@@ -332,34 +334,34 @@ class _TunnelSimulation:
         return flows
 
     def _compute_last_rekey(self, keyed_at: float, now: float) -> float:
-        return keyed_at + self.constants.rekey * ((now - keyed_at) // self.constants.rekey)
+        return keyed_at + self.timers.rekey_after * ((now - keyed_at) // self.timers.rekey_after)
 
     def _draw_handshake_delay(
-        self, booted: str, rotated: bool, just_discovered: bool, both_blocked: bool
+        self, rebooted_machine: str, endpoint_rotated: bool, just_discovered: bool, both_blocked: bool
     ) -> float:
         """Draw the seconds until the handshake that reconnects the pair.
 
         If ``just_discovered``, a rebooted machine has just fetched its peers and does not wait for a retry. If
         ``both_blocked``, both sides are retrying and the earlier attempt counts (docs/validation.md).
         """
-        timers = self.constants
+        timers = self.timers
         rng = self.rng
         attempts = [float(rng.random()) for _ in range(2 if both_blocked else 1)]
         retry = min(attempts) * timers.retry * (not just_discovered)
-        wrong_endpoint_s = timers.endpoint + float(rng.random()) * timers.tick
+        wrong_endpoint_s = timers.endpoint_timeout + float(rng.random()) * timers.tick
         if self.same_site:
             return retry
-        if rotated and timers.stuck > 0 and rng.random() < timers.stuck:
+        if endpoint_rotated and timers.p_stuck > 0 and rng.random() < timers.p_stuck:
             return FOREVER
-        boots_behind_nat = any(m.name == booted and m.nat for m in self.machines)
+        boots_behind_nat = any(m.name == rebooted_machine and m.nat for m in self.machines)
         if boots_behind_nat:
             return wrong_endpoint_s  # the peer's unreachable private address is tried first
-        return wrong_endpoint_s if rotated and not booted and rng.random() < 0.5 else retry
+        return wrong_endpoint_s if endpoint_rotated and not rebooted_machine and rng.random() < 0.5 else retry
 
     def _get_peer_down_time(self, keyed_at: float) -> float:
         if keyed_at not in self.peer_down_times:
             self.peer_down_times[keyed_at] = (
-                keyed_at + self.constants.peer_down + float(self.rng.random()) * self.constants.tick
+                keyed_at + self.timers.peer_down + float(self.rng.random()) * self.timers.tick
             )
         return self.peer_down_times[keyed_at]
 
@@ -388,18 +390,18 @@ class _TunnelSimulation:
         now: float,
         power: list[Track[State]],
         frozen: list[Track[bool]],
-        joined: list[Track[bool]],
+        peers_discovered: list[Track[bool]],
         paths: tuple[Track[bool], Track[bool]],
     ) -> str:
-        if self.overlay.closed.at(now):
-            return self.overlay.closed.cause_at(now)
+        if self.overlay.mesh_down.at(now):
+            return self.overlay.mesh_down.cause_at(now)
         for state in power:
             if state.at(now) is not State.UP:
                 return state.cause_at(now)
         for pause in frozen:
             if pause.at(now):
                 return pause.cause_at(now)
-        for name, track in zip(self.names, joined, strict=True):
+        for name, track in zip(self.names, peers_discovered, strict=True):
             if not track.at(now):
                 return f"{name} has not discovered its peers yet"
         for path in paths:

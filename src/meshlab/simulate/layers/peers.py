@@ -53,12 +53,12 @@ def build_peer_state_track(overlay: OverlayHistory, a: str, b: str) -> Track[Pee
             and event.text.startswith(f"handshake of {first} and {second},")
         ):
             changes.append((event.time, "up", event.text))
-    peers_discovered = overlay.joined.get(a)
+    peers_discovered = overlay.peers_discovered.get(a)
     if peers_discovered is not None:
         for time, discovered, cause in peers_discovered.changes():
             if discovered:
                 changes.append((time, "unknown", cause))
-                changes.append((time + overlay.timers.endpoint, "down", f"no handshake with {b} yet"))
+                changes.append((time + overlay.timers.endpoint_timeout, "down", f"no handshake with {b} yet"))
     track: Track[PeerState] = Track("up")
     previous_time = 0.0
     for time, state, cause in sorted(changes, key=lambda change: (change[0], change[1] == "up")):

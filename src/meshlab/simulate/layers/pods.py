@@ -41,8 +41,8 @@ class _Binding:
     """One pod on one node: when it is first ready, and when and why it is stopped for good."""
 
     machine: str
-    ready: float = 0.0
-    stopped: float = FOREVER
+    ready_at: float = 0.0
+    stopped_at: float = FOREVER
     cause: str = ""
 
 
@@ -63,27 +63,27 @@ class PodSimulation:
         self._control = control
         self._streams = streams
         self._horizon = horizon
-        self._initial = initial_placement(topology)
-        self._state = self._initial.scheduler()
-        self._cluster, self._joined = self._state.cluster, self._state.open.copy()
+        self._initial_placement = initial_placement(topology)
+        self._state = self._initial_placement.scheduler()
+        self._cluster, self._initially_schedulable = self._state.cluster, self._state.open.copy()
         failed = (faults.get_broken(s.name) for s in topology.services if s.role == "controller")
         self._controllers = subtract_track(control.controller, union_tracks(Track(False), *failed))
         self._bindings: dict[Pod, list[_Binding]] = {}
         self._pending: set[Pod] = set()
-        self._reported: set[Pod] = set()
-        self._detached: dict[Pod, float] = {}
+        self._reported_pending: set[Pod] = set()
+        self._volume_detach_times: dict[Pod, float] = {}
         self._unschedulable: list[tuple[float, float, str]] = []
         self._queue: list[tuple[float, int, Callable[[float], None]]] = []
-        self._cycles: set[float] = set()
+        self._scheduling_times: set[float] = set()
         self._sequence = count()
-        self._disturbed = {*faults.power, *faults.frozen, *faults.stalled, *faults.no_disk}
-        self._disturbed |= {machine for _, machine in (*faults.crashed, *faults.paused)}
+        self._faulted_machines = {*faults.power, *faults.frozen, *faults.disk_stalled, *faults.no_disk}
+        self._faulted_machines |= {machine for _, machine in (*faults.crashed, *faults.paused)}
         self.events: list[Event] = []
         self._enqueue_faults()
         while self._queue:
             now, _, action = heapq.heappop(self._queue)
             action(now)
-        self._moved = {workload_id for workload_id, _ in self._bindings}
+        self._rescheduled_workloads = {workload_id for workload_id, _ in self._bindings}
 
     def _enqueue(self, time: float, action: Callable[[float], None]) -> None:
         if time < self._horizon:
@@ -93,12 +93,14 @@ class PodSimulation:
         control = self._control
         delays = sorted({workload.eviction_delay for workload in self._cluster.workloads})
         for outage in control.node_outages:
-            self._unschedulable.append((outage.unknown, outage.end, outage.machine))
+            self._unschedulable.append((outage.unknown_at, outage.end, outage.machine))
             for delay in delays:
                 toleration_s = (
                     self._parameters.value("node.toleration") if delay == Workload.eviction_delay else delay
                 )
-                due = find_all_true_time(outage.tainted + toleration_s, self._controllers, control.responding)
+                due = find_all_true_time(
+                    outage.tainted_at + toleration_s, self._controllers, control.responding
+                )
                 if due < outage.end:
                     self._enqueue(due, partial(self._evict, outage, delay))
         for machine, missing in control.no_node.items():
@@ -136,7 +138,9 @@ class PodSimulation:
         stopped_at = self._control.find_pod_sync_time(machine, now)
         for pod, workload in self._iter_node_pods(machine):
             if workload.mobility == "zone":
-                self._detached[pod] = min(stopped_at, now + self._parameters.value("volume.force-detach"))
+                self._volume_detach_times[pod] = min(
+                    stopped_at, now + self._parameters.value("volume.force-detach")
+                )
             self._delete(pod, machine, stopped_at, f"deleted with the Node {machine}", now)
 
     def _shut_down(self, machine: str, now: float) -> None:
@@ -144,35 +148,35 @@ class PodSimulation:
             if workload.mobility != "none":
                 self._delete(pod, machine, now, f"terminated for the reboot of {machine}", now)
 
-    def _delete(self, pod: Pod, machine: str, stopped: float, cause: str, now: float) -> None:
+    def _delete(self, pod: Pod, machine: str, stopped_at: float, cause: str, now: float) -> None:
         if pod in self._state.pods[self._cluster.node_index[machine]]:
             self._state.remove(pod)
-            self._stop(pod, stopped, cause)
+            self._stop(pod, stopped_at, cause)
             if self._cluster.workloads[pod[0]].controller != "none":
                 self._pending.add(pod)
                 self._schedule_from(now)
 
     def _stop(self, pod: Pod, time: float, cause: str) -> None:
         last_binding = self._bindings.setdefault(pod, self._get_bindings(pod))[-1]
-        last_binding.stopped = time
+        last_binding.stopped_at = time
         last_binding.cause = f"a pod was {cause}"
 
     def _schedule_from(self, time: float) -> None:
         can_create_pods = subtract_track(self._control.responding, self._control.no_pods)
         due = find_all_true_time(time, self._controllers, can_create_pods)
-        if due not in self._cycles:
-            self._cycles.add(due)
+        if due not in self._scheduling_times:
+            self._scheduling_times.add(due)
             self._enqueue(due, self._schedule)
 
     def _schedule(self, now: float) -> None:
         from meshlab.model.scheduling import Placement
 
-        self._cycles.remove(now)
+        self._scheduling_times.remove(now)
         if not self._pending:
             return
         state = self._state
         cluster = self._cluster
-        state.open[:] = self._joined
+        state.open[:] = self._initially_schedulable
         state.open[[cluster.node_index[m] for start, end, m in self._unschedulable if start <= now < end]] = (
             False
         )
@@ -183,31 +187,33 @@ class PodSimulation:
             if pod not in state.homes:
                 workload = cluster.workloads[pod[0]]
                 machine = cluster.names[state.where[pod[0]][pod[1]]]
-                starts_at = self._control.find_pod_sync_time(machine, max(now, self._detached.pop(pod, now)))
+                starts_at = self._control.find_pod_sync_time(
+                    machine, max(now, self._volume_detach_times.pop(pod, now))
+                )
                 self._bindings[pod].append(_Binding(machine, starts_at + self._draw_startup(workload)))
         self._pending = attempts.keys() & state.homes.keys()
-        newly_pending = {pod: attempts[pod] for pod in self._pending - self._reported}
+        newly_pending = {pod: attempts[pod] for pod in self._pending - self._reported_pending}
         self.events += [
             Event(now, p.workload, f"Pending: {p}", "pending")
             for p in Placement(state, newly_pending, {}).pending
         ]
-        self._reported = set(self._pending)
+        self._reported_pending = set(self._pending)
 
     def _draw_startup(self, workload: Workload) -> float:
         default = self._parameters.distribution("pod.start")
         return workload.startup or float(default.sample(self._streams.get(f"{workload.name}/start")))
 
     def _get_bindings(self, pod: Pod) -> list[_Binding]:
-        initial_node = self._initial.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
+        initial_node = self._initial_placement.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
         return self._bindings.get(pod) or ([_Binding(initial_node)] if initial_node else [])
 
     def build_node_track(self, workload: Workload) -> Track[tuple[str, ...]]:
         """Return the machines on which a workload's pods were last ready."""
         workload_id = self._cluster.workload_index[workload.name]
-        nodes = list(self._initial.nodes[workload.name])
+        nodes = list(self._initial_placement.nodes[workload.name])
         track = Track(tuple(nodes))
         moves = (
-            (binding.ready, i, binding.machine)
+            (binding.ready_at, i, binding.machine)
             for i in range(len(nodes))
             for binding in self._bindings.get((workload_id, i), ())
         )
@@ -219,14 +225,14 @@ class PodSimulation:
     def build_intervals(self, workload: Workload) -> list[Interval]:
         """Return a workload's states, without regard to its dependencies."""
         workload_id = self._cluster.workload_index[workload.name]
-        initial_nodes = self._initial.nodes[workload.name]
+        initial_nodes = self._initial_placement.nodes[workload.name]
         has_failed = workload.name in self._faults.broken
         is_fully_placed = all(initial_nodes) and len(initial_nodes) >= workload.min_ready
         if (
             is_fully_placed
             and not has_failed
-            and workload_id not in self._moved
-            and self._disturbed.isdisjoint(initial_nodes)
+            and workload_id not in self._rescheduled_workloads
+            and self._faulted_machines.isdisjoint(initial_nodes)
         ):
             return IntervalBuilder(workload.name).build(self._horizon)
         changes = [(0.0, 0, 0, "")]
@@ -257,8 +263,11 @@ class PodSimulation:
 
     def _iter_ready_periods(self, workload: Workload, binding: _Binding) -> Iterator[Window]:
         """Yield the periods in which a pod is ready, each with the cause of its end."""
-        since = binding.ready
-        outages = [*self._iter_outages(workload, binding.machine), (binding.stopped, FOREVER, binding.cause)]
+        since = binding.ready_at
+        outages = [
+            *self._iter_outages(workload, binding.machine),
+            (binding.stopped_at, FOREVER, binding.cause),
+        ]
         for start, end, cause in merge_windows(outages):
             if since <= start and since < FOREVER:
                 yield since, start, cause
@@ -273,7 +282,7 @@ class PodSimulation:
                 machine, compute_container_restart(start, end, self._parameters)
             )
             yield start, attempt + self._draw_startup(workload), cause
-        if machine not in self._disturbed:
+        if machine not in self._faulted_machines:
             return
         power = faults.get_power(machine)
         blocker = find_failover_blocker(workload)
@@ -289,7 +298,7 @@ class PodSimulation:
                 yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
         stalled = build_pause_track(name, machine, faults)
         if any(claim.type == "local" for claim in workload.claims):
-            stalled = union_tracks(stalled, faults.get_stalled(machine))
+            stalled = union_tracks(stalled, faults.get_disk_stalled(machine))
             for start, end, cause in faults.no_disk.get(machine, ()):
                 yield (
                     start,

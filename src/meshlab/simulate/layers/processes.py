@@ -94,7 +94,9 @@ def is_process_down(component: str, machine: str, faults: FaultTracks, time: flo
     """Return whether a process is crashed, hung or blocked on its disk at `time`."""
     has_crashed = any(since <= time <= until for since, until, _ in faults.get_crashes(component, machine))
     return (
-        has_crashed or faults.get_paused(component, machine).at(time) or faults.get_stalled(machine).at(time)
+        has_crashed
+        or faults.get_paused(component, machine).at(time)
+        or faults.get_disk_stalled(machine).at(time)
     )
 
 

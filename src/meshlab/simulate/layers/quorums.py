@@ -40,7 +40,7 @@ class RaftHistory:
     log: list[ElectionEvent]
     intervals: list[Interval]
     events: list[Event]
-    full: Track[bool] = field(default_factory=lambda: Track(False))
+    over_quota: Track[bool] = field(default_factory=lambda: Track(False))
     """When the group is over its quota and rejects writes."""
     audit_blocked: Mapping[str, Track[bool]] = field(default_factory=dict)
     """When each member cannot write its audit log. Such a leader stays in office but serves no requests."""
@@ -75,7 +75,7 @@ class RaftHistory:
             {
                 *self.environment.list_change_times(),
                 *leader_changes,
-                *self.full.times,
+                *self.over_quota.times,
                 *collect_change_times(self.audit_blocked.values()),
             }
         )
@@ -103,9 +103,9 @@ def run_group(
     """Simulate a Raft group. ``running[m]`` tracks whether member m is up and, for Vault, unsealed."""
     rng = streams.get(f"{group.name}/raft")
     frozen = {m: build_pause_track(group.name, m, faults) for m in group.voters}
-    stalled = {m: faults.get_stalled(m) for m in group.voters if m in faults.stalled}
+    stalled = {m: faults.get_disk_stalled(m) for m in group.voters if m in faults.disk_stalled}
     if group.engine == "etcd":
-        frozen = {m: build_stall_track(pauses, faults.get_stalled(m)) for m, pauses in frozen.items()}
+        frozen = {m: build_stall_track(pauses, faults.get_disk_stalled(m)) for m, pauses in frozen.items()}
         stalled = {}
     environment = RaftEnvironment(
         members=group.voters,
@@ -161,7 +161,7 @@ def run_group(
         log,
         [],
         [],
-        faults.get_full(group.name),
+        faults.get_over_quota(group.name),
         audit_blocked,
     )
     history.events = [Event(e.time, group.name, e.text, e.kind) for e in log if e.kind in _REPORTED_EVENTS]
@@ -208,15 +208,17 @@ class DelaySampler:
     ) -> None:
         self.underlay = underlay
         self.rng = streams.get(f"{group_name}/delay")
-        self.links = [parameters.distribution(f"link.{link.name}.latency") for link in topology.links]
-        self.local = parameters.distribution("local.latency")
-        self.added = parameters.value("kubespan.added-latency") if topology.overlay else 0.0
+        self.link_latencies = [
+            parameters.distribution(f"link.{link.name}.latency") for link in topology.links
+        ]
+        self.local_latency = parameters.distribution("local.latency")
+        self.tunnel_overhead_s = parameters.value("kubespan.added-latency") if topology.overlay else 0.0
         self.retransmit = parameters.value("tcp.retransmit")
 
     def __call__(self, a: str, b: str, time: float) -> float:
         link, injected_delay_s, loss = self.underlay.quality_at(a, b, time)
-        distribution = self.links[link] if link >= 0 else self.local
-        delay = float(distribution.sample(self.rng)) + self.added + injected_delay_s
+        distribution = self.link_latencies[link] if link >= 0 else self.local_latency
+        delay = float(distribution.sample(self.rng)) + self.tunnel_overhead_s + injected_delay_s
         wait = self.retransmit
         while loss > 0 and wait < 60 and self.rng.random() < loss:
             delay += wait
@@ -252,9 +254,9 @@ def _build_intervals(group: RaftHistory, horizon: float, sealed: SealTracks) -> 
                 )
             else:
                 reason = reason or "all voters follow the leader again"
-            if group.full.at(now):
+            if group.over_quota.at(now):
                 state = State.DOWN
-                reason = f"reads succeed, writes are rejected: {group.full.cause_at(now)}"
+                reason = f"reads succeed, writes are rejected: {group.over_quota.cause_at(now)}"
             elif leadership.leader in group.audit_blocked and (
                 audit_blocked := group.audit_blocked[leadership.leader]
             ).at(now):

@@ -159,7 +159,7 @@ def _draw_pod_start(
 def _build_voting_track(
     member: str,
     windows: list[tuple[float, float, str]],
-    running: Track[bool],
+    is_unsealed: Track[bool],
     parameters: Parameters,
     streams: RandomStreams,
 ) -> Track[bool]:
@@ -172,7 +172,7 @@ def _build_voting_track(
             parameters.distribution("vault.reconcile").sample(streams.get(f"{member}/autopilot"))
         )
         track.set(replaced_at, False, f"{member} rejoined and is not a voter yet")
-        joined_at = running.next_at(replaced_at, True)
+        joined_at = is_unsealed.next_at(replaced_at, True)
         if joined_at < FOREVER:
             track.set(joined_at + promotion_delay_s, True, f"autopilot promoted {member} to voter")
     return track
@@ -233,7 +233,7 @@ def _build_disk_outages(
     voters: tuple[str, ...], faults: FaultTracks, parameters: Parameters, streams: RandomStreams
 ) -> dict[str, list[tuple[float, float, str]]]:
     windows: dict[str, list[tuple[float, float, str]]] = {}
-    for machine, at, duration_s in faults.disks:
+    for machine, at, duration_s in faults.disk_losses:
         if machine not in voters:
             continue
         rng = streams.get(f"{machine}/vault-member")

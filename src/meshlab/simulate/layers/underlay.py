@@ -61,8 +61,8 @@ class Underlay:
         target_class = self.class_of[b]
         return self.get_class_path(source_class, target_class)
 
-    def get_class_path(self, x: int, y: int) -> Track[bool]:
-        column = self.open[:, x, y].tolist()
+    def get_class_path(self, source_class: int, target_class: int) -> Track[bool]:
+        column = self.open[:, source_class, target_class].tolist()
         track: Track[bool] = Track(column[0], self.causes[0])
         for time, value, cause in zip(self.times[1:], column[1:], self.causes[1:], strict=True):
             track.set(time, value, cause)

@@ -40,11 +40,11 @@ disk).
 """
 
 
-def run_chains(
+def simulate_blockchain_nodes(
     topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
 ) -> list[Interval]:
@@ -52,7 +52,7 @@ def run_chains(
     intervals: list[Interval] = []
     for workload in topology.workloads:
         if workload.is_blockchain:
-            states = _simulate_chain(workload, topology, parameters, faults, control, streams, horizon)
+            states = _simulate_chain(workload, topology, parameters, faults, control_plane, streams, horizon)
             intervals += _apply_halts(workload, states, faults, horizon)
     return intervals
 
@@ -92,7 +92,7 @@ def _simulate_chain(
     topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
 ) -> list[Interval]:
@@ -102,7 +102,7 @@ def _simulate_chain(
             workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods"
         )
         if cannot_join_cluster(topology, topology.machine(machine))
-        else _simulate_replica(workload, machine, parameters, faults, control, streams, horizon)
+        else _simulate_replica(workload, machine, parameters, faults, control_plane, streams, horizon)
         for machine in workload.machines[: workload.replicas]
     ]
     if len(replica_builders) == 1:
@@ -132,13 +132,13 @@ def _simulate_replica(
     machine: str,
     parameters: Parameters,
     faults: FaultTracks,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
 ) -> IntervalBuilder:
     role = workload.role
     builder = IntervalBuilder(workload.name)
-    outages = _list_outages(workload, machine, parameters, faults, control, streams)
+    outages = _list_outages(workload, machine, parameters, faults, control_plane, streams)
     for index, (start, end, cause, recovery) in enumerate(outages):
         if start >= horizon:
             break
@@ -191,16 +191,18 @@ def _list_outages(
     machine: str,
     parameters: Parameters,
     faults: FaultTracks,
-    control: ControlPlaneHistory,
+    control_plane: ControlPlaneHistory,
     streams: RandomStreams,
 ) -> list[ChainOutage]:
     spans: list[tuple[float, float, str, str]] = []
     for start, end, state, cause in faults.get_power(machine).spans(FOREVER):
         if state is not State.UP:
             if end < FOREVER and faults.get_power(machine).at(end) is State.UP:
-                end = control.find_pod_sync_time(machine, end)
+                end = control_plane.find_pod_sync_time(machine, end)
             spans.append((start, end, cause, "warm"))
-    blocked = union_tracks(build_pause_track(workload.name, machine, faults), faults.get_stalled(machine))
+    blocked = union_tracks(
+        build_pause_track(workload.name, machine, faults), faults.get_disk_stalled(machine)
+    )
     for start, end, is_active, cause in blocked.spans(FOREVER):
         if is_active:
             spans.append((start, end, cause, "resume"))
@@ -216,11 +218,11 @@ def _list_outages(
     stream = f"{workload.name}/disk"
     if workload.volume == "local":
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
-    for _, evicted_at in control.evictions.get(machine, ()):
+    for _, evicted_at in control_plane.evictions.get(machine, ()):
         if evicted_at < FOREVER and faults.get_power(machine).at(evicted_at) is State.UP:
             restart_s = float(parameters.distribution("pod.restart").sample(streams.get(stream)))
             reason = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
-            replacement_delay, blocker = control.get_replacement_delay(machine, evicted_at)
+            replacement_delay, blocker = control_plane.get_replacement_delay(machine, evicted_at)
             if replacement_delay:
                 reason = f"the pod on {machine} was deleted and cannot be recreated: {blocker}"
             if replacement_delay or not any(s <= evicted_at < e for s, e, *_ in spans):

@@ -8,13 +8,13 @@ from meshlab.simulate.raft.quorum import VoteResult
 from meshlab.simulate.raft.reads import ReadRule, ReadState
 from meshlab.simulate.raft.state import CampaignType, ProposalDropped, RaftMemberState, RaftRole
 
-_FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
+_LEADER_MESSAGE_TYPES = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
 
 
 def step(member: RaftMemberState, message: RaftMessage) -> None:
     """Handle a message as a follower."""
     kind = message.kind
-    if kind in _FROM_LEADER:
+    if kind in _LEADER_MESSAGE_TYPES:
         member.election_elapsed = 0
         member.lead = message.sender
         _handle_leader_message(member, message)
@@ -44,7 +44,7 @@ def step_candidate(member: RaftMemberState, message: RaftMessage) -> None:
     """Handle a message as a candidate or pre-candidate. Responses from the other voting phase are ignored."""
     kind = message.kind
     is_pre_vote = member.role is RaftRole.PRE_CANDIDATE
-    if kind in _FROM_LEADER:
+    if kind in _LEADER_MESSAGE_TYPES:
         member.become_follower(message.term, message.sender)
         _handle_leader_message(member, message)
     elif kind is (MessageType.PRE_VOTE_RESP if is_pre_vote else MessageType.VOTE_RESP):

@@ -53,7 +53,7 @@ def handle_reconfiguration(leader: RaftMemberState) -> None:
         broadcast_append(leader)
     else:
         for member in leader.peers:
-            try_append(leader, member, empty=False)
+            try_append(leader, member, allow_empty=False)
     if leader.transferee and leader.transferee not in leader.configuration.voters.ids:
         leader.transferee = NOBODY
 
@@ -77,12 +77,12 @@ def broadcast_heartbeat(leader: RaftMemberState) -> None:
         progress.sent_commit = commit
 
 
-def try_append(leader: RaftMemberState, to: int, *, empty: bool = True) -> bool:
+def try_append(leader: RaftMemberState, follower_id: int, *, allow_empty: bool = True) -> bool:
     """Send a follower its next entries, or a snapshot if they are compacted. Return whether a message was sent.
 
     `allow_empty` permits a message that carries only the commit index.
     """
-    progress = leader.followers[to]
+    progress = leader.followers[follower_id]
     if progress.is_blocked:
         return False
     log = leader.log
@@ -90,18 +90,23 @@ def try_append(leader: RaftMemberState, to: int, *, empty: bool = True) -> bool:
     try:
         term = log.term(prev_index)
     except (CompactedError, EntryUnavailableError):
-        return _send_snapshot(leader, to, progress)
+        return _send_snapshot(leader, follower_id, progress)
     entries: tuple[RaftEntry, ...] = ()
     if progress.flow is not ReplicationMode.REPLICATE or not progress.inflights.full:
         try:
             entries = log.entries_from(progress.next, leader.settings.max_message)
         except CompactedError:
-            return empty and _send_snapshot(leader, to, progress)
-    if not entries and not empty:
+            return allow_empty and _send_snapshot(leader, follower_id, progress)
+    if not entries and not allow_empty:
         return False
     leader.send(
         RaftMessage(
-            MessageType.APP, to=to, index=prev_index, log_term=term, entries=entries, commit=log.committed
+            MessageType.APP,
+            to=follower_id,
+            index=prev_index,
+            log_term=term,
+            entries=entries,
+            commit=log.committed,
         )
     )
     progress.record_sent(len(entries), count_payload_bytes(entries))
@@ -271,7 +276,7 @@ def _handle_append_response(
     elif not from_self and progress.lacks_commit(log.committed):
         try_append(leader, message.sender)
     if not from_self:
-        while try_append(leader, message.sender, empty=False):
+        while try_append(leader, message.sender, allow_empty=False):
             pass
     if message.sender == leader.transferee and progress.match == log.last_index:
         leader.emit(f"{leader.id:x} sent MsgTimeoutNow to {message.sender:x} after received MsgAppResp")

@@ -27,7 +27,7 @@ from meshlab.simulate.raft.state import (
     RaftRole,
 )
 
-_FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
+_LEADER_MESSAGE_TYPES = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
 
 
 class RaftMember(RaftMemberState):
@@ -77,7 +77,7 @@ class RaftMember(RaftMemberState):
             if message.entries:
                 size = count_encoded_bytes(message.entries) if self.log.has_apply_limit else 0
                 self.applied_to(message.entries[-1].index, size)
-                self.uncommitted = max(0, self.uncommitted - count_payload_bytes(message.entries))
+                self.uncommitted_bytes = max(0, self.uncommitted_bytes - count_payload_bytes(message.entries))
         elif self.role is RaftRole.LEADER:
             leader_rules.step(self, message)
         elif self.role is RaftRole.FOLLOWER:
@@ -106,7 +106,7 @@ class RaftMember(RaftMemberState):
                 f"{self.id:x} [term: {self.term}] received a {MESSAGE_NAMES[kind]} message with higher term from "
                 f"{message.sender:x} [term: {message.term}]"
             )
-        self.become_follower(message.term, message.sender if kind in _FROM_LEADER else NOBODY)
+        self.become_follower(message.term, message.sender if kind in _LEADER_MESSAGE_TYPES else NOBODY)
         return True
 
     def _handle_lower_term(self, message: RaftMessage) -> bool:

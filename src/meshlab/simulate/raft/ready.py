@@ -62,9 +62,9 @@ class RawNode:
     def __init__(self, member: RaftMember) -> None:
         self.member = member
         self._asynchronous = member.settings.asynchronous
-        self._soft = self._get_soft_state()
-        self._hard = member.hard_state
-        self._on_advance: list[RaftMessage] = []
+        self._reported_soft_state = self._get_soft_state()
+        self._reported_hard_state = member.hard_state
+        self._pending_acks: list[RaftMessage] = []
 
     def _get_soft_state(self) -> SoftState:
         return SoftState(self.member.lead, self.member.role)
@@ -81,8 +81,8 @@ class RawNode:
     @property
     def has_ready(self) -> bool:
         member = self.member
-        hard_state = self._hard
-        soft_state = self._soft
+        hard_state = self._reported_hard_state
+        soft_state = self._reported_soft_state
         if member.outbox or member.outbox_after_write or member.read_states:
             return True
         log = member.log
@@ -107,8 +107,10 @@ class RawNode:
         soft_state = self._get_soft_state()
         hard_state = member.hard_state
         snapshot = log.unstable.next_snapshot()
-        must_sync = bool(entries) or hard_state[:2] != self._hard[:2]
-        changed_hard_state = hard_state if hard_state not in (self._hard, HardState()) else None
+        must_sync = bool(entries) or hard_state[:2] != self._reported_hard_state[:2]
+        changed_hard_state = (
+            hard_state if hard_state not in (self._reported_hard_state, HardState()) else None
+        )
         messages = list(member.outbox)
         responses = member.outbox_after_write
         append_ack = self._build_append_ack(snapshot)
@@ -118,16 +120,16 @@ class RawNode:
             if committed_entries:
                 messages.append(self._build_apply_message(committed_entries))
         else:
-            if self._on_advance:
+            if self._pending_acks:
                 raise AssertionError("the previous Raft Ready batch has not been acknowledged")
             messages += [response for response in responses if response.to != member.id]
-            self._on_advance = [response for response in responses if response.to == member.id]
+            self._pending_acks = [response for response in responses if response.to == member.id]
             if append_ack is not None:
-                self._on_advance.append(append_ack)
+                self._pending_acks.append(append_ack)
             if committed_entries:
-                self._on_advance.append(self._build_apply_ack(committed_entries))
+                self._pending_acks.append(self._build_apply_ack(committed_entries))
         batch = Ready(
-            soft_state if soft_state != self._soft else None,
+            soft_state if soft_state != self._reported_soft_state else None,
             changed_hard_state,
             tuple(member.read_states),
             entries,
@@ -139,11 +141,11 @@ class RawNode:
         self._accept(batch, soft_state)
         return batch
 
-    def _accept(self, batch: Ready, soft: SoftState) -> None:
+    def _accept(self, batch: Ready, soft_state: SoftState) -> None:
         member = self.member
-        self._soft = soft
+        self._reported_soft_state = soft_state
         if batch.hard is not None:
-            self._hard = batch.hard
+            self._reported_hard_state = batch.hard
         member.read_states = []
         member.outbox = []
         member.outbox_after_write = []
@@ -155,11 +157,11 @@ class RawNode:
 
     def sync_state(self) -> None:
         """Treat the member's current state as reported and persisted, after it was changed outside a batch."""
-        self._soft, self._hard = self._get_soft_state(), self.member.hard_state
+        self._reported_soft_state, self._reported_hard_state = self._get_soft_state(), self.member.hard_state
 
     def advance(self) -> None:
         """Acknowledge that the last batch has been persisted and applied."""
-        pending_acks, self._on_advance = self._on_advance, []
+        pending_acks, self._pending_acks = self._pending_acks, []
         for message in pending_acks:
             self.member.step(message)
 
@@ -187,7 +189,7 @@ class RawNode:
     def _build_append_message(
         self,
         entries: tuple[RaftEntry, ...],
-        hard: HardState | None,
+        hard_state: HardState | None,
         snapshot: RaftSnapshot | None,
         append_ack: RaftMessage | None,
     ) -> RaftMessage:
@@ -201,7 +203,9 @@ class RawNode:
             responses=responses if append_ack is None else (*responses, append_ack),
         )
         return (
-            message if hard is None else replace(message, term=hard.term, vote=hard.vote, commit=hard.commit)
+            message
+            if hard_state is None
+            else replace(message, term=hard_state.term, vote=hard_state.vote, commit=hard_state.commit)
         )
 
     def _build_apply_message(self, entries: tuple[RaftEntry, ...]) -> RaftMessage:

@@ -49,7 +49,7 @@ class ProposalDropped(Exception):
 TimeoutSampler = Callable[[], int]
 """Returns a new random election timeout in ticks."""
 
-_PERSISTED_FIRST = frozenset({MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP})
+_TYPES_SENT_AFTER_WRITE = frozenset({MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP})
 _VOTE_TYPES = frozenset(
     {MessageType.VOTE, MessageType.VOTE_RESP, MessageType.PRE_VOTE, MessageType.PRE_VOTE_RESP}
 )
@@ -101,14 +101,14 @@ class RaftMemberState:
         self.learner = False
         self.transferee = NOBODY
         self.pending_change = 0
-        self.uncommitted = 0
+        self.uncommitted_bytes = 0
         self.reads = PendingReads()
         self.early_reads: list[RaftMessage] = []
         self.read_states: list[ReadState] = []
         self.outbox: list[RaftMessage] = []
         self.outbox_after_write: list[RaftMessage] = []
         self.switch_configuration(*restore(self.create_changer(), storage.snapshot().members))
-        hard_state = storage.hard
+        hard_state = storage.hard_state
         if hard_state != HardState():
             if not self.log.committed <= hard_state.commit <= self.log.last_index:
                 raise ValueError(f"stored commit index {hard_state.commit} is not within the stored log")
@@ -166,7 +166,7 @@ class RaftMemberState:
         kind = message.kind
         if kind not in _VOTE_TYPES and kind is not MessageType.PROP and kind is not MessageType.READ_INDEX:
             message.term = self.term
-        (self.outbox_after_write if kind in _PERSISTED_FIRST else self.outbox).append(message)
+        (self.outbox_after_write if kind in _TYPES_SENT_AFTER_WRITE else self.outbox).append(message)
 
     # --- role transitions
 
@@ -180,7 +180,7 @@ class RaftMemberState:
         self.transferee = NOBODY
         self.votes = {}
         self.pending_change = 0
-        self.uncommitted = 0
+        self.uncommitted_bytes = 0
         self.reads = PendingReads()
 
     def become_follower(self, term: int, lead: int) -> None:
@@ -235,14 +235,18 @@ class RaftMemberState:
             for offset, entry in enumerate(entries, 1)
         )
         size = count_payload_bytes(indexed_entries)
-        if self.uncommitted > 0 and size > 0 and self.uncommitted + size > self.settings.max_uncommitted:
+        if (
+            self.uncommitted_bytes > 0
+            and size > 0
+            and self.uncommitted_bytes + size > self.settings.max_uncommitted
+        ):
             self.emit(
                 f"{self.id:x} appending new entries to log would exceed uncommitted entry size limit; "
                 "dropping proposal",
                 "WARN",
             )
             return False
-        self.uncommitted += size
+        self.uncommitted_bytes += size
         self.send(RaftMessage(MessageType.APP_RESP, to=self.id, index=self.log.append(indexed_entries)))
         return True
 

@@ -87,9 +87,9 @@ class CommitPath:
         self.pause = pause
         self.logs = [_LogProgress() for _ in range(members)]  # index 0 is the leader
         self.match = [0] * members
-        self.delivered = 0
-        self.pruned = 0
-        self.waiting: list[tuple[int, float, float]] = []  # (client, start time, return delay)
+        self.replied_count = 0
+        self.pruned_count = 0
+        self.pending_puts: list[tuple[int, float, float]] = []  # (client, start time, return delay)
         self._cpu = _SharedCpu(costs.shared, self._schedule) if costs.shared is not None else _UnlimitedCpu()
         self._queue: list[tuple[float, int, TimedCallback]] = []
         self._count = 0
@@ -115,7 +115,7 @@ class CommitPath:
             one_way_s = self.costs.overhead() / 2
 
             def propose(time: float) -> None:
-                self.waiting.append((client, now, one_way_s))
+                self.pending_puts.append((client, now, one_way_s))
                 self.logs[0].received += 1
                 self._start_leader_batch(time)
 
@@ -154,15 +154,15 @@ class CommitPath:
         """Send a message to another member."""
         self._cpu.relay(now, endpoints, lambda time: self._schedule(time + self.costs.hop(), arrive))
 
-    def _make_append(self, i: int, batch: int) -> TimedCallback:
+    def _make_append(self, follower: int, last_index: int) -> TimedCallback:
         def arrive(now: float) -> None:
-            self.logs[i].received = max(self.logs[i].received, batch)
-            self._start_follower_batch(i, now)
+            self.logs[follower].received = max(self.logs[follower].received, last_index)
+            self._start_follower_batch(follower, now)
 
         return arrive
 
-    def _start_follower_batch(self, i: int, now: float) -> None:
-        log = self.logs[i]
+    def _start_follower_batch(self, follower: int, now: float) -> None:
+        log = self.logs[follower]
         if log.busy or log.received == log.written:
             return
         size = log.received - log.written
@@ -173,29 +173,29 @@ class CommitPath:
             log.busy = False
             log.written = last_index
             self._cpu.state(time, size)
-            self._send(time, (i, 0), on_response)
-            self._start_follower_batch(i, time)
+            self._send(time, (follower, 0), on_response)
+            self._start_follower_batch(follower, time)
 
         def on_response(time: float) -> None:
-            self._cpu.message(time, lambda ack_time: self._record_ack(i, last_index, ack_time))
+            self._cpu.message(time, lambda ack_time: self._record_ack(follower, last_index, ack_time))
 
         self._cpu.log(now, size, 2, size, lambda time: self._schedule(time + self.costs.fsync(), on_written))
 
-    def _record_ack(self, i: int, batch: int, now: float) -> None:
-        self.match[i] = max(self.match[i], batch)
+    def _record_ack(self, follower: int, last_index: int, now: float) -> None:
+        self.match[follower] = max(self.match[follower], last_index)
         self._start_leader_batch(now)
 
     def _reply_to_committed(self, now: float) -> None:
         """Reply to the clients whose entries a quorum has persisted."""
         committed = sorted(self.match, reverse=True)[self.quorum - 1]
-        while self.delivered < committed:
-            client, started_at, return_delay = self.waiting[self.delivered - self.pruned]
-            self.delivered += 1
+        while self.replied_count < committed:
+            client, started_at, return_delay = self.pending_puts[self.replied_count - self.pruned_count]
+            self.replied_count += 1
             self._cpu.answer(now, self._make_reply(client, started_at, return_delay))
-        completed_count = self.delivered - self.pruned
+        completed_count = self.replied_count - self.pruned_count
         if completed_count > 1000:  # prune completed requests
-            del self.waiting[:completed_count]
-            self.pruned = self.delivered
+            del self.pending_puts[:completed_count]
+            self.pruned_count = self.replied_count
 
     def _make_reply(self, client: int, started_at: float, return_delay: float) -> TimedCallback:
         def send(now: float) -> None:
@@ -236,9 +236,9 @@ class _SharedCpu:
     receiving and replying.
     """
 
-    def __init__(self, shared: SharedMachine, at: Callable[[float, TimedCallback], None]) -> None:
+    def __init__(self, shared: SharedMachine, schedule: Callable[[float, TimedCallback], None]) -> None:
         self._shared = shared
-        self._processors = CpuPool(shared.processors, shared.turn, at, shared.choose, shared.pace)
+        self._processors = CpuPool(shared.processors, shared.turn, schedule, shared.choose, shared.pace)
         self._clients = BatchingLoop(self._processors, shared.client)
         self._intake = BatchingLoop(self._processors, shared.serve / 2)
         self._answers = BatchingLoop(self._processors, shared.serve / 2 + shared.store / 2)

@@ -50,7 +50,7 @@ class CpuPool:
     ) -> None:
         if count < 1 or time_slice <= 0:
             raise ValueError("a machine needs at least one CPU and a positive time slice")
-        self._idle = count
+        self._idle_cpus = count
         self._time_slice = time_slice
         self._schedule = schedule
         self._choose = choose
@@ -63,15 +63,15 @@ class CpuPool:
     ) -> None:
         """Request CPU time. `on_start` is called before the first time slice and `on_done` after the last."""
         self._woken.append(_CpuTask(seconds, on_start, on_done))
-        if self._idle:
-            self._idle -= 1
+        if self._idle_cpus:
+            self._idle_cpus -= 1
             self._dispatch(now)
 
     def _dispatch(self, now: float) -> None:
         """Assign a free CPU to a waiting task."""
         waiting = self._woken or self._preempted
         if not waiting:
-            self._idle += 1
+            self._idle_cpus += 1
             return
         i = self._choose(len(waiting)) if len(waiting) > 1 else 0
         waiting[i], waiting[-1] = waiting[-1], waiting[i]

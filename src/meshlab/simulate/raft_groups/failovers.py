@@ -150,7 +150,9 @@ def sample_failovers(
     max_delay, delay_tables = _build_delay_tables(group)
     fault_at = 3 * group.election + 4 * max_delay
     fault_rows = _build_fault_rows(fault, group.members, fault_at)
-    settings = _build_kernel_settings(group, max_delay, horizon=fault_at + within, mark=fault_at, early=True)
+    settings = _build_kernel_settings(
+        group, max_delay, horizon=fault_at + within, measure_from=fault_at, stop_early=True
+    )
 
     def allocate(capacity_factor: int) -> GroupArrays:
         return _allocate_group(delay_tables, fault_rows, capacity_factor=capacity_factor)
@@ -186,7 +188,7 @@ def sample_commit_latencies(
         raise _make_error(f"clients ({clients}) are 1 to 1000, seconds ({seconds}) positive")
     max_delay, delay_tables = _build_delay_tables(group, client_delay)
     settings = _build_kernel_settings(
-        group, max_delay, horizon=seconds + 1.0, mark=math.inf, early=False, apply=apply
+        group, max_delay, horizon=seconds + 1.0, measure_from=math.inf, stop_early=False, apply=apply
     )
     samples = 100_000
     while True:
@@ -260,29 +262,29 @@ def _build_quantile_table(durations: Distribution | NDArray[np.float64]) -> NDAr
     return table
 
 
-def _build_fault_rows(fault: GroupFault, members: int, at: float) -> list[tuple[float, int, int, int]]:
+def _build_fault_rows(fault: GroupFault, members: int, fault_at: float) -> list[tuple[float, int, int, int]]:
     """Return rows of (time, action, member, peer). Member -1 is the leader and -2 the next member."""
     from meshlab.simulate.kernels import raft_state
 
     target = -1 if fault.target == "leader" or members == 1 else -2
     peers = [-1 - k for k in range(members) if -1 - k != target]
-    end = at + fault.lasts
+    end = fault_at + fault.lasts
     match fault.kind:
         case "kill":
-            rows = [(at, raft_state.KILL, target, 0), (end, raft_state.RESTART, target, 0)]
+            rows = [(fault_at, raft_state.KILL, target, 0), (end, raft_state.RESTART, target, 0)]
         case "pause":
-            rows = [(at, raft_state.PAUSE, target, 0), (end, raft_state.RESUME, target, 0)]
+            rows = [(fault_at, raft_state.PAUSE, target, 0), (end, raft_state.RESUME, target, 0)]
         case _:
             pairs = [(target, peer) for peer in peers if fault.kind != "nothing-arrives"]
             pairs += [(peer, target) for peer in peers if fault.kind != "nothing-leaves"]
-            rows = [(at, raft_state.CUT, *pair) for pair in pairs]
-            rows += [(end, raft_state.HEAL, *pair) for pair in pairs]
+            rows = [(fault_at, raft_state.LINK_DOWN, *pair) for pair in pairs]
+            rows += [(end, raft_state.LINK_UP, *pair) for pair in pairs]
     return [row for row in rows if row[0] < math.inf]
 
 
 def _allocate_group(
-    arrays: DelayTables,
-    plan: list[tuple[float, int, int, int]],
+    delay_tables: DelayTables,
+    fault_rows: list[tuple[float, int, int, int]],
     *,
     capacity_factor: int,
     clients: int = 0,
@@ -292,15 +294,21 @@ def _allocate_group(
 
     from meshlab.simulate.kernels import raft_state
 
-    fault_at = np.array([row[0] for row in plan], dtype=float)
-    rows = np.array([row[1:] for row in plan], dtype=np.int64).reshape(-1, 3)
+    fault_at = np.array([row[0] for row in fault_rows], dtype=float)
+    rows = np.array([row[1:] for row in fault_rows], dtype=np.int64).reshape(-1, 3)
     return raft_state.allocate_group(
-        *arrays, fault_at, rows, clients=clients, samples=samples, capacity_factor=capacity_factor
+        *delay_tables, fault_at, rows, clients=clients, samples=samples, capacity_factor=capacity_factor
     )
 
 
 def _build_kernel_settings(
-    group: GroupSettings, max_delay: float, *, horizon: float, mark: float, early: bool, apply: float = 0.0
+    group: GroupSettings,
+    max_delay: float,
+    *,
+    horizon: float,
+    measure_from: float,
+    stop_early: bool,
+    apply: float = 0.0,
 ) -> KernelSettings:
     from meshlab.simulate.kernels.raft_state import KernelSettings
 
@@ -308,16 +316,16 @@ def _build_kernel_settings(
     is_leadership_stable = 2 * max_delay + 3 * group.heartbeat < ticks * group.heartbeat
     return KernelSettings(
         tick=float(group.heartbeat),
-        ticks=ticks,
+        election_ticks=ticks,
         prevote=group.prevote,
         check_quorum=group.check_quorum,
         fast_forward=min(group.fast_forward, ticks - 1),
         horizon=float(horizon),
-        measure_from=float(mark),
-        stop_early=early,
-        skip=is_leadership_stable and not apply and math.isfinite(mark),
+        measure_from=float(measure_from),
+        stop_early=stop_early,
+        skip=is_leadership_stable and not apply and math.isfinite(measure_from),
         max_delay=float(max_delay),
-        first=-1,
+        initial_leader=-1,
         client_timeout=7.0,
         backoff=0.1,
         warm_up=1.0,

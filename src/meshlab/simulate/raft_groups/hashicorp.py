@@ -49,16 +49,16 @@ class HashicorpMember:
     term: int = 1
     vote: str = ""
     lead: str = ""
-    contact: float = 0.0
+    last_contact: float = 0.0
     log: tuple[int, float] = (1, 0.0)
     in_contact: bool = False
-    asleep: bool = False
+    campaign_suspended: bool = False
     alive: bool = True
     just_started: bool = False
-    timer: int = 0
-    due: float = 0.0
+    timer_generation: int = 0
+    timer_due: float = 0.0
     round: int = 0
-    granted: set[str] = field(default_factory=set)
+    granted_votes: set[str] = field(default_factory=set)
     lease_expiring: bool = False
 
 
@@ -157,7 +157,7 @@ class HashicorpGroup:
                 member.alive = True
                 member.just_started = True
                 member.lead = ""
-                member.contact = -math.inf
+                member.last_contact = -math.inf
                 self._set_timer(member, now)
         for leader in self.members.values():
             if leader.role == "leader" and leader.alive:
@@ -165,7 +165,7 @@ class HashicorpGroup:
 
     def _stop(self, member: HashicorpMember, now: float) -> None:
         member.alive = False
-        member.timer += 1
+        member.timer_generation += 1
         member.round += 1
         if member.role == "leader":
             self._end_leadership(member, now)
@@ -175,7 +175,7 @@ class HashicorpGroup:
         member.role = "follower"
         member.lead = ""
         member.in_contact = False
-        member.asleep = False
+        member.campaign_suspended = False
 
     def _transfer_leadership(self, member: HashicorpMember, now: float) -> None:
         """Transfer leadership, as an active node does when it releases its lock on a graceful shutdown."""
@@ -209,13 +209,13 @@ class HashicorpGroup:
                     contact_age = float(self.rng.random()) * (
                         float(self.commit_interval.sample(self.rng)) if self.commit_interval else 0.0
                     )
-                    member.contact = now - contact_age
+                    member.last_contact = now - contact_age
                     self._set_timer(member, now, running=True)
         for member in self.members.values():
             if member.role == "leader" and member.alive:
                 self._watch_lease(member, now)
-            elif member.asleep and member.alive and self._is_worth_campaigning(member, now):
-                member.asleep = False
+            elif member.campaign_suspended and member.alive and self._is_worth_campaigning(member, now):
+                member.campaign_suspended = False
                 wait = self._scale_timeout(member, self.election) * float(self.rng.random())
                 self.queue.add(now + wait, self._make_round_action(member))
 
@@ -253,27 +253,32 @@ class HashicorpGroup:
 
     def _set_timer(self, member: HashicorpMember, now: float, *, running: bool = False) -> None:
         """Start a follower's timer or, if `running`, draw the remainder of a timer that is already running."""
-        member.timer += 1
-        timer = member.timer
+        member.timer_generation += 1
+        timer = member.timer_generation
         base_timeout = self._scale_timeout(member, self.heartbeat)
-        if running and member.due > now:  # the long startup timer is still running
-            due = member.due
+        if running and member.timer_due > now:  # the long startup timer is still running
+            due = member.timer_due
         elif running:  # residual life of a stationary U(T, 2T) renewal process
             period = base_timeout * math.sqrt(1 + 3 * float(self.rng.random()))
             due = now + period * float(self.rng.random())
         else:
             due = now + base_timeout * (1 + float(self.rng.random()))
-        member.due = due
+        member.timer_due = due
 
         def fire(time: float) -> None:
-            if member.timer != timer or not member.alive or member.in_contact or member.role != "follower":
+            if (
+                member.timer_generation != timer
+                or not member.alive
+                or member.in_contact
+                or member.role != "follower"
+            ):
                 return
             if not self.environment.is_active(member.name, time):
                 resumed_at = self.environment.frozen[member.name].next_at(time, False)
                 if resumed_at < math.inf:
                     self._set_timer(member, resumed_at)
                 return
-            if time - member.contact < self._scale_timeout(member, self.heartbeat):
+            if time - member.last_contact < self._scale_timeout(member, self.heartbeat):
                 self._set_timer(member, time)
                 return
             member.lead = ""
@@ -299,13 +304,13 @@ class HashicorpGroup:
         member.lead = ""
         member.round += 1
         if not self._is_worth_campaigning(member, now):
-            member.asleep = True
+            member.campaign_suspended = True
             return
         self._schedule_next_round(member, now)
         if not self.prevote:
             self._start_election(member, now)
             return
-        member.granted = {member.name}
+        member.granted_votes = {member.name}
         self._record(
             now, member, "pre-candidate", f"{member.name} starts a pre-vote for term {member.term + 1}"
         )
@@ -314,7 +319,7 @@ class HashicorpGroup:
             return
         for voter in self.environment.voters_at(now):
             if voter != member.name:
-                self._request_vote(member, self.members[voter], now, pre=True)
+                self._request_vote(member, self.members[voter], now, is_prevote=True)
 
     def _schedule_next_round(self, member: HashicorpMember, now: float) -> None:
         round_ = member.round
@@ -330,7 +335,7 @@ class HashicorpGroup:
         member.round += 1
         member.term += 1
         member.vote = member.name
-        member.granted = {member.name}
+        member.granted_votes = {member.name}
         self._record(now, member, "candidate", f"{member.name} is a candidate in term {member.term}")
         self._schedule_next_round(member, now)
         persisted_at = now + self.environment.fsync(member.name)
@@ -340,7 +345,7 @@ class HashicorpGroup:
             return
         for voter in self.environment.voters_at(now):
             if voter != member.name:
-                self._request_vote(member, self.members[voter], persisted_at, pre=False, force=force)
+                self._request_vote(member, self.members[voter], persisted_at, is_prevote=False, force=force)
 
     def _lead_if_still_candidate(self, member: HashicorpMember, term: int, now: float) -> None:
         if member.alive and member.role == "candidate" and member.term == term:
@@ -350,31 +355,33 @@ class HashicorpGroup:
         self,
         candidate: HashicorpMember,
         voter: HashicorpMember,
-        sent: float,
+        sent_at: float,
         *,
-        pre: bool,
+        is_prevote: bool,
         force: bool = False,
     ) -> None:
-        if not self.environment.can_reach(candidate.name, voter.name, sent):
+        if not self.environment.can_reach(candidate.name, voter.name, sent_at):
             return
-        term = candidate.term + (1 if pre else 0)
+        term = candidate.term + (1 if is_prevote else 0)
         log = candidate.log
         round_ = candidate.round
 
         def receive(now: float) -> None:
             if not voter.alive or not self.environment.is_active(voter.name, now):
                 return
-            granted, replied_at = self._handle_vote_request(candidate, voter, term, log, now, pre, force)
+            granted, replied_at = self._handle_vote_request(
+                candidate, voter, term, log, now, is_prevote, force
+            )
             if self.environment.can_reach(voter.name, candidate.name, replied_at):
                 arrival = replied_at + self.environment.delay(voter.name, candidate.name, replied_at)
                 self.queue.add(
                     arrival,
                     lambda time: self._handle_vote_response(
-                        candidate, voter.name, voter.term, granted, round_, pre, time
+                        candidate, voter.name, voter.term, granted, round_, is_prevote, time
                     ),
                 )
 
-        self.queue.add(sent + self.environment.delay(candidate.name, voter.name, sent), receive)
+        self.queue.add(sent_at + self.environment.delay(candidate.name, voter.name, sent_at), receive)
 
     def _handle_vote_request(
         self,
@@ -383,24 +390,24 @@ class HashicorpGroup:
         term: int,
         log: tuple[int, float],
         now: float,
-        pre: bool,
+        is_prevote: bool,
         force: bool,
     ) -> tuple[bool, float]:
         """Return whether the vote is granted, and when the response is sent."""
         if term < voter.term or (not force and voter.lead and voter.lead != candidate.name):
             return False, now
         if log < (voter.log if not voter.in_contact else (voter.term, math.inf)):
-            if not pre and term > voter.term:
+            if not is_prevote and term > voter.term:
                 self._become_follower(voter, term, now)
             return False, now
-        if pre:
+        if is_prevote:
             return True, now
         if term > voter.term:
             self._become_follower(voter, term, now)
         if voter.vote not in ("", candidate.name):
             return False, now
         voter.vote = candidate.name
-        voter.contact = now
+        voter.last_contact = now
         return True, now + self.environment.fsync(voter.name)
 
     def _handle_vote_response(
@@ -410,7 +417,7 @@ class HashicorpGroup:
         term: int,
         granted: bool,
         round_: int,
-        pre: bool,
+        is_prevote: bool,
         now: float,
     ) -> None:
         if (
@@ -424,15 +431,15 @@ class HashicorpGroup:
             return
         if candidate.round != round_ or not granted:
             return
-        candidate.granted.add(voter)
+        candidate.granted_votes.add(voter)
         if self._has_won(candidate, now):
-            if pre:
+            if is_prevote:
                 self._start_election(candidate, now)
             else:
                 self._become_leader(candidate, now)
 
     def _has_won(self, member: HashicorpMember, now: float) -> bool:
-        vote_count = sum(voter in member.granted for voter in self.environment.voters_at(now))
+        vote_count = sum(voter in member.granted_votes for voter in self.environment.voters_at(now))
         return vote_count >= self.environment.quorum_at(now)
 
     def _become_follower(self, member: HashicorpMember, term: int, now: float, lead: str = "") -> None:
@@ -445,12 +452,12 @@ class HashicorpGroup:
         member.term = term
         member.role = "follower"
         member.lead = lead
-        member.asleep = False
+        member.campaign_suspended = False
         member.round += 1
         if lead:
             member.in_contact = True
             member.just_started = False
-            member.timer += 1
+            member.timer_generation += 1
         elif role_changed or member.in_contact:
             member.in_contact = False
             self._set_timer(member, now)
@@ -463,7 +470,7 @@ class HashicorpGroup:
         member.in_contact = False
         member.just_started = False
         member.lease_expiring = False
-        member.timer += 1
+        member.timer_generation += 1
         member.round += 1
         self._current_leaders[member.name] = (member.term, now, math.inf)
         self._record(now, member, "leader", f"{member.name} won the election of term {member.term}")
@@ -510,7 +517,7 @@ class HashicorpGroup:
             if member.role == "leader" and term == member.term:
                 return
             self._become_follower(member, term, now, lead=leader.name)
-            member.contact = now
+            member.last_contact = now
             if on_ack is not None and self.environment.can_reach(member.name, leader.name, now):
                 persisted_at = now + self.environment.fsync(member.name)
                 arrival = persisted_at + self.environment.delay(member.name, leader.name, persisted_at)

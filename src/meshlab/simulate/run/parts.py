@@ -133,7 +133,7 @@ def _iter_server_parts(layers: LayerResults) -> _PartHistories:
         times = etcd.list_change_times()
         for name in etcd.spec.voters:
             fault_times = collect_change_times(
-                [faults.get_stalled(name), faults.get_paused(etcd.spec.name, name)]
+                [faults.get_disk_stalled(name), faults.get_paused(etcd.spec.name, name)]
             )
             yield (
                 ClusterPart.create("etcd", name),
@@ -163,7 +163,7 @@ def _get_etcd_state(etcd: RaftHistory, faults: FaultTracks, name: str, time: flo
         return State.DOWN
     if faults.get_paused(etcd.spec.name, name).at(time) or faults.get_frozen(name).at(time):
         return State.UNREACHABLE
-    if faults.get_stalled(name).at(time):
+    if faults.get_disk_stalled(name).at(time):
         return State.DEGRADED
     leadership = etcd.leader_at(time)
     has_leader = leadership is not None and etcd.environment.can_reach(leadership.leader, name, time)
@@ -188,8 +188,11 @@ def _iter_machine_parts(layers: LayerResults) -> _PartHistories:
                 ClusterPart.create("disk", name),
                 *_build_history((windows_to_track(faults.no_disk[name]), True, State.DOWN)),
             )
-        if name in faults.narrow:
-            yield ClusterPart.create("width", name), *_build_history((faults.narrow[name], True, State.DOWN))
+        if name in faults.mtu_blackhole:
+            yield (
+                ClusterPart.create("width", name),
+                *_build_history((faults.mtu_blackhole[name], True, State.DOWN)),
+            )
         has_rebooted: Track[bool] = Track(False)
         for time, state, _ in faults.get_power(name).changes():
             if state is State.BOOTING:

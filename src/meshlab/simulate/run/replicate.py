@@ -28,7 +28,7 @@ from meshlab.simulate.layers.processes import build_etcd_outages
 from meshlab.simulate.layers.quorums import RaftHistory, run_group
 from meshlab.simulate.layers.seals import simulate_vault_pods
 from meshlab.simulate.layers.underlay import Underlay
-from meshlab.simulate.layers.workloads import run_chains
+from meshlab.simulate.layers.workloads import simulate_blockchain_nodes
 from meshlab.simulate.run.parts import LayerResults, build_part_intervals
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario
@@ -95,10 +95,10 @@ def simulate_replicate(
     running |= {(api, machine): track for machine, track in control_plane.servers.items()}
     running |= {
         (KUBELET, machine): subtract_track(Track(True), kubelet_down)
-        for machine, kubelet_down in faults.kubelets.items()
+        for machine, kubelet_down in faults.kubelet_down.items()
     }
     intervals += objectives.build_process_intervals(faults, running, sealed, horizon)
-    intervals += run_chains(topology, parameters, faults, control_plane, streams, horizon)
+    intervals += simulate_blockchain_nodes(topology, parameters, faults, control_plane, streams, horizon)
     intervals += objectives.build_machine_intervals(topology, faults, overlay, horizon)
     always_shown = [part.name for part in (topology.discovery, topology.orchestrator) if part]
     intervals += objectives.build_failure_intervals(topology, faults, horizon, always_shown)
@@ -167,7 +167,7 @@ def _build_etcd_tracks(
             for start, end, broken, cause in faults.get_broken(spec.name).spans(FOREVER)
             if broken
         ]
-        for machine, at, duration_s in faults.disks:
+        for machine, at, duration_s in faults.disk_losses:
             if machine == member:
                 replacement = parameters.distribution("etcd.member-replace")
                 outage_s = (

@@ -193,15 +193,15 @@ def _defer_interrupts() -> Iterator[None]:
         handler(*deferred[0])
 
 
-_stop: Event | None = None
+_stop_event: Event | None = None
 
 
 def _init_worker(stop: Event) -> None:
     """Make a worker ignore SIGINT and stop when `stop` is set."""
     import signal
 
-    global _stop
-    _stop = stop
+    global _stop_event
+    _stop_event = stop
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     reduce_gc_frequency()
 
@@ -211,7 +211,7 @@ def _run_job(job: ReplicateJob) -> list[Timeline]:
     underlay = build_underlay(topology, scenario)
     timelines: list[Timeline] = []
     for number in numbers:
-        if _stop is not None and _stop.is_set():
+        if _stop_event is not None and _stop_event.is_set():
             break
         timelines.append(simulate_replicate(topology, scenario, parameters, underlay, seed, number))
     return timelines

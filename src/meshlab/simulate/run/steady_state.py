@@ -235,12 +235,15 @@ def _explain_workload(failures: _Failures, workload: Workload, available: dict[s
     )
     if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
         cause = find_failover_blocker(workload) or (
-            "evictions-suspended" if failures.scheduling else "control-plane"
+            "evictions-suspended" if failures.can_schedule else "control-plane"
         )
         return cause, f"{lost_node} is down and {REASONS[cause]}"
     if unready_nodes := failures.unready_pods.get(workload.name):
         return "not-ready", f"its pod on {min(unready_nodes)} is not Ready"
-    return "pending", f"Pending: {failures.pending.get(workload.name, 'its node cannot join the cluster')}"
+    return (
+        "pending",
+        f"Pending: {failures.pending_reasons.get(workload.name, 'its node cannot join the cluster')}",
+    )
 
 
 class _Failures(BooleanConditions):
@@ -274,7 +277,7 @@ class _Failures(BooleanConditions):
         return self._paths[a, b]
 
     @cached_property
-    def scheduling(self) -> bool:
+    def can_schedule(self) -> bool:
         return control_plane_available(self)
 
     @cached_property
@@ -287,10 +290,10 @@ class _Failures(BooleanConditions):
 
     @cached_property
     def placement(self) -> Placement:
-        return self._failover.reschedule(self._unreachable) if self.scheduling else self._failover.initial
+        return self._failover.reschedule(self._unreachable) if self.can_schedule else self._failover.initial
 
     @cached_property
-    def pending(self) -> dict[str, str]:
+    def pending_reasons(self) -> dict[str, str]:
         return {pod.workload: pod.reason for pod in self.placement.pending}
 
     def runs_on(self, node: str) -> bool:

@@ -164,6 +164,6 @@ def _get_conflict_key(fault: Fault) -> tuple[object, ...]:
     return (fault.kind, fault.targets, fault.groups, fault.machine)
 
 
-def _suggest_name(name: str, known: Iterable[str]) -> str:
-    suggestions = suggest_names(name, known)
+def _suggest_name(name: str, known_names: Iterable[str]) -> str:
+    suggestions = suggest_names(name, known_names)
     return f"did you mean {suggestions[0]!r}?" if suggestions else ""

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from meshlab.model.spec.source_map import YamlSourceMap
     from meshlab.model.topology import Topology
 
-_KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
+_TOP_LEVEL_KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
 _FAULT_KEYS = {name: ("at", name, *kind.keys, "stagger") for name, kind in KINDS.items()}
 _ALL_FAULT_KEYS = sorted({key for keys in _FAULT_KEYS.values() for key in keys})
 
@@ -82,18 +82,18 @@ def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> S
 class _ScenarioParser:
     """Parses one document and collects its problems."""
 
-    def __init__(self, places: YamlSourceMap, file: str, topology: Topology) -> None:
-        self.places = places
+    def __init__(self, source_map: YamlSourceMap, file: str, topology: Topology) -> None:
+        self.source_map = source_map
         self.file = file
         self.topology = topology
         self.problems: list[Problem] = []
-        self.unmatched: dict[str, Problem] = {}
+        self.unmatched_selectors: dict[str, Problem] = {}
 
     def parse_document(self, root: dict[str, Any]) -> Scenario:
-        line, _ = self.places.locate(("meshlab",))
+        line, _ = self.source_map.locate(("meshlab",))
         if "meshlab" in root and check_format("scenario", root["meshlab"], self.file, line) is None:
             self.add_problem(("meshlab",), "unknown scenario format", "write `meshlab: v1`")
-        self._check_keys(root, _KEYS, ())
+        self._check_keys(root, _TOP_LEVEL_KEYS, ())
         horizon = self.parse_duration(root, "horizon", ()) if "horizon" in root else 0.0
         if "horizon" not in root:
             self.add_problem(
@@ -123,9 +123,9 @@ class _ScenarioParser:
         for issue in check_initial_leaders(scenario, self.topology):
             self._add_issue(issue, ("leaders",))
         if self.problems:
-            raise InputError({*self.problems, *self.unmatched.values()})
-        if self.unmatched:
-            raise NotApplicable(self.unmatched.values(), "; ".join(self.unmatched))
+            raise InputError({*self.problems, *self.unmatched_selectors.values()})
+        if self.unmatched_selectors:
+            raise NotApplicable(self.unmatched_selectors.values(), "; ".join(self.unmatched_selectors))
         return scenario
 
     def _parse_leaders(self, mapping: Any) -> dict[str, str]:
@@ -160,8 +160,10 @@ class _ScenarioParser:
         except NoMatch as error:
             if required:
                 message = f"the scenario does not apply to {self.topology.name}: {error}"
-                problem = Problem(self.file, *self.places.locate(path), message, f"nothing matches {value}")
-                self.unmatched.setdefault(str(error), problem)
+                problem = Problem(
+                    self.file, *self.source_map.locate(path), message, f"nothing matches {value}"
+                )
+                self.unmatched_selectors.setdefault(str(error), problem)
         return []
 
     def _parse_faults(self, item: Any, path: tuple[str | int, ...]) -> list[Fault]:
@@ -238,37 +240,39 @@ class _ScenarioParser:
             return 0.0
         return share
 
-    def _check_keys(self, item: dict[str, Any], known: Any, path: tuple[str | int, ...]) -> None:
+    def _check_keys(self, item: dict[str, Any], valid_keys: Any, path: tuple[str | int, ...]) -> None:
         for key in item:
-            if key not in known:
-                suggestions = suggest_names(str(key), known)
+            if key not in valid_keys:
+                suggestions = suggest_names(str(key), valid_keys)
                 hint = (
-                    f"did you mean {suggestions[0]!r}?" if suggestions else f"valid keys: {', '.join(known)}"
+                    f"did you mean {suggestions[0]!r}?"
+                    if suggestions
+                    else f"valid keys: {', '.join(valid_keys)}"
                 )
                 self.add_problem((*path, key), f"unknown key {str(key)[:60]!r}", hint)
 
     def add_problem(self, path: tuple[str | int, ...], message: str, hint: str) -> None:
-        line, column = self.places.locate(path)
+        line, column = self.source_map.locate(path)
         self.problems.append(Problem(self.file, line, column, message, hint))
 
-    def _add_issue(self, finding: ScenarioIssue, path: tuple[str | int, ...]) -> None:
-        key: Iterator[str] = iter((finding.key,)) if finding.key else iter(())
-        self.add_problem((*path, *key), finding.message, finding.hint)
+    def _add_issue(self, issue: ScenarioIssue, path: tuple[str | int, ...]) -> None:
+        key: Iterator[str] = iter((issue.key,)) if issue.key else iter(())
+        self.add_problem((*path, *key), issue.message, issue.hint)
 
 
 class _YamlFaultEntry:
     """The `FaultEntry` implementation that the parser passes to `FaultKind.read`."""
 
-    def __init__(self, values: dict[str, Any], path: tuple[str | int, ...], reader: _ScenarioParser) -> None:
+    def __init__(self, values: dict[str, Any], path: tuple[str | int, ...], parser: _ScenarioParser) -> None:
         self.values = values
         self._path = path
-        self._reader = reader
+        self._parser = parser
 
     def duration(self, key: str) -> float:
-        return self._reader.parse_duration(self.values, key, self._path)
+        return self._parser.parse_duration(self.values, key, self._path)
 
     def share(self, key: str) -> float:
-        return self._reader.parse_fraction(self.values, key, self._path)
+        return self._parser.parse_fraction(self.values, key, self._path)
 
     def problem(self, key: str, message: str, hint: str = "") -> None:
-        self._reader.add_problem((*self._path, key) if key else self._path, message, hint)
+        self._parser.add_problem((*self._path, key) if key else self._path, message, hint)

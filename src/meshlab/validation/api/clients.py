@@ -67,23 +67,23 @@ async def _read(session: aiohttp.ClientSession, base_url: str) -> bool:
         return response.status == 200
 
 
-async def _run_client(number: int, config: ApiClientsConfig, out: TextIO) -> None:
+async def _run_client(client_index: int, config: ApiClientsConfig, request_log: TextIO) -> None:
     import aiohttp
 
-    base_url = f"https://127.0.0.1:{config.ports[number // 2]}"
+    base_url = f"https://127.0.0.1:{config.ports[client_index // 2]}"
     count = 0
     async with _create_session(config) as session:
         while True:
             count += 1
             start = time.monotonic()
             try:
-                if number % 2:
+                if client_index % 2:
                     succeeded = await _read(session, base_url)
                 else:
-                    succeeded = await _write(session, base_url, f"c{number}-{count}")
+                    succeeded = await _write(session, base_url, f"c{client_index}-{count}")
             except (aiohttp.ClientError, TimeoutError, OSError):
                 succeeded = False
-            out.write(f"{number} {start:.6f} {time.monotonic():.6f} {int(succeeded)}\n")
+            request_log.write(f"{client_index} {start:.6f} {time.monotonic():.6f} {int(succeeded)}\n")
             await asyncio.sleep(config.pause_s)
 
 

@@ -27,9 +27,9 @@ class ApiProcesses:
         self.folder = folder
         self.etcd = EtcdProcesses(experiment, folder)
         self.ports = [free_port() for _ in range(experiment.members)]
-        self.keys = folder / "keys"
-        self._tls = _create_certificates(self.keys)
-        self._real = experiment.server == "kube-apiserver"
+        self.keys_dir = folder / "keys"
+        self._tls = _create_certificates(self.keys_dir)
+        self._uses_kube_apiserver = experiment.server == "kube-apiserver"
         self._servers: dict[int, ApiServerProcess] = {}
 
     async def start(self) -> None:
@@ -37,9 +37,9 @@ class ApiProcesses:
         await self.etcd.start()
         await asyncio.gather(*(self.start_server(member) for member in range(self.experiment.members)))
         config = api_clients.ApiClientsConfig(
-            self.ports, str(self.keys), str(self.request_log), self.experiment.client_timeout
+            self.ports, str(self.keys_dir), str(self.request_log), self.experiment.client_timeout
         )
-        await self.etcd.table.spawn(
+        await self.etcd.processes.spawn(
             "clients", api_clients.build_command(config), log=self.folder / "clients.log"
         )
 
@@ -47,26 +47,26 @@ class ApiProcesses:
     def request_log(self) -> Path:
         return self.folder / "requests"
 
-    async def start_server(self, i: int) -> None:
-        host, port = self.etcd.client_address(i)
+    async def start_server(self, member: int) -> None:
+        host, port = self.etcd.client_address(member)
         url = f"http://{host}:{port}"
-        if self._real:
-            pod = StaticPod(self.etcd.table, f"api-{i}", self.folder / f"api-{i}")
-            server = ApiServerProcess(EtcdAccess(url), self._tls, pod, port=self.ports[i])
-            self._servers[i] = server
+        if self._uses_kube_apiserver:
+            pod = StaticPod(self.etcd.processes, f"api-{member}", self.folder / f"api-{member}")
+            server = ApiServerProcess(EtcdAccess(url), self._tls, pod, port=self.ports[member])
+            self._servers[member] = server
             await server.start()
             return
-        config = api_server.ServerProcessConfig(url, self.ports[i], str(self.keys))
-        await self.etcd.table.spawn(
-            f"api-{i}", api_server.build_command(config), log=self.folder / f"api-{i}.log"
+        config = api_server.ServerProcessConfig(url, self.ports[member], str(self.keys_dir))
+        await self.etcd.processes.spawn(
+            f"api-{member}", api_server.build_command(config), log=self.folder / f"api-{member}.log"
         )
 
-    async def kill_server(self, i: int) -> None:
+    async def kill_server(self, member: int) -> None:
         """Kill a server abruptly, as a power failure would."""
-        if self._real:
-            await self._servers.pop(i).kill()
+        if self._uses_kube_apiserver:
+            await self._servers.pop(member).kill()
         else:
-            await self.etcd.table.kill(f"api-{i}")
+            await self.etcd.processes.kill(f"api-{member}")
 
     async def close(self) -> None:
         """Terminate all processes."""

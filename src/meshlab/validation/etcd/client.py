@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     import grpc.aio
 
-_OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+_CHANNEL_OPTIONS = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
 _FAST_RECONNECT_OPTIONS = [
     ("grpc.initial_reconnect_backoff_ms", 20),
     ("grpc.min_reconnect_backoff_ms", 20),
@@ -82,7 +82,8 @@ class EtcdProbeClient:
         import grpc.aio
 
         self._channel: grpc.aio.Channel = grpc.aio.insecure_channel(
-            f"{host}:{port}", options=_OPTIONS if relayed else _OPTIONS + _FAST_RECONNECT_OPTIONS
+            f"{host}:{port}",
+            options=_CHANNEL_OPTIONS if relayed else _CHANNEL_OPTIONS + _FAST_RECONNECT_OPTIONS,
         )
         messages = _build_message_classes()
         self._put = self._channel.unary_unary(

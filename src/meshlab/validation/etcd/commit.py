@@ -17,7 +17,7 @@ from meshlab.simulate.raft_groups.commit_latency import CommitCosts, SharedMachi
 from meshlab.validation.etcd import cpu_usage
 from meshlab.validation.etcd import host_measurements as probes
 from meshlab.validation.etcd.group import EtcdProcesses
-from meshlab.validation.etcd.host_measurements import PACE_S, EtcdCpuUsage, HostMeasurements
+from meshlab.validation.etcd.host_measurements import THROUGHPUT_WINDOW_S, EtcdCpuUsage, HostMeasurements
 from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
@@ -67,15 +67,15 @@ async def measure_commit_latency(
 
 
 async def _measure_baseline(
-    standalone: EtcdProcesses, inputs: HostMeasurements, experiment: Experiment, folder: Path
+    single_member: EtcdProcesses, inputs: HostMeasurements, experiment: Experiment, folder: Path
 ) -> None:
     """Append fsync, status call and single-client put latencies to `inputs`."""
     inputs.fsync.extend(probes.measure_fsync(folder, BASELINE_SAMPLES))
     inputs.together.extend(
         await probes.measure_concurrent_fsync(folder, experiment.members, BASELINE_SAMPLES)
     )
-    inputs.ask.extend(await probes.measure_status_latency(standalone, BASELINE_SAMPLES))
-    inputs.put.extend(await probes.measure_put_latency(standalone, 0, 1, BASELINE_SAMPLES, folder))
+    inputs.ask.extend(await probes.measure_status_latency(single_member, BASELINE_SAMPLES))
+    inputs.put.extend(await probes.measure_put_latency(single_member, 0, 1, BASELINE_SAMPLES, folder))
 
 
 SINGLE_MEMBER_FSYNC_VERSION = (3, 5, 5)
@@ -89,14 +89,18 @@ def simulate_commit_latency(
 ) -> CommitLatencies:
     """Simulate ``count`` puts by the experiment's clients."""
     version = tuple(map(int, etcd_version.split(".")))
-    speed_factor = _calibrate_pace(experiment, host, version) if host.use and experiment.clients > 1 else 1.0
+    speed_factor = (
+        _calibrate_speed_factor(experiment, host, version) if host.use and experiment.clients > 1 else 1.0
+    )
     latencies = sample_put_latencies(
         experiment.members, experiment.clients, _build_costs(experiment, host, version, speed_factor), count
     )
     return CommitLatencies([float(v) for v in latencies])
 
 
-def _calibrate_pace(experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...]) -> float:
+def _calibrate_speed_factor(
+    experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...]
+) -> float:
     """Find the CPU speed factor at which a simulated single member matches the measured throughput.
 
     CPUs sometimes idle while work is waiting. That lowers real throughput but does not appear in CPU time.
@@ -119,7 +123,7 @@ def _calibrate_pace(experiment: Experiment, host: HostMeasurements, etcd_version
 
 
 def _build_costs(
-    experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...], pace: float
+    experiment: Experiment, host: HostMeasurements, etcd_version: tuple[int, ...], speed_factor: float
 ) -> CommitCosts:
     """Derive the simulator's costs from the host measurements.
 
@@ -152,11 +156,13 @@ def _build_costs(
         disk_times = host.together
     else:
         disk_times = fsync_times if waits_for_fsync else [0.0]
-    shared_machine = _build_shared_machine(host.use, rng, pace) if host.use else None
+    shared_machine = _build_shared_machine(host.use, rng, speed_factor) if host.use else None
     return CommitCosts(lambda: draw(overhead), lambda: draw(disk_times), draw_hop_latency, shared_machine)
 
 
-def _build_shared_machine(usage: EtcdCpuUsage, rng: np.random.Generator, pace: float) -> SharedMachine:
+def _build_shared_machine(
+    usage: EtcdCpuUsage, rng: np.random.Generator, speed_factor: float
+) -> SharedMachine:
     """Derive the costs of CPU contention.
 
     A put costs one call plus storing an entry. A call costs two messages plus kernel time. The measured speed
@@ -168,7 +174,10 @@ def _build_shared_machine(usage: EtcdCpuUsage, rng: np.random.Generator, pace: f
         processors=usage.processors,
         turn=usage.turn,
         choose=lambda n: int(rng.integers(n)),
-        pace=lambda time: pace * speed_factors[(start_offset + int(time / PACE_S)) % len(speed_factors)],
+        pace=lambda time: (
+            speed_factor
+            * speed_factors[(start_offset + int(time / THROUGHPUT_WINDOW_S)) % len(speed_factors)]
+        ),
         client=usage.client,
         serve=usage.ask + usage.kernel,
         store=max(0.0, usage.put - usage.ask),

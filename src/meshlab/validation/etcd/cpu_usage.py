@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from meshlab.validation.etcd import host_measurements as probes
 from meshlab.validation.etcd import writers
 from meshlab.validation.etcd.client import EtcdProbeClient
-from meshlab.validation.etcd.host_measurements import PACE_S, EtcdCpuUsage
+from meshlab.validation.etcd.host_measurements import THROUGHPUT_WINDOW_S, EtcdCpuUsage
 
 if TYPE_CHECKING:
     from meshlab.validation.etcd.group import EtcdProcesses
     from meshlab.validation.experiment import Experiment
 
-CALLS = 640
-MANY_CALLS = 4000
+SINGLE_CLIENT_CALLS = 640
+CONCURRENT_CALLS = 4000
 RELAYED_CALLS = 160
 
 
@@ -57,7 +57,7 @@ async def measure_cpu_usage(standalone: EtcdProcesses, experiment: Experiment, f
     softirq_s = _read_softirq_s()
     concurrent = experiment.clients > 1
     completed_puts = await probes.run_puts(
-        standalone, 0, experiment.clients, MANY_CALLS if concurrent else CALLS, folder
+        standalone, 0, experiment.clients, CONCURRENT_CALLS if concurrent else SINGLE_CLIENT_CALLS, folder
     )
     member_cpu = _read_cpu_time(standalone) - initial_cpu
     softirq_s = _read_softirq_s() - softirq_s
@@ -72,18 +72,18 @@ async def measure_cpu_usage(standalone: EtcdProcesses, experiment: Experiment, f
         rate=(len(completed_puts) - 1)
         / (max(put.end for put in completed_puts) - min(put.end for put in completed_puts)),
         processors=os.cpu_count() or 1,
-        paces=_compute_paces([put.end for put in completed_puts]) if concurrent else [],
+        paces=_compute_speed_factors([put.end for put in completed_puts]) if concurrent else [],
     )
 
 
-def _compute_paces(end_times: list[float]) -> list[float]:
+def _compute_speed_factors(end_times: list[float]) -> list[float]:
     """Return the puts completed per 10 ms, relative to the median.
 
     An empty window counts as half a put, so that simulated work always progresses.
     """
     import numpy as np
 
-    edges = np.arange(min(end_times), max(end_times), PACE_S)
+    edges = np.arange(min(end_times), max(end_times), THROUGHPUT_WINDOW_S)
     if len(edges) < 3:
         return []
     counts, _ = np.histogram(end_times, edges)
@@ -93,9 +93,9 @@ def _compute_paces(end_times: list[float]) -> list[float]:
 
 async def _measure_status_cpu(standalone: EtcdProcesses, clients: int) -> float:
     callers = [standalone.get_client(0)] * clients
-    await _run_status_calls(callers, CALLS)  # Warm-up.
+    await _run_status_calls(callers, SINGLE_CLIENT_CALLS)  # Warm-up.
     before = _read_cpu_time(standalone)
-    call_count = await _run_status_calls(callers, MANY_CALLS if clients > 1 else CALLS)
+    call_count = await _run_status_calls(callers, CONCURRENT_CALLS if clients > 1 else SINGLE_CLIENT_CALLS)
     return (_read_cpu_time(standalone) - before).seconds / call_count
 
 
@@ -132,7 +132,7 @@ async def _measure_relay_cpu(standalone: EtcdProcesses, experiment: Experiment) 
 
 def _read_cpu_time(standalone: EtcdProcesses) -> _CpuTime:
     """Return the member's cumulative CPU time."""
-    pid = next(child.pid for child in standalone.table.running() if child.name == standalone.names[0])
+    pid = next(child.pid for child in standalone.processes.running() if child.name == standalone.names[0])
     threads = Path(f"/proc/{pid}/task")
     if not threads.exists():
         import psutil

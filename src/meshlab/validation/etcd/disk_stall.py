@@ -102,7 +102,7 @@ class _FsyncGate:
     def __init__(self, listener: int) -> None:
         self.listener = listener
         self.stalled = False
-        self.blocked: list[int] = []
+        self.blocked_calls: list[int] = []
         self._libc = ctypes.CDLL(None, use_errno=True)
 
     def stall(self, *_: object) -> None:
@@ -110,7 +110,7 @@ class _FsyncGate:
 
     def release(self, *_: object) -> None:
         self.stalled = False
-        blocked, self.blocked = self.blocked, []
+        blocked, self.blocked_calls = self.blocked_calls, []
         for call_id in blocked:
             self._resume(call_id)
 
@@ -121,13 +121,13 @@ class _FsyncGate:
             return
         (call_id,) = struct.unpack_from("Q", notification)
         if self.stalled:
-            self.blocked.append(call_id)
+            self.blocked_calls.append(call_id)
         else:
             self._resume(call_id)
 
-    def _resume(self, call: int) -> None:
+    def _resume(self, call_id: int) -> None:
         response = ctypes.create_string_buffer(
-            struct.pack("QqiI", call, 0, 0, _SECCOMP_USER_NOTIF_FLAG_CONTINUE)
+            struct.pack("QqiI", call_id, 0, 0, _SECCOMP_USER_NOTIF_FLAG_CONTINUE)
         )
         self._libc.ioctl(self.listener, ctypes.c_ulong(_SECCOMP_IOCTL_NOTIF_SEND), response)
 

@@ -25,7 +25,7 @@ from meshlab.validation.etcd import disk_stall
 from meshlab.validation.etcd.client import EtcdProbeClient, EtcdProbeStatus
 from meshlab.validation.experiment import Experiment
 
-NETWORK = "10.154"
+NETWORK_PREFIX = "10.154"
 CLIENT_PORT = 2379
 PEER_PORT = 2380
 
@@ -48,12 +48,14 @@ def allocate_address_block(port: int = PEER_PORT) -> int:
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                probe.bind((loopback(f"{NETWORK}.{block}.1"), port))
+                probe.bind((loopback(f"{NETWORK_PREFIX}.{block}.1"), port))
             except OSError:
                 continue
         _allocated_blocks.add(block)
         return block
-    raise LiveError(f"every address in {loopback(NETWORK + '.0.0')}/16 is in use: stop other validation runs")
+    raise LiveError(
+        f"every address in {loopback(NETWORK_PREFIX + '.0.0')}/16 is in use: stop other validation runs"
+    )
 
 
 class EtcdProcesses:
@@ -68,10 +70,10 @@ class EtcdProcesses:
         self.folder = folder
         block = allocate_address_block()
         self.names = [f"e{member}" for member in range(experiment.members)]
-        self.addresses = [f"{NETWORK}.{block}.{member + 1}" for member in range(experiment.members)]
+        self.addresses = [f"{NETWORK_PREFIX}.{block}.{member + 1}" for member in range(experiment.members)]
         address_by_name = dict(zip(self.names, self.addresses, strict=True))
         self.fabric = Fabric(address_by_name, seed=experiment.seed) if experiment.needs_relays else None
-        self.table = ProcessTable(folder, self.fabric)
+        self.processes = ProcessTable(folder, self.fabric)
         self.program = binaries.find("etcd")
         self.version = ".".join(map(str, binaries.version(self.program)))
         self._client_ports = [free_port() for _ in self.names]
@@ -89,25 +91,25 @@ class EtcdProcesses:
                 await self.fabric.expose(name, PEER_PORT, ("127.0.0.1", self._peer_ports[member]))
                 await self.fabric.expose(name, CLIENT_PORT, self.client_address(member))
 
-        async def start_after_delay(i: int) -> None:
-            await asyncio.sleep(delays_s[i] if delays_s else 0.0)
-            await self.start_member(i)
+        async def start_after_delay(member: int) -> None:
+            await asyncio.sleep(delays_s[member] if delays_s else 0.0)
+            await self.start_member(member)
 
         await asyncio.gather(*(start_after_delay(member) for member in range(len(self.names))))
         await self.wait_until_settled()
 
-    async def start_member(self, i: int) -> None:
-        host = loopback(self.addresses[i])
-        peer = f"127.0.0.1:{self._peer_ports[i]}" if self.fabric is not None else f"{host}:{PEER_PORT}"
+    async def start_member(self, member: int) -> None:
+        host = loopback(self.addresses[member])
+        peer = f"127.0.0.1:{self._peer_ports[member]}" if self.fabric is not None else f"{host}:{PEER_PORT}"
         cluster = ",".join(
             f"{name}=http://{loopback(address)}:{PEER_PORT}"
             for name, address in zip(self.names, self.addresses, strict=True)
         )
         flags: dict[str, Any] = {
-            "name": self.names[i],
-            "data-dir": self.folder / self.names[i],
-            "listen-client-urls": f"http://127.0.0.1:{self._client_ports[i]}",
-            "advertise-client-urls": f"http://127.0.0.1:{self._client_ports[i]}",
+            "name": self.names[member],
+            "data-dir": self.folder / self.names[member],
+            "listen-client-urls": f"http://127.0.0.1:{self._client_ports[member]}",
+            "advertise-client-urls": f"http://127.0.0.1:{self._client_ports[member]}",
             "listen-peer-urls": f"http://{peer}",
             "initial-advertise-peer-urls": f"http://{host}:{PEER_PORT}",
             "initial-cluster": cluster,
@@ -120,56 +122,56 @@ class EtcdProcesses:
         if binaries.version(self.program) < (3, 5, 0):
             flags["pre-vote"] = "true"  # the default since 3.5
         command = [str(self.program), *(f"--{flag}={value}" for flag, value in flags.items())]
-        await self.table.spawn(
-            self.names[i],
+        await self.processes.spawn(
+            self.names[member],
             disk_stall.build_command(command) if self.experiment.fault == "disk-stall" else command,
             env={"GOMAXPROCS": "2"},
-            log=self.get_log_path(i),
-            machine=self.names[i],
+            log=self.get_log_path(member),
+            machine=self.names[member],
         )
 
-    def get_log_path(self, i: int) -> Path:
-        return self.folder / f"{self.names[i]}.log"
+    def get_log_path(self, member: int) -> Path:
+        return self.folder / f"{self.names[member]}.log"
 
-    async def kill(self, i: int) -> None:
-        await self.table.kill(self.names[i])
+    async def kill(self, member: int) -> None:
+        await self.processes.kill(self.names[member])
 
-    def signal_kill(self, i: int) -> float:
+    def signal_kill(self, member: int) -> float:
         """Send SIGKILL to a member without waiting for it to exit. Return the monotonic time."""
-        pid = next(child.pid for child in self.table.running() if child.name == self.names[i])
+        pid = next(child.pid for child in self.processes.running() if child.name == self.names[member])
         killed_at = time.monotonic()
         os.killpg(pid, signal.SIGKILL)
         return killed_at
 
-    async def pause(self, i: int) -> None:
-        await self.table.pause(self.names[i])
+    async def pause(self, member: int) -> None:
+        await self.processes.pause(self.names[member])
 
-    async def resume(self, i: int) -> None:
-        await self.table.resume(self.names[i])
+    async def resume(self, member: int) -> None:
+        await self.processes.resume(self.names[member])
 
-    def stall_disk(self, i: int) -> None:
+    def stall_disk(self, member: int) -> None:
         """Block a member's fsync calls until `release_disk`."""
-        self._signal(i, signal.SIGUSR1)
+        self._signal(member, signal.SIGUSR1)
 
-    def release_disk(self, i: int) -> None:
-        self._signal(i, signal.SIGUSR2)
+    def release_disk(self, member: int) -> None:
+        self._signal(member, signal.SIGUSR2)
 
-    def _signal(self, i: int, number: signal.Signals) -> None:
+    def _signal(self, member: int, number: signal.Signals) -> None:
         """Signal a member's top-level process, which for ``disk-stall`` is the wrapper and not etcd."""
-        child = next(child for child in self.table.running() if child.name == self.names[i])
+        child = next(child for child in self.processes.running() if child.name == self.names[member])
         os.kill(child.pid, number)
 
     async def close(self) -> None:
         """Terminate all processes and close all connections."""
         for member in list(self._clients):
             await self._close_client(member)
-        await self.table.close(0.0)
+        await self.processes.close(0.0)
         if self.fabric is not None:
             await self.fabric.close()
 
     # Links
 
-    def cut(self, pairs: Iterable[tuple[int, int]]) -> None:
+    def block_links(self, pairs: Iterable[tuple[int, int]]) -> None:
         """Block traffic for each (source, destination) pair."""
         assert self.fabric is not None
         for source, destination in pairs:
@@ -186,22 +188,22 @@ class EtcdProcesses:
 
     # Queries
 
-    def client_address(self, i: int) -> tuple[str, int]:
-        return "127.0.0.1", self._client_ports[i]
+    def client_address(self, member: int) -> tuple[str, int]:
+        return "127.0.0.1", self._client_ports[member]
 
-    def open_relayed_client(self, i: int) -> EtcdProbeClient:
+    def open_relayed_client(self, member: int) -> EtcdProbeClient:
         """Connect to a member through the same kind of link as its peers. The caller must close the client."""
         if self.fabric is None:
-            return EtcdProbeClient(*self.client_address(i))
-        return EtcdProbeClient(loopback(self.addresses[i]), CLIENT_PORT, relayed=True)
+            return EtcdProbeClient(*self.client_address(member))
+        return EtcdProbeClient(loopback(self.addresses[member]), CLIENT_PORT, relayed=True)
 
-    def get_client(self, i: int) -> EtcdProbeClient:
-        if i not in self._clients:
-            self._clients[i] = EtcdProbeClient(*self.client_address(i))
-        return self._clients[i]
+    def get_client(self, member: int) -> EtcdProbeClient:
+        if member not in self._clients:
+            self._clients[member] = EtcdProbeClient(*self.client_address(member))
+        return self._clients[member]
 
-    async def _close_client(self, i: int) -> None:
-        client = self._clients.pop(i, None)
+    async def _close_client(self, member: int) -> None:
+        client = self._clients.pop(member, None)
         if client is not None:
             await client.close()
 
@@ -224,7 +226,7 @@ class EtcdProcesses:
         deadline = time.monotonic() + deadline_s
         members = range(len(self.names))
         statuses: dict[int, EtcdProbeStatus] = {}
-        while time.monotonic() < deadline and len(self.table.running()) >= len(self.names):
+        while time.monotonic() < deadline and len(self.processes.running()) >= len(self.names):
             statuses = await self.fetch_statuses(members)
             if len(statuses) == len(self.names):
                 in_agreement = (
@@ -240,10 +242,10 @@ class EtcdProcesses:
             f"etcd did not become healthy: {statuses}; last log lines of an unresponsive member: {lines}"
         )
 
-    def _read_last_log_line(self, i: int) -> str:
-        log = self.get_log_path(i)
+    def _read_last_log_line(self, member: int) -> str:
+        log = self.get_log_path(member)
         lines = log.read_text(errors="replace").splitlines() if log.exists() else []
-        return f"{self.names[i]}: {lines[-1] if lines else '(nothing)'}"
+        return f"{self.names[member]}: {lines[-1] if lines else '(nothing)'}"
 
     async def wait_for_leader(
         self, candidates: Iterable[int], deadline: float

@@ -18,12 +18,12 @@ from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.experiment import CannotValidate, Experiment
 
 RECORD_BYTES = 256
-WRITES = 300
+FSYNC_SAMPLES = 300
 ROUND_TRIPS = 200
 SLOW_LINK_DELAY_S = 0.02
 PUT_LOG_NAME = "latency-puts"
-PACE_S = 0.01
-WARM_PUTS, WARM_S = 4000, 0.5
+THROUGHPUT_WINDOW_S = 0.01
+WARMUP_PUTS, WARMUP_S = 4000, 0.5
 """With several clients, warm-up lasts this many puts, or as many as the link delay allows in this time."""
 
 
@@ -111,7 +111,7 @@ def describe_host() -> dict[str, Any]:
     }
 
 
-def measure_fsync(folder: Path, count: int = WRITES) -> list[float]:
+def measure_fsync(folder: Path, count: int = FSYNC_SAMPLES) -> list[float]:
     """Append and sync records as a write-ahead log does. Return each latency in seconds."""
     sync = getattr(os, "fdatasync", os.fsync)
     record = b"r" * RECORD_BYTES
@@ -169,18 +169,20 @@ def derive_baseline_experiment(experiment: Experiment) -> Experiment:
     return replace(experiment, members=1, measure="commit")
 
 
-async def measure_status_latency(standalone: EtcdProcesses, count: int) -> list[float]:
+async def measure_status_latency(single_member: EtcdProcesses, count: int) -> list[float]:
     """Measure status call round trips through the relay, minus the configured link delay."""
     latencies: list[float] = []
-    client = standalone.open_relayed_client(0)
-    if standalone.experiment.link_delay > SLOW_LINK_DELAY_S:
+    client = single_member.open_relayed_client(0)
+    if single_member.experiment.link_delay > SLOW_LINK_DELAY_S:
         count = max(20, count // 4)
     try:
         for call_index in range(count + 5):
             start = time.perf_counter()
             status = await client.fetch_status(5.0)
             if status is not None and call_index >= 5:  # The first calls include connection setup.
-                latencies.append(max(0.0, time.perf_counter() - start - 2 * standalone.experiment.link_delay))
+                latencies.append(
+                    max(0.0, time.perf_counter() - start - 2 * single_member.experiment.link_delay)
+                )
             await asyncio.sleep(0.002)
     finally:
         await client.close()
@@ -198,7 +200,7 @@ async def run_puts(
     path = folder / PUT_LOG_NAME
     targets = [group.client_address(member)] * clients
     config = writers.WritersConfig(targets, str(path), 30.0, 0.0, warmup_per_client + puts_per_client)
-    child = await group.table.spawn("writers", writers.build_command(config), log=folder / "writers.log")
+    child = await group.processes.spawn("writers", writers.build_command(config), log=folder / "writers.log")
     await child.wait()
     successful_puts = sorted(
         (put for put in writers.read_put_log(path) if put.succeeded), key=lambda put: put.start
@@ -212,8 +214,8 @@ def _count_warmup_puts(experiment: Experiment, clients: int) -> int:
     if clients == 1:
         return 0
     if experiment.members == 1 or not experiment.link_delay:
-        return WARM_PUTS
-    return min(WARM_PUTS, round(WARM_S / (2 * experiment.link_delay) * clients))
+        return WARMUP_PUTS
+    return min(WARMUP_PUTS, round(WARMUP_S / (2 * experiment.link_delay) * clients))
 
 
 async def measure_put_latency(

@@ -189,19 +189,19 @@ class EtcdModel:
     def _sample_outages(
         self,
         log: list[ElectionEvent],
-        elected: ElectionEvent | None,
+        leader_event: ElectionEvent | None,
         fault_time: float,
         rng: np.random.Generator,
     ) -> list[float]:
         if not self._has_writers:
             return []
-        return [self._sample_outage(m, log, elected, fault_time, rng) for m in self.names[1:]]
+        return [self._sample_outage(m, log, leader_event, fault_time, rng) for m in self.names[1:]]
 
     def _sample_outage(
         self,
         member: str,
         log: list[ElectionEvent],
-        elected: ElectionEvent | None,
+        leader_event: ElectionEvent | None,
         fault_time: float,
         rng: np.random.Generator,
     ) -> float:
@@ -213,14 +213,14 @@ class EtcdModel:
             + 2 * link_delay_s
             + (2 * link_delay_s if member != LEADER else 0.0)
         )
-        if self.experiment.fault == "kill-follower" or elected is None:
+        if self.experiment.fault == "kill-follower" or leader_event is None:
             return (
                 float(rng.random()) * PAUSE_S + latency
-                if elected is None and self._is_leader_stable(log, fault_time)
+                if leader_event is None and self._is_leader_stable(log, fault_time)
                 else math.inf
             )
-        detected_at = self._find_detection_time(member, log, elected, fault_time)
-        recovered_at = elected.time + (0.0 if member == elected.member else link_delay_s)
+        detected_at = self._find_detection_time(member, log, leader_event, fault_time)
+        recovered_at = leader_event.time + (0.0 if member == leader_event.member else link_delay_s)
         request_timeout = min(timeout, 5.0 + 2 * self.experiment.election)  # etcd's server-side limit
         start = fault_time + float(rng.random()) * PAUSE_S
         if float(rng.random()) < latency / (latency + PAUSE_S):  # A put was in flight.
@@ -236,7 +236,7 @@ class EtcdModel:
         return not any(event.kind == "step-down" and event.time > fault_time for event in log)
 
     def _find_detection_time(
-        self, member: str, log: list[ElectionEvent], elected: ElectionEvent, fault_time: float
+        self, member: str, log: list[ElectionEvent], leader_event: ElectionEvent, fault_time: float
     ) -> float:
         """Return when a member stops forwarding to the lost leader: on its own pre-vote, or on a vote request."""
         campaigns = (
@@ -249,4 +249,4 @@ class EtcdModel:
             for event in log
             if event.member != member and event.time > fault_time and event.kind == "candidate"
         )
-        return min([*campaigns, *vote_requests], default=elected.time)
+        return min([*campaigns, *vote_requests], default=leader_event.time)

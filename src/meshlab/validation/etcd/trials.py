@@ -14,9 +14,9 @@ from meshlab.validation.etcd import disk_stall, writers
 from meshlab.validation.etcd.group import EtcdProcesses
 from meshlab.validation.experiment import CannotValidate, Experiment
 
-STALL_S = 0.01
+STALL_SIGNAL_DELAY_S = 0.01
 """The wait between signalling a disk stall and sending the put that triggers it."""
-STALLED_PUT_TIMEOUTS = 0.3
+STALLED_PUT_TIMEOUT_FRACTION = 0.3
 """A put that takes this fraction of an election timeout has hit the stall. No election finishes that fast."""
 MAX_ELECTION_TIMEOUTS = 15
 """A cluster without a leader after this many election timeouts counts as unrecovered."""
@@ -75,7 +75,7 @@ async def run_trials(experiment: Experiment, folder: Path) -> AsyncIterator[Etcd
 async def _start_writers(group: EtcdProcesses, experiment: Experiment, folder: Path) -> None:
     targets = [group.client_address(i) for i in range(experiment.members)]
     config = writers.WritersConfig(targets, str(folder / "puts"), experiment.client_timeout)
-    await group.table.spawn("writers", writers.build_command(config), log=folder / "writers.log")
+    await group.processes.spawn("writers", writers.build_command(config), log=folder / "writers.log")
     deadline = time.monotonic() + 30
     while {put.writer for put in writers.read_put_log(folder / "puts") if put.succeeded} != set(
         range(experiment.members)
@@ -166,7 +166,7 @@ async def _inject_fault(
         directions = [(leader, other) for other in followers]
         if experiment.fault == "partition":
             directions += [(b, a) for a, b in directions]
-        group.cut(directions)
+        group.block_links(directions)
     return fault_time
 
 
@@ -176,11 +176,11 @@ async def _stall_leader_disk(group: EtcdProcesses, leader: int) -> float:
     Return the start time of the first put that times out. Earlier puts preceded the stall.
     """
     group.stall_disk(leader)
-    await asyncio.sleep(STALL_S)
+    await asyncio.sleep(STALL_SIGNAL_DELAY_S)
     while True:
         fault_time = time.monotonic()
         if not await group.get_client(leader).put(
-            b"stall", b"v", STALLED_PUT_TIMEOUTS * group.experiment.election
+            b"stall", b"v", STALLED_PUT_TIMEOUT_FRACTION * group.experiment.election
         ):
             return fault_time
 

@@ -75,7 +75,7 @@ def build_command(config: WritersConfig) -> list[str]:
     return [sys.executable, "-P", "-m", "meshlab.validation.etcd.writers", json.dumps(asdict(config))]
 
 
-async def _run_writer(writer: int, client: EtcdProbeClient, config: WritersConfig, out: TextIO) -> None:
+async def _run_writer(writer: int, client: EtcdProbeClient, config: WritersConfig, put_log: TextIO) -> None:
     value = b"v" * config.size
     count = 0
     while not config.puts or count < config.puts:
@@ -83,7 +83,7 @@ async def _run_writer(writer: int, client: EtcdProbeClient, config: WritersConfi
         start = time.monotonic()
         succeeded = await client.put(b"w%d" % writer, value, config.timeout_s)
         end = time.monotonic()
-        out.write(f"{writer} {start:.6f} {end:.6f} {int(succeeded)}\n")
+        put_log.write(f"{writer} {start:.6f} {end:.6f} {int(succeeded)}\n")
         if not succeeded and end - start < config.pause_s:  # Back off after an immediate rejection.
             await asyncio.sleep(config.pause_s)
         if config.pause_s:

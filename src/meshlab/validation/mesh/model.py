@@ -108,7 +108,7 @@ class _OverlayObserver:
         """Return when the link is repaired, or when the restarted machine has discovered its peer."""
         if self.experiment.fault != "restart":
             return self.heal_time
-        return self.overlay.joined[PEER_B].next_at(FAULT_TIME_S + 1e-6, True)
+        return self.overlay.peers_discovered[PEER_B].next_at(FAULT_TIME_S + 1e-6, True)
 
     def _sample_probe_delay(self, handshakes: list[float], rng: np.random.Generator) -> float:
         """Sample the delay until probe packets have arrived in both directions.

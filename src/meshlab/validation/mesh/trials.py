@@ -126,7 +126,7 @@ def schedule_pairs(experiment: Experiment, pairs: int, rng: random.Random) -> li
 
 
 async def _run_batch(
-    experiment: Experiment, plans: list[PairSchedule], folder: Path, rng: random.Random, progress: bool
+    experiment: Experiment, schedules: list[PairSchedule], folder: Path, rng: random.Random, progress: bool
 ) -> list[MeshTrial]:
     program = await asyncio.to_thread(ensure_wireguard_binary)
     folder.mkdir(parents=True)
@@ -136,7 +136,7 @@ async def _run_batch(
         "delay_s": experiment.link_delay,
         "jitter_s": experiment.jitter,
         "keepalive_s": KEEPALIVE_S,
-        "pairs": [asdict(schedule) for schedule in plans],
+        "pairs": [asdict(schedule) for schedule in schedules],
     }
     (folder / "orders.json").write_text(json.dumps(config))
     table = ProcessTable(folder)
@@ -145,7 +145,7 @@ async def _run_batch(
             "pairs", [str(program), str(folder / "orders.json")], log=folder / "events.jsonl"
         )
         await _wait_with_progress(
-            child, max(schedule.end for schedule in plans), f"{len(plans)} pairs", progress
+            child, max(schedule.end for schedule in schedules), f"{len(schedules)} pairs", progress
         )
     finally:
         await table.close(0.0)
@@ -158,7 +158,7 @@ async def _run_batch(
             rng.random() * check_interval_s,
             check_interval_s,
         )
-        for pair in range(len(plans))
+        for pair in range(len(schedules))
     ]
 
 
@@ -190,7 +190,9 @@ def parse_events(text: str) -> list[PairEvent]:
     return sorted(events, key=lambda event: event.t)
 
 
-def summarize_trial(events: list[PairEvent], experiment: Experiment, phase: float, tick: float) -> MeshTrial:
+def summarize_trial(
+    events: list[PairEvent], experiment: Experiment, first_check_time: float, check_interval_s: float
+) -> MeshTrial:
     """Summarize one pair's events.
 
     Talos checks its peers every `check_interval_s` seconds, starting at `first_check_time`.
@@ -215,47 +217,51 @@ def summarize_trial(events: list[PairEvent], experiment: Experiment, phase: floa
         else None,
         marked_down=None
         if experiment.fault == "restart"
-        else _find_marked_down_time(handshakes, fault_time, heal_time, phase, tick),
+        else _find_marked_down_time(handshakes, fault_time, heal_time, first_check_time, check_interval_s),
         noticed=min(detection_delays, default=None),
         renewals=[b - a for a, b in pairwise(earlier_handshakes)],
     )
 
 
-def _find_traffic_gap(events: Iterable[PairEvent], side: int, heal: float) -> PairEvent | None:
+def _find_traffic_gap(events: Iterable[PairEvent], side: int, heal_time: float) -> PairEvent | None:
     """Return the gap in one side's traffic that spans the repair. Earlier gaps are caused by host load."""
     resume_events = (event for event in events if event.side == side and event.kind == "resumed")
-    return next((event for event in resume_events if event.since < heal < event.t), None)
+    return next((event for event in resume_events if event.since < heal_time < event.t), None)
 
 
-def _find_recovery_time(events: list[PairEvent], side: int, heal: float) -> float | None:
+def _find_recovery_time(events: list[PairEvent], side: int, heal_time: float) -> float | None:
     """Return when one side received packets again, or the repair time if they never stopped."""
-    gap = _find_traffic_gap(events, side, heal)
+    gap = _find_traffic_gap(events, side, heal_time)
     if gap is not None:
         return gap.t
     last_packet_time = max(
         (event.t for event in events if event.side == side and event.kind == "last"), default=-1.0
     )
-    return heal if last_packet_time > heal + 1.0 else None
+    return heal_time if last_packet_time > heal_time + 1.0 else None
 
 
-def _measure_one_way_survival(events: list[PairEvent], cut: float, heal: float) -> float:
+def _measure_one_way_survival(events: list[PairEvent], fault_time: float, heal_time: float) -> float:
     """Return how long side 1 kept receiving from side 0 after the cut, at most until the repair."""
-    gap = _find_traffic_gap(events, 1, heal)
-    return heal - cut if gap is None else max(0.0, gap.since - cut)
+    gap = _find_traffic_gap(events, 1, heal_time)
+    return heal_time - fault_time if gap is None else max(0.0, gap.since - fault_time)
 
 
 def _find_marked_down_time(
-    handshakes: list[float], cut: float, heal: float, phase: float, tick: float
+    handshakes: list[float],
+    fault_time: float,
+    heal_time: float,
+    first_check_time: float,
+    check_interval_s: float,
 ) -> float | None:
     """Return the time from the cut until Talos would mark the peer down, assuming a long-unchanged endpoint."""
-    check_time = phase
-    while check_time < heal:
+    check_time = first_check_time
+    while check_time < heal_time:
         completed_handshakes = [t for t in handshakes if t <= check_time]
         if (
-            check_time > cut
+            check_time > fault_time
             and completed_handshakes
             and classify_peer(float("inf"), check_time - completed_handshakes[-1]) == "down"
         ):
-            return check_time - cut
-        check_time += tick
+            return check_time - fault_time
+        check_time += check_interval_s
     return None

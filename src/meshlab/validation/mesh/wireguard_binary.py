@@ -12,13 +12,15 @@ from meshlab.model.user_cache import get_user_cache_dir
 from meshlab.validation.experiment import CannotValidate
 
 SOURCE_DIR = Path(__file__).parent / "wireguard"
-NAME = "meshlab-wireguard-pairs"
-MODULE = "golang.zx2c4.com/wireguard"
+BINARY_NAME = "meshlab-wireguard-pairs"
+GO_MODULE = "golang.zx2c4.com/wireguard"
 
 MISSING_GO_MESSAGE = (
-    f"mesh validation needs WireGuard, but neither go nor {NAME} is on PATH. Install Go 1.23 or later (conda install "
+    f"mesh validation needs WireGuard, but neither go nor {BINARY_NAME}"
+    f" is on PATH. Install Go 1.23 or later (conda install "
     "-c conda-forge go; apt install golang-go; brew install go) and rerun to build the userspace wireguard-go once. "
-    f"Or build it elsewhere (go build -o {NAME} . in meshlab/validation/mesh/wireguard) and put it on PATH. No root "
+    f"Or build it elsewhere (go build -o {BINARY_NAME} . in"
+    f" meshlab/validation/mesh/wireguard) and put it on PATH. No root "
     "access or network device is needed"
 )
 
@@ -38,7 +40,7 @@ def ensure_wireguard_binary() -> Path:
     CannotValidate
         Neither the program nor Go is installed, or the build fails.
     """
-    installed_path = shutil.which(NAME)
+    installed_path = shutil.which(BINARY_NAME)
     if installed_path is not None:
         return Path(installed_path)
     cached_path = get_user_cache_dir() / f"wireguard-pairs-{_hash_sources()}"
@@ -69,6 +71,6 @@ def read_wireguard_version() -> str:
     """Return the wireguard-go version in ``go.mod``."""
     for line in (SOURCE_DIR / "go.mod").read_text().splitlines():
         words = line.split()
-        if MODULE in words:
-            return words[words.index(MODULE) + 1].lstrip("v")
-    raise CannotValidate(f"mesh: {SOURCE_DIR / 'go.mod'} does not name {MODULE}")
+        if GO_MODULE in words:
+            return words[words.index(GO_MODULE) + 1].lstrip("v")
+    raise CannotValidate(f"mesh: {SOURCE_DIR / 'go.mod'} does not name {GO_MODULE}")

@@ -17,7 +17,7 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.model.errors import LiveError
-from meshlab.validation.etcd.group import NETWORK, allocate_address_block
+from meshlab.validation.etcd.group import NETWORK_PREFIX, allocate_address_block
 from meshlab.validation.experiment import Experiment
 
 if TYPE_CHECKING:
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 
 API_PORT = 8200
 CLUSTER_PORT = 8201
-ACTIVE = 200
-STANDBY = 429
+HTTP_OK = 200
+HTTP_STANDBY = 429
 _LEADER_LOG_PATTERN = re.compile(r"^(\S+) .*entering leader state")
 
-_CONFIG = """
+_SERVER_CONFIG_TEMPLATE = """
 disable_mlock = true
 api_addr = "http://{host}:{api}"
 cluster_addr = "http://{host}:{cluster}"
@@ -72,13 +72,15 @@ class VaultProcesses:
         folder.mkdir(parents=True, exist_ok=True)
         block = allocate_address_block(API_PORT)
         self.names = [f"v{member}" for member in range(experiment.members)]
-        self.hosts = [loopback(f"{NETWORK}.{block}.{member + 1}") for member in range(experiment.members)]
-        self.table = ProcessTable(folder)
+        self.hosts = [
+            loopback(f"{NETWORK_PREFIX}.{block}.{member + 1}") for member in range(experiment.members)
+        ]
+        self.processes = ProcessTable(folder)
         self.program = binaries.find(experiment.server or "bao")
         self.token = ""
-        self.keys: list[str] = []
+        self.unseal_keys: list[str] = []
         self._transit_server = (
-            f"{loopback(f'{NETWORK}.{block}.{experiment.members + 1}')}:{API_PORT}",
+            f"{loopback(f'{NETWORK_PREFIX}.{block}.{experiment.members + 1}')}:{API_PORT}",
             secrets.token_hex(16),
         )
         self._session: aiohttp.ClientSession | None = None
@@ -87,21 +89,21 @@ class VaultProcesses:
 
     # Processes
 
-    async def start(self, *, promoted: bool = True) -> None:
+    async def start(self, *, wait_for_voters: bool = True) -> None:
         """Start and initialise the cluster. Wait until all servers are unsealed and, optionally, promoted to voters."""
         if self.auto_unseal and self.experiment.server == "vault":
             await self._start_transit_server()
         await asyncio.gather(*(self.start_member(member) for member in range(len(self.names))))
         await self._wait_until(self._try_initialise, 30, "the first Vault pod was not initialised")
         await self._wait_until(self._try_join, 60, "the other Vault pods did not join")
-        if promoted:
+        if wait_for_voters:
             await self._wait_until(
                 self._are_all_voters, 90, "the other Vault pods were not promoted to voters"
             )
 
-    async def start_member(self, i: int) -> None:
-        host = self.hosts[i]
-        name = self.names[i]
+    async def start_member(self, member: int) -> None:
+        host = self.hosts[member]
+        name = self.names[member]
         data_dir = self.folder / name
         data_dir.mkdir(exist_ok=True)
         join_stanzas = "\n".join(
@@ -111,7 +113,7 @@ class VaultProcesses:
         )
         config = self.folder / f"{name}.hcl"
         config.write_text(
-            _CONFIG.format(
+            _SERVER_CONFIG_TEMPLATE.format(
                 host=host,
                 api=API_PORT,
                 cluster=CLUSTER_PORT,
@@ -124,7 +126,7 @@ class VaultProcesses:
         )
         argv = [str(self.program), "server", f"-config={config}", "-log-level=info"]
         environment = {"GOMAXPROCS": "2", "HOME": str(self.folder), "VAULT_TOKEN": self._transit_server[1]}
-        await self.table.spawn(name, argv, env=environment, log=self.get_log_path(i))
+        await self.processes.spawn(name, argv, env=environment, log=self.get_log_path(member))
 
     def _render_seal_stanza(self) -> str:
         if not self.auto_unseal:
@@ -137,22 +139,22 @@ class VaultProcesses:
         address, token = self._transit_server
         argv = [str(self.program), "server", "-dev", "-dev-no-store-token", f"-dev-listen-address={address}"]
         environment = {"HOME": str(self.folder), "VAULT_DEV_ROOT_TOKEN_ID": token}
-        await self.table.spawn("keeper", argv, env=environment, log=self.folder / "keeper.log")
+        await self.processes.spawn("keeper", argv, env=environment, log=self.folder / "keeper.log")
 
         async def try_mount() -> bool:
             url = f"http://{address}/v1/sys/mounts/transit"
             await self._request("POST", url, token, {"type": "transit"}, 5)
-            return (await self._request("GET", url, token, None, 5))[0] == ACTIVE
+            return (await self._request("GET", url, token, None, 5))[0] == HTTP_OK
 
         await self._wait_until(try_mount, 60, "the Vault that provides transit auto-unseal did not start")
 
-    def get_log_path(self, i: int) -> Path:
-        return self.folder / f"{self.names[i]}.log"
+    def get_log_path(self, member: int) -> Path:
+        return self.folder / f"{self.names[member]}.log"
 
     def kill_members(self, members: Iterable[int]) -> float:
         """Send SIGKILL to members and return the monotonic time."""
         names = {self.names[member] for member in members}
-        pids = [child.pid for child in self.table.running() if child.name in names]
+        pids = [child.pid for child in self.processes.running() if child.name in names]
         killed_at = time.monotonic()
         for pid in pids:
             os.killpg(pid, signal.SIGKILL)
@@ -162,16 +164,16 @@ class VaultProcesses:
         """Terminate all processes."""
         if self._session is not None:
             await self._session.close()
-        await self.table.close(0.0)
+        await self.processes.close(0.0)
 
     # Queries
 
     async def call(
-        self, i: int, method: str, path: str, body: Any = None, timeout_s: float = 1.0
+        self, member: int, method: str, path: str, body: Any = None, timeout_s: float = 1.0
     ) -> tuple[int, Any]:
         """Call a server's HTTP API. Return the status (0 without a response) and the JSON body."""
         return await self._request(
-            method, f"http://{self.hosts[i]}:{API_PORT}/v1/{path}", self.token, body, timeout_s
+            method, f"http://{self.hosts[member]}:{API_PORT}/v1/{path}", self.token, body, timeout_s
         )
 
     async def _request(
@@ -194,15 +196,15 @@ class VaultProcesses:
         except (aiohttp.ClientError, OSError, TimeoutError):
             return 0, None
 
-    async def fetch_health(self, i: int) -> int:
+    async def fetch_health(self, member: int) -> int:
         """Return the health status: 200 active, 429 standby, 503 sealed, 0 unresponsive."""
-        return (await self.call(i, "GET", "sys/health", timeout_s=0.5))[0]
+        return (await self.call(member, "GET", "sys/health", timeout_s=0.5))[0]
 
     async def find_active(self) -> int | None:
         """Return the active server's index if all the others are standbys, otherwise None."""
         statuses = await asyncio.gather(*(self.fetch_health(member) for member in range(len(self.names))))
-        if sorted(statuses) == [ACTIVE] + [STANDBY] * (len(statuses) - 1):
-            return statuses.index(ACTIVE)
+        if sorted(statuses) == [HTTP_OK] + [HTTP_STANDBY] * (len(statuses) - 1):
+            return statuses.index(HTTP_OK)
         return None
 
     async def wait_until_settled(self, deadline_s: float = 90.0) -> int:
@@ -222,8 +224,8 @@ class VaultProcesses:
             start = time.monotonic()
             statuses = await asyncio.gather(*(self.fetch_health(member) for member in members))
             now = time.monotonic()
-            if ACTIVE in statuses:
-                return members[statuses.index(ACTIVE)], now
+            if HTTP_OK in statuses:
+                return members[statuses.index(HTTP_OK)], now
             await asyncio.sleep(max(0.0, start + self.experiment.poll - now))
         return None
 
@@ -239,13 +241,15 @@ class VaultProcesses:
                         times.append(timestamp)
         return min(times, default=None)
 
-    async def unseal(self, i: int) -> bool:
+    async def unseal(self, member: int) -> bool:
         """Submit the unseal key and return whether the server is unsealed."""
-        status, response = await self.call(i, "PUT", "sys/unseal", {"key": self.keys[0]}, 5)
-        return status == ACTIVE and response is not None and not response["sealed"]
+        status, response = await self.call(member, "PUT", "sys/unseal", {"key": self.unseal_keys[0]}, 5)
+        return status == HTTP_OK and response is not None and not response["sealed"]
 
-    async def unseal_with_retry(self, i: int) -> None:
-        await self._wait_until(lambda: self.unseal(i), 30, f"{self.names[i]} did not accept its unseal key")
+    async def unseal_with_retry(self, member: int) -> None:
+        await self._wait_until(
+            lambda: self.unseal(member), 30, f"{self.names[member]} did not accept its unseal key"
+        )
 
     # Startup
 
@@ -256,9 +260,12 @@ class VaultProcesses:
         status, response = await self.call(
             0, "PUT", "sys/init", {f"{key_type}_shares": 1, f"{key_type}_threshold": 1}, 20
         )
-        if status != ACTIVE:
+        if status != HTTP_OK:
             return False
-        self.token, self.keys = response["root_token"], response["keys"] or response.get("recovery_keys", [])
+        self.token, self.unseal_keys = (
+            response["root_token"],
+            response["keys"] or response.get("recovery_keys", []),
+        )
         return True
 
     async def _try_join(self) -> bool:
@@ -271,7 +278,7 @@ class VaultProcesses:
 
     async def _list_raft_servers(self) -> list[dict[str, Any]]:
         status, response = await self.call(0, "GET", "sys/storage/raft/configuration", timeout_s=3)
-        return list(response["data"]["config"]["servers"]) if status == ACTIVE else []
+        return list(response["data"]["config"]["servers"]) if status == HTTP_OK else []
 
     async def _are_all_voters(self) -> bool:
         servers = await self._list_raft_servers()
@@ -287,13 +294,13 @@ class VaultProcesses:
             await asyncio.sleep(0.1)
         raise LiveError(f"{failure_message} within {deadline_s:g} s; {self._read_last_log_line(0)}")
 
-    def _read_last_log_line(self, i: int) -> str:
+    def _read_last_log_line(self, member: int) -> str:
         lines = (
-            self.get_log_path(i).read_text(errors="replace").splitlines()
-            if self.get_log_path(i).exists()
+            self.get_log_path(member).read_text(errors="replace").splitlines()
+            if self.get_log_path(member).exists()
             else []
         )
-        return f"{self.names[i]}: {lines[-1] if lines else '(nothing)'}"
+        return f"{self.names[member]}: {lines[-1] if lines else '(nothing)'}"
 
 
 def _parse_json_or_none(text: str) -> Any:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshlab.validation.experiment import Experiment
-from meshlab.validation.vault.group import ACTIVE, VaultProcesses
+from meshlab.validation.vault.group import HTTP_OK, VaultProcesses
 
 CONCURRENT_GROUPS = 4
 SETTLING_TIMEOUTS = 6.5
@@ -93,7 +93,7 @@ async def _run_trial(group: VaultProcesses, experiment: Experiment, rng: random.
     members = range(experiment.members)
     if experiment.fault == "full-restart":
         group.kill_members(members)
-        await asyncio.gather(*(group.table.kill(name) for name in group.names))
+        await asyncio.gather(*(group.processes.kill(name) for name in group.names))
         fault_time = time.monotonic()
         wall_time = time.time()
         await asyncio.gather(*(group.start_member(i) for i in members))
@@ -107,7 +107,7 @@ async def _run_trial(group: VaultProcesses, experiment: Experiment, rng: random.
             group, [i for i in members if i != active_member], fault_time, wall_time
         )
     finally:
-        await group.table.kill(group.names[active_member])
+        await group.processes.kill(group.names[active_member])
         await group.start_member(active_member)
 
 
@@ -126,7 +126,7 @@ async def _run_pre_promotion_trial(experiment: Experiment, folder: Path) -> Vaul
     """Kill the active server after the others have joined but before they become voters."""
     group = VaultProcesses(experiment, folder)
     try:
-        await group.start(promoted=False)
+        await group.start(wait_for_voters=False)
         active_member = await group.wait_until_settled()
         wall_time = time.time()
         fault_time = group.kill_members([active_member])
@@ -138,20 +138,20 @@ async def _run_pre_promotion_trial(experiment: Experiment, folder: Path) -> Vaul
 
 
 async def _run_sealed_restart_trial(
-    group: VaultProcesses, experiment: Experiment, active: int, rng: random.Random
+    group: VaultProcesses, experiment: Experiment, active_member: int, rng: random.Random
 ) -> VaultTrial:
     """Restart a standby without auto-unseal, and check whether it serves before it is unsealed.
 
     ``serving_after`` is None if it does not. It is then unsealed for the next trial.
     """
-    standby = rng.choice([i for i in range(experiment.members) if i != active])
+    standby = rng.choice([i for i in range(experiment.members) if i != active_member])
     group.kill_members([standby])
-    await group.table.kill(group.names[standby])
+    await group.processes.kill(group.names[standby])
     fault_time = time.monotonic()
     await group.start_member(standby)
     serving_after = None
     while serving_after is None and time.monotonic() < fault_time + 4 * experiment.heartbeat:
-        if await group.fetch_health(standby) in (ACTIVE, 429):
+        if await group.fetch_health(standby) in (HTTP_OK, 429):
             serving_after = time.monotonic() - fault_time
         await asyncio.sleep(experiment.poll)
     await group.unseal_with_retry(standby)

@@ -13,7 +13,7 @@ from meshlab.planning.whatif import Change, WhatIfEvaluator
 from meshlab.views.whatif_tables import render_sections
 
 SECONDS_PER_MONTH = 31_557_600.0 / 12
-AXES: dict[str, tuple[float, ...]] = {
+SLIDER_VALUES: dict[str, tuple[float, ...]] = {
     "growth": (0.5, 1, 1.5, 2, 3, 5),
     "months": (12, 24, 36, 60),
     "load": (0, 200, 500, 1000),
@@ -22,7 +22,7 @@ AXES: dict[str, tuple[float, ...]] = {
 }
 """The values of each slider, including the baseline value."""
 BASELINE = {"growth": 1, "months": 24, "load": 0, "distance": 1, "workers": 0}
-SECTION_AXES: dict[str, tuple[str, ...]] = {
+SLIDERS_BY_SECTION: dict[str, tuple[str, ...]] = {
     "room": ("workers", "growth", "months"),
     "requests": ("workers", "distance", "load"),
     "downtime": ("workers",),
@@ -50,14 +50,14 @@ def compute_grid(
     evaluate = WhatIfEvaluator(topology, seed=seed, samples=samples)
     baseline = evaluate(Change(), BASELINE["months"] * SECONDS_PER_MONTH)
     points = list(_iter_grid_points())
-    tables: dict[str, dict[str, str]] = {name: {} for name in SECTION_AXES}
+    tables: dict[str, dict[str, str]] = {name: {} for name in SLIDERS_BY_SECTION}
     for completed_count, (name, indices) in enumerate(points):
         if progress:
             progress(completed_count, len(points), "capacity" if name == "room" else name)
-        values = BASELINE | {axis: AXES[axis][index] for axis, index in indices.items()}
+        values = BASELINE | {axis: SLIDER_VALUES[axis][index] for axis, index in indices.items()}
         change = Change(values["growth"], values["load"], values["distance"], int(values["workers"]))
         result = evaluate(change, values["months"] * SECONDS_PER_MONTH)
-        tables[name][",".join(str(indices[axis]) for axis in SECTION_AXES[name])] = render_sections(
+        tables[name][",".join(str(indices[axis]) for axis in SLIDERS_BY_SECTION[name])] = render_sections(
             result, baseline
         )[name]
     if progress:
@@ -66,6 +66,6 @@ def compute_grid(
 
 
 def _iter_grid_points() -> Iterator[tuple[str, dict[str, int]]]:
-    for name, axes in SECTION_AXES.items():
-        for indices in product(*(range(len(AXES[axis])) for axis in axes)):
+    for name, axes in SLIDERS_BY_SECTION.items():
+        for indices in product(*(range(len(SLIDER_VALUES[axis])) for axis in axes)):
             yield name, dict(zip(axes, indices, strict=True))

@@ -7,7 +7,7 @@ from meshlab.planning.progress import Progress
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.reporting.html import render
 from meshlab.views.design_page.failure_model import export_failure_model
-from meshlab.views.design_page.grid import AXES, BASELINE, SECTION_AXES, compute_grid
+from meshlab.views.design_page.grid import BASELINE, SLIDER_VALUES, SLIDERS_BY_SECTION, compute_grid
 
 _SLIDER_LABELS = {
     "growth": "data growth multiplier",
@@ -33,9 +33,9 @@ def site_page(
     """
     data = {
         "breaking": export_failure_model(topology),
-        "axes": AXES,
-        "asItIs": {name: AXES[name].index(value) for name, value in BASELINE.items()},
-        "depends": SECTION_AXES,
+        "axes": SLIDER_VALUES,
+        "asItIs": {name: SLIDER_VALUES[name].index(value) for name, value in BASELINE.items()},
+        "depends": SLIDERS_BY_SECTION,
         "grid": compute_grid(topology, seed=seed, samples=samples, progress=progress),
     }
     title = f"{topology.name}: {len(topology.machines)} machines"

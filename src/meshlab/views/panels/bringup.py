@@ -19,7 +19,7 @@ from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summarize_plan
 from meshlab.provision.run import remote_runs
-from meshlab.provision.run.attach import RUNNER, RunHandle, attach, start_or_attach
+from meshlab.provision.run.attach import RUNNER_COMMAND, RunHandle, attach, start_or_attach
 from meshlab.provision.run.progress import format_step_status
 from meshlab.provision.run.status import RunStatus
 from meshlab.provision.run.stops import is_irreversible
@@ -33,7 +33,7 @@ from meshlab.views.panels.components.gate import NotYet, is_preapproved
 from meshlab.views.panels.components.panel import RECONNECT_ADVICE, Panel, set_if_changed, synchronized
 from meshlab.views.panels.components.run_status import (
     COMPLETED_STATES,
-    FAILURES,
+    FAILURE_HEADLINES,
     STEP_STATE_BY_RECORD,
     describe_drift,
     describe_next_step,
@@ -78,7 +78,7 @@ class BringUpPanel(Panel):
         topology: Topology,
         target: Target,
         *,
-        runner: Sequence[str] = RUNNER,
+        runner: Sequence[str] = RUNNER_COMMAND,
         skip_checks: Sequence[str] = (),
     ) -> None:
         super().__init__()
@@ -100,10 +100,10 @@ class BringUpPanel(Panel):
         self._records: list[Record] = []
         self._run_status: RunStatus | None = None
         self._rendered_record_count = -1
-        self._stopped_at = ""
+        self._stopped_step_id = ""
         self._diagram_states: dict[str, State] = {}
         self._diagram_worker: LatestRequestWorker[dict[str, State], str] = LatestRequestWorker(
-            self._draw, self._show, self._lock
+            self._render_diagram, self._show_diagram, self._lock
         )
         self._account_worker: LatestRequestWorker[Target, str] = LatestRequestWorker(
             lambda destination: describe_aws_account(self.plan, topology, destination),
@@ -112,7 +112,7 @@ class BringUpPanel(Panel):
             lambda error: self._show_account(f"unknown ({type(error).__name__})"),
         )
         self._message = ""
-        self._consequences = StepImpacts(self.plan, topology)
+        self._step_impacts = StepImpacts(self.plan, topology)
         self._follower: threading.Thread | None = None
         self._following = False
         self._wake = threading.Event()
@@ -140,22 +140,22 @@ class BringUpPanel(Panel):
                 if journal.run(self.plan.run) is not None:
                     self.run = RunHandle(self.plan, self.topology, self.target, self._runner)
 
-    def _start(self, typed: str, **stops: Any) -> None:
+    def _start(self, approval_phrase: str, **pause_options: Any) -> None:
         approval = None
         if self.plan.changes:
             with self._workspace.open_journal() as journal:
-                approval = approve(self.plan, typed, journal)
+                approval = approve(self.plan, approval_phrase, journal)
             preflight_result = preflight(self.plan, self.topology, self.target, self._skip_checks)
             preflight_result.require(approval.wipes)
             self._warnings = preflight_result.warnings
         self.run = start_or_attach(
-            self.plan, self.topology, self.target, approval, runner=self._runner, **stops
+            self.plan, self.topology, self.target, approval, runner=self._runner, **pause_options
         )
 
-    def _advance(self, proceed: Callable[[RunHandle], None], **stops: Any) -> None:
+    def _advance(self, proceed: Callable[[RunHandle], None], **pause_options: Any) -> None:
         """Continue the run, or start it with the typed approval. Either way it pauses before irreversible steps."""
         if self.run is None:
-            self._start(self._approval_input.value, pause_before_irreversible=True, **stops)
+            self._start(self._approval_input.value, pause_before_irreversible=True, **pause_options)
         else:
             approve_more_wipes(self.plan, self.target, self._approval_input.value)
             self.run.pause_before_irreversible = True
@@ -241,7 +241,7 @@ class BringUpPanel(Panel):
         next_action = "When the panel shows Done, run the cells from here on."
         if self.run is None or self._run_status is None:
             reason = "Nothing has been applied yet:"
-            if self._drifted:
+            if self._has_drifted:
                 reason = f"{describe_drift(self.plan)} Run all cells to check again, or"
             approval = (
                 f"type `{format_approval_phrase(self.plan)}` in the panel and " if self.plan.changes else ""
@@ -278,7 +278,7 @@ class BringUpPanel(Panel):
         return self._run_status.state if self._run_status else "new"
 
     @property
-    def _drifted(self) -> bool:
+    def _has_drifted(self) -> bool:
         return bool(self._previous_run_id) and self.plan.purpose == "bring-up"
 
     def hold_command(self) -> str:
@@ -327,7 +327,7 @@ class BringUpPanel(Panel):
             return describe_status(self._run_status)
         if self.plan.empty:
             return [summarize_plan(self.plan)]
-        drift = [describe_drift(self.plan)] if self._drifted else []
+        drift = [describe_drift(self.plan)] if self._has_drifted else []
         return [f"Not started. {summarize_plan(self.plan)}", *drift, *describe_next_step(self.plan, ())]
 
     def _build_step_labels(self) -> dict[str, str]:
@@ -354,7 +354,7 @@ class BringUpPanel(Panel):
         """Wait until the diagram and the AWS account are up to date; return False on a timeout."""
         return self._diagram_worker.wait_until_idle() and self._account_worker.wait_until_idle()
 
-    def _draw(self, states: dict[str, State]) -> str:
+    def _render_diagram(self, states: dict[str, State]) -> str:
         from meshlab.views.topology.plot import plot_topology
 
         return render_svg_image(
@@ -362,7 +362,7 @@ class BringUpPanel(Panel):
             describe_expected_states(states),
         )
 
-    def _show(self, picture: str) -> None:
+    def _show_diagram(self, picture: str) -> None:
         set_if_changed(self._picture, picture)
 
     def _show_account(self, account: str) -> None:
@@ -412,9 +412,11 @@ class BringUpPanel(Panel):
     def _build_buttons(self) -> list[widgets.Button]:
         import ipywidgets as widgets
 
-        def make_button(text: str, tooltip: str, action: Callable[[], None], busy: str = "Starting") -> Any:
+        def make_button(
+            text: str, tooltip: str, action: Callable[[], None], busy_label: str = "Starting"
+        ) -> Any:
             control = widgets.Button(description=text, tooltip=tooltip)
-            control.on_click(lambda _: self._click(control, action, busy))
+            control.on_click(lambda _: self._on_click(control, action, busy_label))
             return control
 
         self._next = make_button(
@@ -437,11 +439,11 @@ class BringUpPanel(Panel):
         return [self._next, self._run_to, self._run_all, self._pause, self._abort]
 
     @synchronized
-    def _click(self, button: widgets.Button, action: Callable[[], None], busy: str) -> None:
+    def _on_click(self, button: widgets.Button, action: Callable[[], None], busy_label: str) -> None:
         # The second half of a double click arrives before the browser disables the button.
         if button.disabled:
             return
-        self._message = f"▶ {busy} …"
+        self._message = f"▶ {busy_label} …"
         self._show_status()
         try:
             action()
@@ -454,7 +456,7 @@ class BringUpPanel(Panel):
     @synchronized
     def _show_selection(self) -> None:
         step = self.plan[self._steps.chosen]
-        set_if_changed(self._preview, render_step_preview(self.plan, step, self._consequences, self.topology))
+        set_if_changed(self._preview, render_step_preview(self.plan, step, self._step_impacts, self.topology))
         set_if_changed(self._step_log, self.log_html(step.id))
         self._enable_buttons()
 
@@ -476,9 +478,9 @@ class BringUpPanel(Panel):
             self._rendered_record_count = len(self._records)
             self._show_progress()
         if self._state in _ACTIVE_STATES:
-            self._stopped_at = ""
-        elif self._run_status and (step := self._run_status.next_step) and step.id != self._stopped_at:
-            self._stopped_at = self._steps.chosen = step.id
+            self._stopped_step_id = ""
+        elif self._run_status and (step := self._run_status.next_step) and step.id != self._stopped_step_id:
+            self._stopped_step_id = self._steps.chosen = step.id
         set_if_changed(self._prompt, f'<div class="meshlab-words">{self._render_approval_prompt()}</div>')
         if self._state == "needs-you" and self.plan.purpose == "bring-up":
             self._approval_input.disabled = False  # for a phrase that names a disk to wipe
@@ -503,7 +505,7 @@ class BringUpPanel(Panel):
 
     @synchronized
     def _show_status(self) -> None:
-        is_error = self._message.startswith("✖") or self._state in FAILURES
+        is_error = self._message.startswith("✖") or self._state in FAILURE_HEADLINES
         caution = self._run_status is not None and self._run_status.pause_reason == "irreversible"
         if is_error:
             role, style = "alert", " bad"

@@ -42,12 +42,12 @@ class EpisodePanel(Panel):
             disabled=not summary["episodes"],
             layout=widgets.Layout(width="98%"),
         )
-        picker.observe(lambda change: self._pick(change["new"]), names="value")
+        picker.observe(lambda change: self._select_episode(change["new"]), names="value")
         self._diagnosis = widgets.HTML()
         return [picker, self._diagnosis]
 
     @synchronized
-    def _pick(self, index: int) -> None:
+    def _select_episode(self, index: int) -> None:
         self._summary = select(self._summary, index=index)
         self._on_select(self._summary)
         self._refresh()

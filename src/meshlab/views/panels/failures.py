@@ -59,37 +59,37 @@ class FailurePanel(Panel):
     ) -> None:
         super().__init__()
         self.topology = topology
-        self._down = set(down)
-        for name in self._down:
+        self._failed_components = set(down)
+        for name in self._failed_components:
             topology[name]
-        self._stopped = stopped or {}
+        self._stopped_by_service = stopped or {}
         self.states = self._evaluate()
         self._diagram_worker: LatestRequestWorker[tuple[dict[str, State], str], str] = LatestRequestWorker(
-            self._draw, self._show, self._lock
+            self._render_diagram, self._show_diagram, self._lock
         )
 
     @property
     def down(self) -> tuple[str, ...]:
         """The names of the failed components, sorted."""
-        return tuple(sorted(self._down))
+        return tuple(sorted(self._failed_components))
 
     @synchronized
     def set(self, name: str, failed: bool) -> None:
         """Mark a component as failed or healthy, and update the display."""
         self.topology[name]
-        (self._down.add if failed else self._down.discard)(name)
+        (self._failed_components.add if failed else self._failed_components.discard)(name)
         with freeze_heap():
             self.states = self._evaluate()
             self._refresh()
 
     def _evaluate(self) -> dict[str, State]:
         pods = (
-            compute_workload_states(self.topology, self._down, self._stopped)
+            compute_workload_states(self.topology, self._failed_components, self._stopped_by_service)
             if self.topology.applications
             else ()
         )
-        self._pods = {workload.name: workload for workload in pods}
-        return compute_state_with_stopped(self.topology, self._down, self._stopped)
+        self._workload_states = {workload.name: workload for workload in pods}
+        return compute_state_with_stopped(self.topology, self._failed_components, self._stopped_by_service)
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Return (service, state, quorum margin or pod counts) for each service."""
@@ -101,13 +101,15 @@ class FailurePanel(Panel):
 
     def _select_most_affected(self) -> list[tuple[str, State, str]]:
         rows = {row[0]: row for row in self.verdicts()}
-        impact = {name: self._pods[name].harm if name in self._pods else () for name in rows}
+        impact = {
+            name: self._workload_states[name].harm if name in self._workload_states else () for name in rows
+        }
         return [rows[name] for name in most_affected(self.topology, impact)]
 
     def _describe_margin(self, name: str) -> str:
         group = next((candidate for candidate in self.topology.raft_groups if candidate.name == name), None)
         if group is None:
-            return str(self._pods.get(name, ""))
+            return str(self._workload_states.get(name, ""))
         live_voters = self.voters_up(group)
         margin = len(live_voters) - group.quorum
         if margin < 0:
@@ -121,12 +123,12 @@ class FailurePanel(Panel):
         machines = (
             self.topology.machine(voter)
             for voter in group.voters
-            if voter not in self._stopped.get(group.name, ())
+            if voter not in self._stopped_by_service.get(group.name, ())
         )
         return tuple(
             machine.name
             for machine in machines
-            if not {machine.name, machine.host, machine.zone, machine.site} & self._down
+            if not {machine.name, machine.host, machine.zone, machine.site} & self._failed_components
         )
 
     def picture(self) -> bytes:
@@ -139,13 +141,13 @@ class FailurePanel(Panel):
         """Wait for pending updates to be displayed."""
         return self._diagram_worker.wait_until_idle()
 
-    def _draw(self, request: tuple[dict[str, State], str]) -> str:
+    def _render_diagram(self, request: tuple[dict[str, State], str]) -> str:
         from meshlab.views.topology.plot import plot_topology
 
         states, alt_text = request
         return render_svg_image(plot_topology(self.topology, timeline_state=states, compact=True), alt_text)
 
-    def _show(self, picture: str) -> None:
+    def _show_diagram(self, picture: str) -> None:
         self._image.value = picture
         self._image.remove_class(STALE_CSS_CLASS)
 
@@ -159,7 +161,7 @@ class FailurePanel(Panel):
 
     def _get_diagram_states(self) -> dict[str, State]:
         states = dict(self.states)
-        for name in self._down:
+        for name in self._failed_components:
             states[name] = State.DOWN
             states.update({machine.name: State.DOWN for machine in self.topology.machines_in(name)})
         return states
@@ -167,13 +169,13 @@ class FailurePanel(Panel):
     def table(self) -> str:
         """Return the service states as an HTML table."""
         failed = ", ".join(self.down) or "nothing"
-        unknown = find_unknown_services(self.topology, self.states, self._pods.values())
+        unknown = find_unknown_services(self.topology, self.states, self._workload_states.values())
         rows = [
             (name, "unknown" if name in unknown else make_state_cell(state), margin)
             for name, state, margin in self._select_most_affected()
         ]
         caption = f"With {failed} down: steady state after failover"
-        columns = ["service", "state", "quorum or pods" if self._pods else "quorum"]
+        columns = ["service", "state", "quorum or pods" if self._workload_states else "quorum"]
         notes = [
             *describe_omitted(len(self.states) - len(rows), ".verdicts()"),
             *failover_assumptions(self.topology),
@@ -235,7 +237,7 @@ class FailurePanel(Panel):
         boxes = [widgets.HTML(f'<p class="meshlab-heading">Failed {escape(heading)}</p>')]
         for name in names:
             box = widgets.Checkbox(
-                value=name in self._down,
+                value=name in self._failed_components,
                 description=name,
                 indent=False,
                 tooltip=f"simulate a failure of {name}",
@@ -249,14 +251,14 @@ class FailurePanel(Panel):
 
     @synchronized
     def _on_toggle(self, name: str, failed: bool) -> None:
-        if failed != (name in self._down):
+        if failed != (name in self._failed_components):
             self.set(name, failed)
 
     def _refresh(self) -> None:
         if self._container is None:
             return
         for name, box in self._boxes.items():
-            box.value = name in self._down
+            box.value = name in self._failed_components
         self._verdicts.value = self.table()
         self._image.add_class(STALE_CSS_CLASS)
         self._diagram_worker.submit((self._get_diagram_states(), self.describe()))

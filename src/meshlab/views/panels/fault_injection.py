@@ -304,7 +304,7 @@ class BreakPanel(Panel):
         )
         self._bar.value = self.seconds if self.recorded else self._elapsed_s
         markup = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
-        set_if_changed(self._status, render_status(markup, bad=bool(self._error)))
+        set_if_changed(self._status, render_status(markup, is_error=bool(self._error)))
 
     def __repr__(self) -> str:
         return f"BreakPanel for {self.victim} of {self.topology.name}"

@@ -50,7 +50,7 @@ class IncidentPanel(Panel):
         self.time = 0.0
         self._timeline_image: TimelineImage | None = None
         self._diagram_worker: LatestRequestWorker[float, str] = LatestRequestWorker(
-            self._draw, self._show, self._lock
+            self._render_diagram, self._show_diagram, self._lock
         )
 
     def at(self, time: float) -> dict[str, tuple[State | None, State | None]]:
@@ -251,10 +251,10 @@ class IncidentPanel(Panel):
         self._image.add_class(STALE_CSS_CLASS)
         self._diagram_worker.submit(self.time)
 
-    def _draw(self, time: float) -> str:
+    def _render_diagram(self, time: float) -> str:
         return render_svg_image(self.map(time), self.describe(time))
 
-    def _show(self, picture: str) -> None:
+    def _show_diagram(self, picture: str) -> None:
         set_if_changed(self._image, picture)
         self._image.remove_class(STALE_CSS_CLASS)
 

@@ -80,7 +80,7 @@ class ScenarioPanel(Panel):
         self.request = ScenarioRequest(chosen or next(iter(self.scenarios)), replicates)
         self.answer = self._simulate(self.request)
         self._worker: LatestRequestWorker[ScenarioRequest, ScenarioPanelResult] = LatestRequestWorker(
-            self._simulate, self._show, self._lock, self._show_error
+            self._simulate, self._show_result, self._lock, self._show_error
         )
 
     @property
@@ -108,9 +108,9 @@ class ScenarioPanel(Panel):
         return self._worker.wait_until_idle()
 
     @synchronized
-    def _update_request(self, **changed: str | int) -> None:
+    def _update_request(self, **changed_fields: str | int) -> None:
         """Change fields of the current request and submit it for simulation."""
-        self.request = replace(self.request, **changed)  # type: ignore[arg-type]
+        self.request = replace(self.request, **changed_fields)  # type: ignore[arg-type]
         if self._container is not None:
             self._show_status(
                 "▶", f"simulating {self.request.scenario}, {self.request.replicates} replicates …"
@@ -136,17 +136,17 @@ class ScenarioPanel(Panel):
         result = ScenarioPanelResult(request, prediction)
         return result if self._container is None else self._add_timeline(result)
 
-    def _add_timeline(self, answer: ScenarioPanelResult) -> ScenarioPanelResult:
-        alt_text = f"Component states in a typical run of {answer.request.scenario}"
-        return replace(answer, timeline_html=render_svg_image(self._plot(answer), alt_text))
+    def _add_timeline(self, result: ScenarioPanelResult) -> ScenarioPanelResult:
+        alt_text = f"Component states in a typical run of {result.request.scenario}"
+        return replace(result, timeline_html=render_svg_image(self._plot(result), alt_text))
 
-    def _show(self, answer: ScenarioPanelResult) -> None:
-        self.answer = answer
+    def _show_result(self, result: ScenarioPanelResult) -> None:
+        self.answer = result
         self._refresh()
 
     def _show_error(self, error: Exception) -> None:
         if self._container is not None:
-            self._show_status("✖", f"{self.request.scenario} could not be simulated: {error}", bad=True)
+            self._show_status("✖", f"{self.request.scenario} could not be simulated: {error}", is_error=True)
 
     def table(self) -> str:
         """Return the predicted downtime of each service as an HTML table."""
@@ -184,11 +184,11 @@ class ScenarioPanel(Panel):
         """Return the timeline of a typical replicate as a PNG."""
         return render_png(self._plot(self.answer), dpi=76)
 
-    def _plot(self, answer: ScenarioPanelResult) -> Figure:
+    def _plot(self, result: ScenarioPanelResult) -> Figure:
         from meshlab.views.plots.timeline import plot_timeline
 
-        title = f"{answer.request.scenario}: component states in a typical run"
-        return plot_timeline(answer.prediction.typical(), topology=self.topology, title=title, zoom=True)
+        title = f"{result.request.scenario}: component states in a typical run"
+        return plot_timeline(result.prediction.typical(), topology=self.topology, title=title, zoom=True)
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -225,8 +225,8 @@ class ScenarioPanel(Panel):
             self._lanes.remove_class(STALE_CSS_CLASS)
             self._show_status("●", f"{self.chosen} simulated")
 
-    def _show_status(self, symbol: str, text: str, *, bad: bool = False) -> None:
-        set_if_changed(self._status, render_status(f"{symbol} {escape(text)}", bad=bad))
+    def _show_status(self, symbol: str, text: str, *, is_error: bool = False) -> None:
+        set_if_changed(self._status, render_status(f"{symbol} {escape(text)}", is_error=is_error))
 
     def __repr__(self) -> str:
         return f"ScenarioPanel: {self.chosen}, {self.replicates} replicates of {self.topology.name}"

@@ -72,7 +72,7 @@ class ValidationPanel(Panel):
         self._syncing_controls = False
         self._samples: dict[str, Samples] = {}
         self._worker: LatestRequestWorker[ComparisonRequest, ComparisonCurves] = LatestRequestWorker(
-            self._simulate, self._show, self._lock, self._show_error
+            self._simulate, self._show_curves, self._lock, self._show_error
         )
 
     @property
@@ -137,13 +137,13 @@ class ValidationPanel(Panel):
         alt_text = f"Cumulative distributions, measured and simulated: {TITLES[curves.request.quantity]}"
         return replace(curves, picture=render_svg_image(self._plot(curves), alt_text))
 
-    def _show(self, curves: ComparisonCurves) -> None:
+    def _show_curves(self, curves: ComparisonCurves) -> None:
         self.shown = curves
         self._refresh()
 
     def _show_error(self, error: Exception) -> None:
         if self._container is not None:
-            self._show_status("✖", f"simulation failed: {error}", bad=True)
+            self._show_status("✖", f"simulation failed: {error}", is_error=True)
 
     def table(self) -> str:
         """Return the experiment's stored quantiles as an HTML table."""
@@ -237,8 +237,8 @@ class ValidationPanel(Panel):
                 "●", f"{describe_experiment(self.document['setting'])}: {TITLES[self.quantity]}"
             )
 
-    def _show_status(self, symbol: str, text: str, *, bad: bool = False) -> None:
-        set_if_changed(self._status, render_status(f"{symbol} {escape(text)}", bad=bad))
+    def _show_status(self, symbol: str, text: str, *, is_error: bool = False) -> None:
+        set_if_changed(self._status, render_status(f"{symbol} {escape(text)}", is_error=is_error))
 
     def __repr__(self) -> str:
         return f"ValidationPanel: {self.shown.request.cell}, {TITLES[self.quantity]}"

@@ -23,7 +23,7 @@ from meshlab.views.panels.components.heap import freeze_heap
 from meshlab.views.panels.components.panel import Panel, synchronized
 from meshlab.views.progress_bar import render_progress_bar
 from meshlab.views.state_badges import render_status
-from meshlab.views.whatif_tables import render_answer, summarize_answer
+from meshlab.views.whatif_tables import render_result, summarize_result
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -136,7 +136,7 @@ class WhatIfPanel(Panel):
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
-        return render_answer(self.answer, self.base, bars=False)
+        return render_result(self.answer, self.base, show_bars=False)
 
     def export(
         self,
@@ -187,7 +187,7 @@ class WhatIfPanel(Panel):
     @synchronized
     def describe(self) -> str:
         """Describe the current changes and their results."""
-        return f"{self.describe_changes()[0].upper()}{self.describe_changes()[1:]}: {summarize_answer(self.answer)}"
+        return f"{self.describe_changes()[0].upper()}{self.describe_changes()[1:]}: {summarize_result(self.answer)}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -260,7 +260,7 @@ class WhatIfPanel(Panel):
     def _refresh(self) -> None:
         if self._container is not None:
             self._sync_controls()
-            self._results.value = render_answer(self.answer, self.base)
+            self._results.value = render_result(self.answer, self.base)
 
     @synchronized
     def _start_export(self) -> None:
@@ -279,7 +279,7 @@ class WhatIfPanel(Panel):
         try:
             written_plans = self.export(progress=self._show_progress)
         except (MeshlabError, OSError) as error:
-            self._show_status(escape(f"✖ export failed: {error}"), bad=True)
+            self._show_status(escape(f"✖ export failed: {error}"), is_error=True)
         else:
             names = " and ".join(render_link(plan.files[0]) for plan in written_plans)
             numbers = f"{written_plans[0].numbers} numbers with their sources ({changes})"
@@ -291,13 +291,13 @@ class WhatIfPanel(Panel):
         if step_name:
             self._show_status(render_progress_bar(f"{EXPORT_PROGRESS_LABEL}: {step_name}", done, count))
 
-    def _show_status(self, html: str, bad: bool = False) -> None:
-        self._status.value = render_status(html, bad=bad)
+    def _show_status(self, html: str, is_error: bool = False) -> None:
+        self._status.value = render_status(html, is_error=is_error)
 
     def __repr__(self) -> str:
         return (
             f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.describe_changes()}."
-            f" {summarize_answer(self.answer)}"
+            f" {summarize_result(self.answer)}"
         )
 
 

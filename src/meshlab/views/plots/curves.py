@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, cast
 
-from meshlab.views.style import FAINT, INK, MUTED
+from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -18,7 +18,7 @@ SECONDS_THRESHOLD_MS = 5000.0
 
 
 def plot_curves(
-    real: Sequence[float], simulated: Sequence[float], title: str, quantity: str, ax: Axes | None = None
+    measured: Sequence[float], simulated: Sequence[float], title: str, quantity: str, ax: Axes | None = None
 ) -> Figure:
     """Plot the empirical CDFs of measured and simulated samples, given in milliseconds.
 
@@ -30,20 +30,25 @@ def plot_curves(
 
     figure = Figure(figsize=(7.4, 4.2), layout="constrained")
     axes = ax or figure.subplots()
-    unit, scale = ("s", 1000.0) if max(*real, *simulated) > SECONDS_THRESHOLD_MS else ("ms", 1.0)
-    _draw_measured_with_band(axes, [value / scale for value in real])
+    unit, scale = ("s", 1000.0) if max(*measured, *simulated) > SECONDS_THRESHOLD_MS else ("ms", 1.0)
+    _draw_measured_with_band(axes, [value / scale for value in measured])
     _draw_ecdf(
-        axes, [value / scale for value in simulated], "--", 1.8, MUTED, f"simulated (n = {len(simulated)})"
+        axes,
+        [value / scale for value in simulated],
+        "--",
+        1.8,
+        MUTED_COLOUR,
+        f"simulated (n = {len(simulated)})",
     )
-    axes.set_title(title, loc="left", color=INK, fontsize=11)
+    axes.set_title(title, loc="left", color=TEXT_COLOUR, fontsize=11)
     axes.set_xlabel(f"{quantity}, {unit}")
     axes.set_ylabel("cumulative fraction of samples")
     axes.set_ylim(0, 1)
     low, high = _compute_axis_limits(
-        [value / scale for value in real], [value / scale for value in simulated]
+        [value / scale for value in measured], [value / scale for value in simulated]
     )
     axes.set_xlim(low, high)
-    axes.grid(color=FAINT, linewidth=0.5)
+    axes.grid(color=GRID_COLOUR, linewidth=0.5)
     axes.spines[["top", "right"]].set_visible(False)
     if ax is not None:
         ax.legend(frameon=False)
@@ -52,10 +57,10 @@ def plot_curves(
     return figure
 
 
-def _compute_axis_limits(real: Sequence[float], simulated: Sequence[float]) -> tuple[float, float]:
+def _compute_axis_limits(measured: Sequence[float], simulated: Sequence[float]) -> tuple[float, float]:
     """Return padded limits that cover both samples, even if all values are equal."""
-    low = min(*real, *simulated)
-    high = max(*real, *simulated)
+    low = min(*measured, *simulated)
+    high = max(*measured, *simulated)
     padding = max(0.04 * (high - low), 0.01 * high)
     return max(0.0, low - padding), high + padding
 
@@ -75,17 +80,17 @@ def _draw_ecdf(
     return times, fractions
 
 
-def _draw_measured_with_band(axes: Axes, real: Sequence[float]) -> None:
-    half_width = math.sqrt(math.log(2 / (1 - CONFIDENCE)) / (2 * len(real)))
-    times, fractions = _compute_ecdf(real)
+def _draw_measured_with_band(axes: Axes, measured: Sequence[float]) -> None:
+    half_width = math.sqrt(math.log(2 / (1 - CONFIDENCE)) / (2 * len(measured)))
+    times, fractions = _compute_ecdf(measured)
     axes.fill_between(
         times,
         [max(0.0, fraction - half_width) for fraction in fractions],
         [min(1.0, fraction + half_width) for fraction in fractions],
         step="post",
-        color=FAINT,
+        color=GRID_COLOUR,
         alpha=0.6,
         linewidth=0,
         label="95 % confidence band",
     )
-    _draw_ecdf(axes, real, "-", 2.4, INK, f"measured (n = {len(real)})")
+    _draw_ecdf(axes, measured, "-", 2.4, TEXT_COLOUR, f"measured (n = {len(measured)})")

@@ -14,7 +14,7 @@ from meshlab.model.sanitize import sanitize_text
 from meshlab.model.units import humanize_duration
 from meshlab.views.plots.lanes import TICK_INTERVALS_S
 from meshlab.views.plots.time_axis import get_or_create_axes
-from meshlab.views.style import FAINT, INK, MUTED, get_state_style
+from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR, get_state_style
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -22,8 +22,12 @@ if TYPE_CHECKING:
 
 MAX_FINDINGS = 20
 MAX_COMPONENTS = 10
-MAX_LABEL = 66
-_LEVELS = (("other log records", FAINT, 0.12), ("warnings", "#e69f00", 0.24), ("errors", "#a3200f", 0.4))
+MAX_LABEL_LENGTH = 66
+_SEVERITY_STYLES = (
+    ("other log records", GRID_COLOUR, 0.12),
+    ("warnings", "#e69f00", 0.24),
+    ("errors", "#a3200f", 0.4),
+)
 """Label, colour and half height of the marks of each severity."""
 _TICK_SPACING = 0.11
 
@@ -58,7 +62,9 @@ def plot_findings(
     labels = [f"{number}. {brief(finding['text'])}" for number, finding in shown_findings.items()]
     labels += [f"{name} logs" for name in components[:MAX_COMPONENTS]]
     figure, axes = get_or_create_axes(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
-    axes.set_title("What do the logs show, and when?", loc="left", fontweight="bold", color=INK, pad=38)
+    axes.set_title(
+        "What do the logs show, and when?", loc="left", fontweight="bold", color=TEXT_COLOUR, pad=38
+    )
     if not activity:
         axes.text(0.5, 0.5, "No log record has a usable timestamp.", ha="center", transform=axes.transAxes)
         axes.set_axis_off()
@@ -93,7 +99,7 @@ def plot_findings(
         caption += f"; {len(shown_findings)} of {len(findings)} findings shown"
     if len(components) > MAX_COMPONENTS:
         caption += f"; {MAX_COMPONENTS} of {len(components)} components shown"
-    axes.set_xlabel(caption, fontsize=9, color=MUTED)
+    axes.set_xlabel(caption, fontsize=9, color=MUTED_COLOUR)
     legend = {name: handle for handle, name in zip(*axes.get_legend_handles_labels(), strict=True)}
     axes.legend(
         legend.values(),
@@ -108,11 +114,13 @@ def plot_findings(
     return figure
 
 
-def _draw_finding(axes: Axes, row: int, finding: Mapping[str, Any], scale: Axis, last: float) -> None:
-    start = scale(seconds(finding["began"]))
-    end = max(start, scale(seconds(finding["ended"]) if finding["ended"] else last))
+def _draw_finding(
+    axes: Axes, row: int, finding: Mapping[str, Any], time_axis: Axis, range_end: float
+) -> None:
+    start = time_axis(seconds(finding["began"]))
+    end = max(start, time_axis(seconds(finding["ended"]) if finding["ended"] else range_end))
     style = get_state_style(State(finding["state"]) if finding["state"] else None)
-    axes.axhline(row, color=FAINT, lw=0.4, ls=":", zorder=0)
+    axes.axhline(row, color=GRID_COLOUR, lw=0.4, ls=":", zorder=0)
     axes.barh(
         row,
         end - start,
@@ -120,14 +128,14 @@ def _draw_finding(axes: Axes, row: int, finding: Mapping[str, Any], scale: Axis,
         start,
         fc=style.colour,
         hatch=style.hatch,
-        ec=MUTED,
+        ec=MUTED_COLOUR,
         lw=0.6,
         label=finding["state"],
     )
     if not finding["ended"]:
-        axes.plot(end + 0.01, row, ">", color=INK, ms=5, label="no end logged", clip_on=False)
+        axes.plot(end + 0.01, row, ">", color=TEXT_COLOUR, ms=5, label="no end logged", clip_on=False)
     elif end - start < 0.005:
-        axes.plot(start, row, "o", mfc=style.colour, mec=INK, ms=6)
+        axes.plot(start, row, "o", mfc=style.colour, mec=TEXT_COLOUR, ms=6)
 
 
 def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], positions: list[float]) -> None:
@@ -136,31 +144,31 @@ def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], position
     x = np.array(positions)
     component_indices = np.array(bins["part"])
     severities = np.array(bins["rank"])
-    for severity, (label, colour, half_height) in enumerate(_LEVELS):
+    for severity, (label, colour, half_height) in enumerate(_SEVERITY_STYLES):
         is_visible = (severities == severity) & (component_indices < MAX_COMPONENTS) & (x > 0) & (x < 1)
         if is_visible.any():
             y = first_row + component_indices[is_visible]
             axes.vlines(x[is_visible], y - half_height, y + half_height, color=colour, lw=1.2, label=label)
     if first_row:
-        axes.axhline(first_row - 0.5, color=MUTED, lw=0.6)
+        axes.axhline(first_row - 0.5, color=MUTED_COLOUR, lw=0.6)
 
 
-def _draw_time_axis(axes: Axes, scale: Axis) -> str:
+def _draw_time_axis(axes: Axes, time_axis: Axis) -> str:
     """Draw the ticks and the compressed periods, and return the axis label."""
-    days = {datetime.fromtimestamp(time, UTC).date() for period in scale.stretches for time in period}
+    days = {datetime.fromtimestamp(time, UTC).date() for period in time_axis.stretches for time in period}
     pattern = "%H:%M:%S" if len(days) == 1 else "%H:%M:%S\n%Y-%m-%d"
-    min_step = sum(end - start for start, end in scale.stretches) * _TICK_SPACING
+    min_step = sum(end - start for start, end in time_axis.stretches) * _TICK_SPACING
     step = next((step for step in TICK_INTERVALS_S if step >= min_step), math.ceil(min_step / 86400) * 86400)
     ticks: dict[float, str] = {}
-    for number, (start, end) in enumerate(scale.stretches):
+    for number, (start, end) in enumerate(time_axis.stretches):
         times: list[float] = [*range(math.ceil(start / step) * step, int(end) + 1, step)]
         for time in times or [(start + end) / 2]:
-            if scale(time) - max(ticks, default=-1.0) >= _TICK_SPACING:
-                ticks[scale(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
+            if time_axis(time) - max(ticks, default=-1.0) >= _TICK_SPACING:
+                ticks[time_axis(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
         if number:
-            left = scale(start) - scale.GAP
-            length = humanize_duration(start - scale.stretches[number - 1][1])
-            axes.axvspan(left, left + scale.GAP, color="#eef1f4", zorder=0, label="time compressed")
+            left = time_axis(start) - time_axis.GAP
+            length = humanize_duration(start - time_axis.stretches[number - 1][1])
+            axes.axvspan(left, left + time_axis.GAP, color="#eef1f4", zorder=0, label="time compressed")
             axes.text(
                 left + 0.003, 0.99, length, rotation=90, va="top", fontsize=7.5, transform=axes.transAxes
             )
@@ -170,4 +178,4 @@ def _draw_time_axis(axes: Axes, scale: Axis) -> str:
 
 def _shorten(text: str) -> str:
     text = sanitize_text(text, single_line=True)
-    return text if len(text) <= MAX_LABEL else text[: MAX_LABEL - 1] + "…"
+    return text if len(text) <= MAX_LABEL_LENGTH else text[: MAX_LABEL_LENGTH - 1] + "…"

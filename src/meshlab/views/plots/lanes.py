@@ -108,9 +108,9 @@ def _render_marker(mark: Mark, start: float, end: float, top: int) -> str:
     )
 
 
-def _render_overflow_tick(mark: Mark, at: float, top: int) -> str:
+def _render_overflow_tick(mark: Mark, position: float, top: int) -> str:
     """Return an unnumbered tick for a finding that fits on no row."""
-    x = _format_percent(at)
+    x = _format_percent(position)
     return _link_to_finding(mark, f'<line x1="{x}" x2="{x}" y1="{top}" y2="{top + ROW_PX}"/>')
 
 

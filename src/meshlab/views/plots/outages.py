@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from meshlab.model import SERVICES, Estimate
 from meshlab.model.units import humanize_duration
 from meshlab.views.plots.time_axis import format_time_axis, get_or_create_axes
-from meshlab.views.style import FAINT, INK
+from meshlab.views.style import GRID_COLOUR, TEXT_COLOUR
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -78,9 +78,9 @@ def plot_outages(
             )
         text = f"{humanize_duration(observed_s)}" if observed_s is not None else "not observed"
         axes.annotate(
-            text, (1.01, y), xycoords=("axes fraction", "data"), va="center", fontsize=8.5, color=INK
+            text, (1.01, y), xycoords=("axes fraction", "data"), va="center", fontsize=8.5, color=TEXT_COLOUR
         )
-    axes.set_yticks(range(len(names)), names, fontsize=9, color=INK)
+    axes.set_yticks(range(len(names)), names, fontsize=9, color=TEXT_COLOUR)
     axes.invert_yaxis()
     axes.set_xlim(0 - longest_s * 0.02, longest_s * 1.06)
     format_time_axis(axes, 0.0, longest_s * 1.06, label="outage")
@@ -88,9 +88,9 @@ def plot_outages(
     axes.set_axisbelow(True)
     for side in ("top", "right", "left"):
         axes.spines[side].set_visible(False)
-    axes.spines["bottom"].set_color(FAINT)
+    axes.spines["bottom"].set_color(GRID_COLOUR)
     axes.tick_params(axis="y", length=0)
-    axes.set_title(title, loc="left", fontsize=11.5, color=INK, pad=26, fontweight="bold")
+    axes.set_title(title, loc="left", fontsize=11.5, color=TEXT_COLOUR, pad=26, fontweight="bold")
     _draw_legend(axes)
     return figure
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 _CATEGORY_STYLES = {
     "rejected": ("x", "none"),
-    "dominated": ("o", style.FAINT),
+    "dominated": ("o", style.GRID_COLOUR),
     "Pareto-optimal": ("o", "#4c7ba6"),
 }
 """Marker and fill colour for each category of design."""
@@ -40,10 +40,11 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
         marker, fill = _CATEGORY_STYLES[category]
         low, mid, high = (candidate.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
         downtime = _sum_downtime_minutes(exploration, candidate)
-        ax.plot([low, high], [downtime, downtime], color=style.FAINT, lw=1.2, zorder=1)
+        ax.plot([low, high], [downtime, downtime], color=style.GRID_COLOUR, lw=1.2, zorder=1)
         ax.scatter(
             [mid], [downtime], s=46, marker=marker, zorder=2, linewidths=1.2,
-            color=style.MUTED if marker == "x" else fill, edgecolors=None if marker == "x" else style.INK,
+            color=style.MUTED_COLOUR if marker == "x" else fill,
+            edgecolors=None if marker == "x" else style.TEXT_COLOUR,
             label="_" if category in labelled_categories else category,
         )  # fmt: skip
         labelled_categories.add(category)
@@ -58,14 +59,15 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
                 s=260,
                 marker="*",
                 color=_RECOMMENDED_COLOUR,
-                edgecolors=style.INK,
+                edgecolors=style.TEXT_COLOUR,
                 zorder=4,
                 label="recommended",
             )
         emphasised = name in (recommended_name, _TODAY)
         ax.annotate(
             f"{name} (recommended)" if name == recommended_name else name, point, textcoords="offset points",
-            xytext=(0, 12 if emphasised else -18), ha="center", color=style.INK, fontsize=10 if emphasised else 8.5,
+            xytext=(0, 12 if emphasised else -18), ha="center", color=style.TEXT_COLOUR,
+            fontsize=10 if emphasised else 8.5,
             weight="bold" if emphasised else "normal", zorder=5,
         )  # fmt: skip
     ax.set_ylim(0, 1.12 * ax.get_ylim()[1])
@@ -73,9 +75,9 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
     ax.set_ylabel(f"downtime (minutes per year), sum of {len(exploration.services)} services")
     ax.set_title(
         f"Recommended design: {recommended_name}" if recommended_name else "No design meets the constraints",
-        loc="left", weight="bold", color=style.INK, fontsize=13,
+        loc="left", weight="bold", color=style.TEXT_COLOUR, fontsize=13,
     )  # fmt: skip
-    ax.grid(color=style.FAINT, lw=0.5)
+    ax.grid(color=style.GRID_COLOUR, lw=0.5)
     ax.set_axisbelow(True)
     ax.legend(frameon=False, loc="upper right")
     for side in ("top", "right"):

@@ -49,7 +49,7 @@ HOP_STYLES = {
     "queue": ("#b3261e", ".."),
 }
 """The fill colour and hatch for each kind of hop, which is one stage on the path of a request."""
-_NINES = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
+_AVAILABILITY_MARKS = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
 
 
 def render_plan_figures(answers: Answers, dpi: int = DPI) -> dict[str, bytes]:
@@ -107,7 +107,7 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
         low, high = (max(floor_minutes, bound * 525_960) for bound in result.interval)
         mid = max(floor_minutes, result.downtime_minutes_per_year)
         ax.plot([low, high], [y, y], color=_FILL_COLOUR, lw=7, solid_capstyle="butt", zorder=2)
-        ax.plot([mid], [y], "D", color=style.INK, ms=5.5, zorder=3)
+        ax.plot([mid], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
         # An eviction delay is named after its component, which is in the same cut set.
         causes = dict.fromkeys(
             event.split()[0] for cut_set in result.cut_sets[:1] for event in cut_set.events
@@ -116,9 +116,11 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
         _annotate_row(ax, y, f"{minutes(result.downtime_minutes_per_year)} min, cause: {cause}")
     ax.set_xscale("log")
     ax.set_xlim(floor_minutes, max(1000.0, 2 * max(result.interval[1] for result in ranked) * 525_960))
-    for value, name in _NINES:
-        ax.axvline(value, color=style.MUTED, lw=0.8, ls=(0, (4, 3)), zorder=1)
-        ax.text(value, len(ranked) - 0.35, name, ha="center", va="bottom", fontsize=8, color=style.MUTED)
+    for value, name in _AVAILABILITY_MARKS:
+        ax.axvline(value, color=style.MUTED_COLOUR, lw=0.8, ls=(0, (4, 3)), zorder=1)
+        ax.text(
+            value, len(ranked) - 0.35, name, ha="center", va="bottom", fontsize=8, color=style.MUTED_COLOUR
+        )
     ax.set_xlabel("downtime in minutes per year (diamond: mean; bar: 90 % interval)")
     ax.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
     worst = ranked[-1]
@@ -146,7 +148,8 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     groups = [ranked[:-1], ranked[-1:]] if split_slowest else [ranked]
     heights = [len(group) + 0.6 for group in groups]
     figure = Figure(
-        figsize=(WIDTH_INCHES, 1.6 + 0.36 * sum(heights) + 0.4 * len(groups)), facecolor=style.PAPER
+        figsize=(WIDTH_INCHES, 1.6 + 0.36 * sum(heights) + 0.4 * len(groups)),
+        facecolor=style.BACKGROUND_COLOUR,
     )
     axes = (
         [caller_axes]
@@ -171,7 +174,7 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
                     zorder=2,
                 )
                 offset += width
-            ax.plot([1000 * latency.p99.value], [y], "D", color=style.INK, ms=5.5, zorder=3)
+            ax.plot([1000 * latency.p99.value], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
             _annotate_row(ax, y, f"p99 {milliseconds(latency.p99.value)}, mostly {latency.dominant}")
         _style_axes(ax, [latency.request for latency in group])
         ax.set_xlim(0, 1.08 * 1000 * max(latency.p99.value for latency in group))
@@ -227,7 +230,7 @@ def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = 
         if runout.p90 / DAYS > max_years:
             ax.plot([max_years], [y], ">", color=_BAR_COLOUR, ms=7, zorder=2, clip_on=False)
         if runout.p50 / DAYS <= max_years:
-            ax.plot([runout.p50 / DAYS] * 2, [y - 0.25, y + 0.25], color=style.INK, lw=2.2, zorder=3)
+            ax.plot([runout.p50 / DAYS] * 2, [y - 0.25, y + 0.25], color=style.TEXT_COLOUR, lw=2.2, zorder=3)
         _annotate_row(ax, y, f"  {years_between(runout.p10, runout.p50, runout.p90)}")
     horizon = horizon_s / 86_400 / DAYS
     ax.axvline(horizon, color="#b3261e", lw=1.4, ls=(0, (5, 3)), zorder=1)
@@ -272,8 +275,8 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
     for y, (_, low, mid, high) in enumerate(rows):
         ax.barh(y, mid, height=0.6, color=_FILL_COLOUR, edgecolor=_BAR_COLOUR, lw=0.8, zorder=2)
         if high > low:
-            ax.plot([low, high], [y, y], color=style.INK, lw=1.4, zorder=3)
-            ax.plot([low, high], [y, y], "|", color=style.INK, ms=7, zorder=3)
+            ax.plot([low, high], [y, y], color=style.TEXT_COLOUR, lw=1.4, zorder=3)
+            ax.plot([low, high], [y, y], "|", color=style.TEXT_COLOUR, ms=7, zorder=3)
         _annotate_row(ax, y, f"{money(mid)}" + (f" ({money(low)} to {money(high)})" if high > low else ""))
     ax.set_xlim(0, 1.05 * max((row[3] for row in rows), default=1.0))
     ax.set_xlabel("USD per month (bar: median; line: p05 to p95)")
@@ -295,7 +298,7 @@ def _prepare_axes(ax: Axes | None, rows: int, *, left: float, right: float) -> t
     if ax is not None:
         return cast("Figure", ax.figure), ax
     height = 1.45 + 0.34 * rows
-    figure = Figure(figsize=(WIDTH_INCHES, height), facecolor=style.PAPER)
+    figure = Figure(figsize=(WIDTH_INCHES, height), facecolor=style.BACKGROUND_COLOUR)
     box = (left / WIDTH_INCHES, 0.6 / height, 1 - (left + right) / WIDTH_INCHES, 1 - 1.25 / height)
     return figure, figure.add_axes(box, gid=_MANAGED_AXES_GID)
 
@@ -329,17 +332,17 @@ def _fit_margins(figure: Figure, axes: Sequence[Axes]) -> None:
 
 
 def _style_axes(ax: Axes, names: Sequence[str]) -> None:
-    ax.set_yticks(range(len(names)), names, fontsize=9.5, color=style.INK)
+    ax.set_yticks(range(len(names)), names, fontsize=9.5, color=style.TEXT_COLOUR)
     ax.set_ylim(-0.6, len(names) - 0.4)
     ax.tick_params(axis="y", length=0)
-    ax.tick_params(axis="x", colors=style.MUTED, labelsize=8.5)
-    ax.xaxis.label.set_color(style.MUTED)
+    ax.tick_params(axis="x", colors=style.MUTED_COLOUR, labelsize=8.5)
+    ax.xaxis.label.set_color(style.MUTED_COLOUR)
     ax.xaxis.label.set_fontsize(9)
-    ax.grid(axis="x", color=style.FAINT, lw=0.6, zorder=0)
+    ax.grid(axis="x", color=style.GRID_COLOUR, lw=0.6, zorder=0)
     ax.set_axisbelow(True)
     for side in ("top", "right", "left"):
         ax.spines[side].set_visible(False)
-    ax.spines["bottom"].set_color(style.FAINT)
+    ax.spines["bottom"].set_color(style.GRID_COLOUR)
 
 
 def _draw_title(figure: Figure, text: str) -> None:
@@ -350,7 +353,7 @@ def _draw_title(figure: Figure, text: str) -> None:
         fontsize=12.5,
         weight="bold",
         va="top",
-        color=style.INK,
+        color=style.TEXT_COLOUR,
     )
 
 
@@ -363,6 +366,6 @@ def _annotate_row(ax: Axes, y: float, text: str) -> None:
         transform=ax.get_yaxis_transform(),
         fontsize=8.5,
         va="center",
-        color=style.INK,
+        color=style.TEXT_COLOUR,
         gid=_ANNOTATION_GID,
     )

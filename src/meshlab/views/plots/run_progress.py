@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from meshlab.views.plots.time_axis import get_or_create_axes
-from meshlab.views.style import INK, MUTED
+from meshlab.views.style import MUTED_COLOUR, TEXT_COLOUR
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -21,7 +21,9 @@ def plot_run(steps: pd.DataFrame, title: str, ax: Axes | None = None) -> Figure:
     for row, (phase, phase_steps) in enumerate(phases):
         finished_steps = phase_steps.dropna(subset="duration_s")
         spans = list(zip(finished_steps["started_s"], finished_steps["duration_s"], strict=True))
-        axes.broken_barh(spans, (row - 0.3, 0.6), facecolor=MUTED, edgecolor=INK, linewidth=0.8, alpha=0.6)
+        axes.broken_barh(
+            spans, (row - 0.3, 0.6), facecolor=MUTED_COLOUR, edgecolor=TEXT_COLOUR, linewidth=0.8, alpha=0.6
+        )
         labels.append(f"{phase} ({len(finished_steps)}/{len(phase_steps)})")
     axes.set_yticks(range(len(labels)), labels, parse_math=False)
     axes.set(

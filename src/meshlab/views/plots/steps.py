@@ -9,7 +9,7 @@ from meshlab.provision.plan.preview import format_seconds, format_step_duration
 from meshlab.provision.run.stops import is_irreversible
 from meshlab.provision.run.timelines import schedule
 from meshlab.views.plots.time_axis import get_or_create_axes
-from meshlab.views.style import FAINT, INK, MUTED
+from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, TEXT_COLOUR
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 ROW_INCHES = 0.15
 STEP_INCHES, LABEL_INCHES = 0.07, 4.2
 """The indent per step, and the width reserved for the last step's label."""
-_EDGE_STYLE: dict[str, Any] = {"color": FAINT, "linewidth": 0.7, "markersize": 4, "zorder": 1}
-_CRITICAL_EDGE_STYLE = _EDGE_STYLE | {"color": INK, "linewidth": 1.3, "zorder": 1.5}
+_EDGE_STYLE: dict[str, Any] = {"color": GRID_COLOUR, "linewidth": 0.7, "markersize": 4, "zorder": 1}
+_CRITICAL_EDGE_STYLE = _EDGE_STYLE | {"color": TEXT_COLOUR, "linewidth": 1.3, "zorder": 1.5}
 
 
 def critical_path(plan: Plan) -> list[str]:
@@ -50,7 +50,7 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     figure, axes = get_or_create_axes(ax, (width, 1.0 + ROW_INCHES * len(positions)))
     for name, position in positions.items():
         step = plan[name]
-        colour = INK if name in critical_steps else MUTED
+        colour = TEXT_COLOUR if name in critical_steps else MUTED_COLOUR
         irreversible = is_irreversible(plan, step)
         axes.plot(
             position,
@@ -88,12 +88,14 @@ def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
     title = f"{plan.name}: step dependencies, critical path about {format_seconds(end)}"
     legend = "bold: critical path · ▲ irreversible · durations are 90 % intervals"
     if ax is None:
-        figure.suptitle(title, color=INK, fontsize=11, parse_math=False)
-    axes.set_title(legend if ax is None else f"{title}\n{legend}", color=MUTED, fontsize=8, parse_math=False)
+        figure.suptitle(title, color=TEXT_COLOUR, fontsize=11, parse_math=False)
+    axes.set_title(
+        legend if ax is None else f"{title}\n{legend}", color=MUTED_COLOUR, fontsize=8, parse_math=False
+    )
     return figure
 
 
-def _find_direct_dependencies(plan: Plan, step: str, shown: set[str]) -> list[str]:
+def _find_direct_dependencies(plan: Plan, step: str, shown_steps: set[str]) -> list[str]:
     """Return the step's ancestors among `shown_steps`, omitting those implied transitively."""
-    ancestors = plan.ancestors(step) & shown
+    ancestors = plan.ancestors(step) & shown_steps
     return sorted(ancestors.difference(*(plan.ancestors(ancestor) for ancestor in ancestors)))

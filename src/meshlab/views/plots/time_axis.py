@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import State, Timeline
 from meshlab.model.units import humanize_duration
-from meshlab.views.style import MUTED, PAPER
+from meshlab.views.style import BACKGROUND_COLOUR, MUTED_COLOUR
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -72,7 +72,7 @@ def get_or_create_axes(ax: Axes | None, inches: tuple[float, float]) -> tuple[Fi
         return figure, ax
     from matplotlib.figure import Figure
 
-    figure = Figure(figsize=inches, layout="constrained", facecolor=PAPER)
+    figure = Figure(figsize=inches, layout="constrained", facecolor=BACKGROUND_COLOUR)
     return figure, figure.subplots()
 
 
@@ -101,8 +101,10 @@ def format_time_axis(axes: Axes, start: float, end: float, label: str = "", *, t
         if total_s
         else ""
     )
-    axes.set_xlabel(f"{label or 'time since the start'} [{unit}]{zoom_note}", fontsize=8.5, color=MUTED)
-    axes.tick_params(axis="x", labelsize=8.5, colors=MUTED)
+    axes.set_xlabel(
+        f"{label or 'time since the start'} [{unit}]{zoom_note}", fontsize=8.5, color=MUTED_COLOUR
+    )
+    axes.tick_params(axis="x", labelsize=8.5, colors=MUTED_COLOUR)
 
 
 def _format_tick(time: float, span_s: float) -> str:

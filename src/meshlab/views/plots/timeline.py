@@ -13,7 +13,7 @@ from meshlab.model.timeline import NOT_CREATED_YET
 from meshlab.model.units import humanize_duration
 from meshlab.views.plots.time_axis import find_active_span, format_time_axis, get_or_create_axes
 from meshlab.views.shortlist import most_affected
-from meshlab.views.style import FAINT, INK, MUTED, STATE_STYLES, get_state_style
+from meshlab.views.style import GRID_COLOUR, MUTED_COLOUR, STATE_STYLES, TEXT_COLOUR, get_state_style
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -100,22 +100,22 @@ def plot_timeline(
         [index * lane_height + (len(timelines) * ROW_HEIGHT) / 2 for index in range(len(lanes))],
         ["\n".join(filter(None, (*lane.split(" — "), (remarks or {}).get(lane)))) for lane in lanes],
         fontsize=9,
-        color=INK,
+        color=TEXT_COLOUR,
     )
     axes.tick_params(axis="y", length=0, pad=66 if len(timelines) > 1 else 6)
     axes.set_ylim(max(1, len(lanes)) * lane_height - LANE_GAP / 2, -LANE_GAP / 2)
     axes.set_xlim(start, end)
     format_time_axis(axes, start, end, total_s=full_span[1] if (start, end) != full_span else 0.0)
     if now is not None:
-        axes.axvline(now, color=INK, lw=1.2, zorder=6)
+        axes.axvline(now, color=TEXT_COLOUR, lw=1.2, zorder=6)
     for side in ("top", "right", "left"):
         axes.spines[side].set_visible(False)
-    axes.spines["bottom"].set_color(FAINT)
+    axes.spines["bottom"].set_color(GRID_COLOUR)
     axes.set_title(
         title or _build_default_title(timelines),
         loc="left",
         fontsize=12,
-        color=INK,
+        color=TEXT_COLOUR,
         pad=30,
         fontweight="bold",
     )
@@ -170,7 +170,7 @@ def _draw_row(axes: Axes, timeline: Timeline, component: str, y: float, span: tu
             max(0.0, last - start),
             ROW_HEIGHT * 0.9,
             fc="none",
-            ec=FAINT,
+            ec=GRID_COLOUR,
             lw=0.5,
             ls=(0, (2, 2)),
             zorder=1,
@@ -209,7 +209,7 @@ def _label_interval(
                 NOT_CREATED_YET,
                 va="center",
                 fontsize=6.9,
-                color=MUTED,
+                color=MUTED_COLOUR,
                 zorder=5,
             )
         return
@@ -244,7 +244,7 @@ def _is_not_yet_created(interval: Interval) -> bool:
 def _label_row(axes: Axes, timeline: Timeline, y: float) -> None:
     axes.annotate(
         timeline.origin, (0, y + ROW_HEIGHT * 0.45), xycoords=("axes fraction", "data"), xytext=(-5, 0),
-        textcoords="offset points", ha="right", va="center", fontsize=7, color=MUTED,
+        textcoords="offset points", ha="right", va="center", fontsize=7, color=MUTED_COLOUR,
     )  # fmt: skip
 
 
@@ -257,11 +257,13 @@ def _draw_events(axes: Axes, timeline: Timeline, component: str, y: float, span:
     if points:
         axes.plot(
             [event.time for event in points], [y + ROW_HEIGHT * 0.88] * len(points), ls="none", marker="^", ms=5,
-            color=INK, mec="white", mew=0.5, zorder=7, clip_on=False,
+            color=TEXT_COLOUR, mec="white", mew=0.5, zorder=7, clip_on=False,
         )  # fmt: skip
 
 
-def _draw_faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float], depth: float) -> None:
+def _draw_faults(
+    axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float], total_height: float
+) -> None:
     """Draw a labelled line across all lanes for each fault, merging labels that would overlap."""
     faults = sorted(
         {
@@ -284,7 +286,7 @@ def _draw_faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, f
             groups.append((time, [text]))
         axes.plot(
             [time, time],
-            [-LANE_GAP / 2, depth - LANE_GAP / 2],
+            [-LANE_GAP / 2, total_height - LANE_GAP / 2],
             color="#b00020",
             lw=1.1,
             ls=(0, (4, 2)),
@@ -342,9 +344,11 @@ def _draw_legend(
     )
     blank_labels += [NOT_CREATED_YET] if any(map(_is_not_yet_created, intervals)) else []
     if blank_labels:
-        handles.append(Patch(fc="none", ec=MUTED, ls=(0, (2, 2)), lw=0.5, label=", ".join(blank_labels)))
+        handles.append(
+            Patch(fc="none", ec=MUTED_COLOUR, ls=(0, (2, 2)), lw=0.5, label=", ".join(blank_labels))
+        )
     if _has_event_markers(timelines, shown_components):
-        handles.append(Line2D([], [], ls="none", marker="^", color=INK, label="election, boot"))
+        handles.append(Line2D([], [], ls="none", marker="^", color=TEXT_COLOUR, label="election, boot"))
     if any(event.kind == "fault" for timeline in timelines for event in timeline.events):
         handles.append(Line2D([], [], color="#b00020", ls=(0, (4, 2)), lw=1.1, label="fault"))
     if handles:

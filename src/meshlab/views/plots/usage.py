@@ -73,7 +73,12 @@ def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) 
     times = np.array(measurement.times).astype("datetime64[s]")
     marker = "." if len(times) < 40 else ""
     ax.plot(
-        times, np.array(measurement.values) / scale, color=style.INK, lw=0.9, marker=marker, label="measured"
+        times,
+        np.array(measurement.values) / scale,
+        color=style.TEXT_COLOUR,
+        lw=0.9,
+        marker=marker,
+        label="measured",
     )
     subtitle = "too little history to forecast"
     if trend.fitted:

@@ -24,14 +24,14 @@ def draw_mesh_inside(sheet: Sheet, site: SiteLayout) -> None:
         return
     lanes = sorted({box.right + GUTTER / 4 for box in boxes})
     sheet.line(
-        [(site.box.x + 0.16, site.bus), (site.box.right - 0.16, site.bus)], style.MESH, 1.3, alpha=0.75
+        [(site.box.x + 0.16, site.bus), (site.box.right - 0.16, site.bus)], style.MESH_COLOUR, 1.3, alpha=0.75
     )
     for lane in lanes:
         lowest = max(box.y + 0.15 for box in boxes if abs(box.right + GUTTER / 4 - lane) < 1e-6)
-        sheet.line([(lane, site.bus), (lane, lowest)], style.MESH, 1.0, alpha=0.6)
+        sheet.line([(lane, site.bus), (lane, lowest)], style.MESH_COLOUR, 1.0, alpha=0.6)
     for box in boxes:
         ends = [(box.right, box.y + 0.15), (box.right + GUTTER / 4, box.y + 0.15)]
-        sheet.line(ends, style.MESH, 1.0, alpha=0.6)
+        sheet.line(ends, style.MESH_COLOUR, 1.0, alpha=0.6)
 
 
 def draw_between_sites(sheet: Sheet) -> None:
@@ -60,7 +60,7 @@ def draw_between_sites(sheet: Sheet) -> None:
             z=0.8,
         )
         text = f"{a} - {b}: {', '.join(_link_text(link))}"
-        sheet.text((x0 + x1) / 2, y, text, 7, ha="center", ground=style.PAPER)
+        sheet.text((x0 + x1) / 2, y, text, 7, ha="center", ground=style.BACKGROUND_COLOUR)
         state = sheet.states.get(link.name)
         if state is not None:
             sheet.chip((x0 + x1) / 2 + text_width(text, 7) / 2 + 0.9, y, state)
@@ -77,8 +77,8 @@ def _bundle(sheet: Sheet, left: SiteLayout, right: SiteLayout) -> None:
     broken = state is not None and not state.serving
     y = left.bus
     ends = [(left.box.right - 0.16, y), (right.box.x + 0.16, y)]
-    sheet.line(ends, style.MESH, 6.5, alpha=0.30, z=1.6)
-    sheet.line(ends, style.MESH, 1.3, alpha=0.9, z=1.7, dash="--" if broken else "-")
+    sheet.line(ends, style.MESH_COLOUR, 6.5, alpha=0.30, z=1.6)
+    sheet.line(ends, style.MESH_COLOUR, 1.3, alpha=0.9, z=1.7, dash="--" if broken else "-")
     middle = (left.box.right + right.box.x) / 2
     name = "KubeSpan"
     tunnels = f"{ours * theirs} tunnels"
@@ -94,18 +94,18 @@ def _bundle(sheet: Sheet, left: SiteLayout, right: SiteLayout) -> None:
 
 def _wan(sheet: Sheet, link: Link, x0: float, x1: float, y: float) -> None:
     colour, dash = _link_look(sheet, link)
-    if colour != style.INK:
-        sheet.line([(x0, y), (x1, y)], style.INK, 4.0, dash=dash, z=1.9)
+    if colour != style.TEXT_COLOUR:
+        sheet.line([(x0, y), (x1, y)], style.TEXT_COLOUR, 4.0, dash=dash, z=1.9)
     sheet.line([(x0, y), (x1, y)], colour, 2.4, dash=dash, z=2)
     for x in (x0, x1):
-        sheet.line([(x, y - 0.08), (x, y + 0.08)], style.INK, 2.2, z=2.1)
+        sheet.line([(x, y - 0.08), (x, y + 0.08)], style.TEXT_COLOUR, 2.2, z=2.1)
     middle = (x0 + x1) / 2
     texts = _link_text(link)
     if sheet.layout.compact:
         texts[:1] = [texts[0].removesuffix(" one way"), "one way"]
     sheet.text(middle, y - 0.15, texts[0], 8, ha="center", bold=True)
     for k, text in enumerate(texts[1:]):
-        sheet.text(middle, y + 0.16 + 0.17 * k, text, 7, ha="center", colour=style.MUTED)
+        sheet.text(middle, y + 0.16 + 0.17 * k, text, 7, ha="center", colour=style.MUTED_COLOUR)
     state = sheet.states.get(link.name)
     if state is not None:
         width = text_width(str(state), 6.5) + 0.13
@@ -115,7 +115,7 @@ def _wan(sheet: Sheet, link: Link, x0: float, x1: float, y: float) -> None:
 def _link_look(sheet: Sheet, link: Link) -> tuple[str, LineStyle]:
     state = sheet.states.get(link.name)
     if state is None or state is State.UP:
-        return style.INK, "-"
+        return style.TEXT_COLOUR, "-"
     return style.get_state_style(state).colour, "-" if state.serving else ":"
 
 

@@ -50,7 +50,7 @@ def badge_rows(
     pods = placement.pods_on(machine.name) if placement else {}
     names = [name for name in pods if not topology.workload(name).role]
     labels += names if len(names) <= _NAMED_WORKLOADS else [f"{sum(pods[name] for name in names)} pods"]
-    plain = [Badge(short(label, card_width - 0.4, 7), _PLAIN, style.INK) for label in labels]
+    plain = [Badge(short(label, card_width - 0.4, 7), _PLAIN, style.TEXT_COLOUR) for label in labels]
     return _in_rows([*_badges(topology, machine, states), *plain], card_width - 0.22)
 
 
@@ -93,18 +93,26 @@ def draw_card(sheet: Sheet, machine: Machine, box: Box, rows: list[list[Badge]])
     state = sheet.states.get(machine.name)
     look = style.get_state_style(state)
     serving = state is None or state.serving
-    fill = style.PAPER if state is None or state is State.UP else tint(look.colour, 0.25)
-    edge = style.MUTED if serving else look.colour
+    fill = style.BACKGROUND_COLOUR if state is None or state is State.UP else tint(look.colour, 0.25)
+    edge = style.MUTED_COLOUR if serving else look.colour
     sheet.box(box, fill=fill, edge=edge, line=0.9 if serving else 1.8, z=3)
     if state is not None:
         strip = Box(box.x + 0.015, box.y + 0.05, 0.085, box.height - 0.10)
-        sheet.box(strip, fill=look.colour, edge=style.PAPER, hatch=look.hatch, line=0.3, radius=0.02, z=3.5)
+        sheet.box(
+            strip,
+            fill=look.colour,
+            edge=style.BACKGROUND_COLOUR,
+            hatch=look.hatch,
+            line=0.3,
+            radius=0.02,
+            z=3.5,
+        )
     left = box.x + 0.14
     flagged = state if state is not State.UP else None
     if sheet.layout.compact:
         sheet.text(left, box.y + 0.16, short(machine.name, box.width - 0.2, 9.5), 8.5, bold=True)
         begin = sheet.chip(box.right - 0.07, box.y + 0.35, flagged)
-        sheet.text(left, box.y + 0.36, short(machine.address, begin - left, 7), 7, colour=style.MUTED)
+        sheet.text(left, box.y + 0.36, short(machine.address, begin - left, 7), 7, colour=style.MUTED_COLOUR)
     else:
         _full_head(sheet, machine, box, left, flagged)
     _draw_badges(sheet, rows, left, box.y + sheet.layout.sizes.card_head - 0.01)
@@ -119,8 +127,8 @@ def _full_head(sheet: Sheet, machine: Machine, box: Box, left: float, state: Sta
     ]
     where = " · ".join(filter(None, [machine.address, "behind NAT" if machine.nat else ""]))
     about = " · ".join(filter(None, parts))
-    sheet.text(left, box.y + 0.36, short(about, box.width - 0.2, 7), 7, colour=style.MUTED)
-    sheet.text(left, box.y + 0.52, short(where, box.width - 0.2, 7), 7, colour=style.MUTED)
+    sheet.text(left, box.y + 0.36, short(about, box.width - 0.2, 7), 7, colour=style.MUTED_COLOUR)
+    sheet.text(left, box.y + 0.52, short(where, box.width - 0.2, 7), 7, colour=style.MUTED_COLOUR)
 
 
 def _draw_badges(sheet: Sheet, rows: list[list[Badge]], left: float, y: float) -> None:
@@ -129,7 +137,7 @@ def _draw_badges(sheet: Sheet, rows: list[list[Badge]], left: float, y: float) -
         for badge in row:
             place = Box(x, y, badge.width, BADGE_HEIGHT)
             line = 0.6 if badge.hatch else 0.0
-            sheet.box(place, fill=badge.fill, edge=style.INK, line=line, radius=0.05, z=4)
+            sheet.box(place, fill=badge.fill, edge=style.TEXT_COLOUR, line=line, radius=0.05, z=4)
             sheet.text(place.middle, y + BADGE_HEIGHT / 2, badge.text, 7, colour=badge.ink, ha="center")
             x += badge.width + 0.06
         y += BADGE_HEIGHT + 0.05
@@ -137,7 +145,7 @@ def _draw_badges(sheet: Sheet, rows: list[list[Badge]], left: float, y: float) -
 
 def draw_more(sheet: Sheet, box: Box, hidden: tuple[str, ...]) -> None:
     """The last card of a place with too many machines: how many are not drawn, and how many of those are not up."""
-    sheet.box(box, fill=style.PAPER, edge=style.MUTED, dashed=True, z=3)
+    sheet.box(box, fill=style.BACKGROUND_COLOUR, edge=style.MUTED_COLOUR, dashed=True, z=3)
     sheet.text(box.middle, box.y + box.height * 0.36, f"and {len(hidden)} more", 8.5, bold=True, ha="center")
     bad = sum(sheet.states.get(name, State.UP) is not State.UP for name in hidden)
     told = f"{bad} unhealthy" if bad else f"{hidden[0]} to {hidden[-1]}"
@@ -146,6 +154,6 @@ def draw_more(sheet: Sheet, box: Box, hidden: tuple[str, ...]) -> None:
         box.y + box.height * 0.64,
         short(told, 1.6, 6.5),
         6.5,
-        colour=style.MUTED,
+        colour=style.MUTED_COLOUR,
         ha="center",
     )

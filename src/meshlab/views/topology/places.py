@@ -25,7 +25,15 @@ def draw_site(sheet: Sheet, site: SiteLayout) -> None:
     if state is not None and not state.serving:
         look = style.get_state_style(state)
         strip = Box(site.box.x + 0.02, site.box.y + 0.12, 0.10, site.box.height - 0.24)
-        sheet.box(strip, fill=look.colour, edge=style.PAPER, hatch=look.hatch, line=0.3, radius=0.02, z=1.5)
+        sheet.box(
+            strip,
+            fill=look.colour,
+            edge=style.BACKGROUND_COLOUR,
+            hatch=look.hatch,
+            line=0.3,
+            radius=0.02,
+            z=1.5,
+        )
     y = site.box.y + 0.21
     begin = sheet.chip(site.box.right - 0.18, y, state)
     name = short(site.name, begin - site.box.x - 0.32, 12)
@@ -38,9 +46,11 @@ def draw_site(sheet: Sheet, site: SiteLayout) -> None:
     else:
         room = begin - site.box.x - 0.45 - text_width(name, 12)
         kind = full if text_width(full, 7.5) <= room else short(kind, room, 7.5)
-        sheet.text(begin - 0.08, y, kind, 7.5, colour=style.MUTED, ha="right")
+        sheet.text(begin - 0.08, y, kind, 7.5, colour=style.MUTED_COLOUR, ha="right")
         note = _site_note(sheet, site.name)
-    sheet.text(site.box.x + 0.22, y + 0.22, short(note, site.box.width - 0.4, 7), 7, colour=style.MUTED)
+    sheet.text(
+        site.box.x + 0.22, y + 0.22, short(note, site.box.width - 0.4, 7), 7, colour=style.MUTED_COLOUR
+    )
     for zone, box in site.zones.items():
         _zone(sheet, zone, box, edge)
 
@@ -70,7 +80,15 @@ def _zone(sheet: Sheet, name: str, box: Box, edge: str) -> None:
     sheet.box(box, fill="#fffaf0" if not down else "#f1eeee", edge=edge, line=0.9, dashed=True, radius=0.07)
     if down:
         strip = Box(box.x + 0.03, box.y + 0.07, 0.09, box.height - 0.14)
-        sheet.box(strip, fill=look.colour, edge=style.PAPER, hatch=look.hatch, line=0.3, radius=0.02, z=1.5)
+        sheet.box(
+            strip,
+            fill=look.colour,
+            edge=style.BACKGROUND_COLOUR,
+            hatch=look.hatch,
+            line=0.3,
+            radius=0.02,
+            z=1.5,
+        )
     begin = sheet.chip(box.right - 0.08, box.y + 0.15, state)
     left = min(
         (card.x for card in sheet.layout.cards.values() if box.x < card.x < box.right),
@@ -103,7 +121,7 @@ def draw_above(sheet: Sheet) -> None:
             start = min(max(target, box.x + 0.3), box.right - 0.3)
             middle = box.bottom + 0.20 + 0.10 * k
             path = [(start, box.bottom), (start, middle), (target, middle), (target, site.box.y)]
-            sheet.line(path, style.FAINT, 1.1, dash=":", z=0.5)
+            sheet.line(path, style.GRID_COLOUR, 1.1, dash=":", z=0.5)
         state = sheet.states.get(name)
         look = style.get_state_style(state)
         serving = state is None or state.serving
@@ -111,12 +129,12 @@ def draw_above(sheet: Sheet) -> None:
         sheet.box(
             box,
             fill=fill,
-            edge=style.MUTED if serving else look.colour,
+            edge=style.MUTED_COLOUR if serving else look.colour,
             line=1.0 if serving else 1.8,
             z=3,
         )
         begin = sheet.chip(box.right - 0.08, y + 0.18, state if state is not State.UP else None)
         sheet.text(x + 0.14, y + 0.18, short(title, begin - x - 0.2, 9), 9, bold=True)
         if not sheet.layout.compact:
-            sheet.text(x + 0.14, y + 0.40, short(about, width - 0.24, 7), 7, colour=style.MUTED)
+            sheet.text(x + 0.14, y + 0.40, short(about, width - 0.24, 7), 7, colour=style.MUTED_COLOUR)
         x += width + gap

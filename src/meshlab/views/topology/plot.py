@@ -53,7 +53,9 @@ def plot_topology(
     layout = lay_out(topology, max(1, fullest), cells, sizes)
     if ax is None:
         scale = min(1.0, _WIDEST / layout.width)
-        figure = Figure(figsize=(layout.width * scale, layout.height * scale), dpi=100, facecolor=style.PAPER)
+        figure = Figure(
+            figsize=(layout.width * scale, layout.height * scale), dpi=100, facecolor=style.BACKGROUND_COLOUR
+        )
         ax = figure.add_axes((0, 0, 1, 1))
     else:
         figure = ax.get_figure(root=True)  # type: ignore[assignment]

@@ -95,7 +95,7 @@ def draw_services(sheet: Sheet) -> None:
         line = y + row * 0.27
         if i == len(known):
             text = f"{len(rest)} more ({sum(not state.serving for state in rest)} down)"
-            sheet.text(x, line, text, 7.5, colour=style.MUTED)
+            sheet.text(x, line, text, 7.5, colour=style.MUTED_COLOUR)
             break
         state = sheet.states[known[i]]
         chip = 0.22 + text_width(str(state), 6.5)

@@ -152,7 +152,7 @@ def test_hung_endpoint_fails_over(certificate, monkeypatch):
     ) as client:
         assert client.request("GET", "/livez").endpoint == GOOD
         monkeypatch.setattr(
-            "meshlab.incident.collect.observe.api_client.HEDGE_S", WAIT_TIMEOUT_S
+            "meshlab.incident.collect.observe.api_client.HEDGE_DELAY_S", WAIT_TIMEOUT_S
         )  # disables hedging
         assert client.request("GET", "/livez", timeout_s=60.0).endpoint == GOOD
 

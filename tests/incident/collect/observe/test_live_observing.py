@@ -104,15 +104,17 @@ def test_leader_power_loss_is_detected_and_timed(tmp_path: Path, cluster: Topolo
             )
             await watch.until(lambda: watch.etcd_is(State.DEGRADED))
             observer.stop()
-            sources = LiveSources(watch.topology, quiet=frozenset({leader}), talos=watch.talos)
+            sources = LiveSources(
+                watch.topology, unresponsive_machines=frozenset({leader}), talos=watch.talos
+            )
             collected = await asyncio.to_thread(collect, sources, tmp_path / "logs")
         timeline = watch.timeline
         lost = next(
             i for i in timeline.get_intervals(leader) if i.state is State.UNREACHABLE and i.end > injected_at
         )
         history = observer.samples().group_by_component("machine")[leader]
-        last = max(s.sent for s in history if s.answered)
-        first = min(s.got for s in history if not s.answered and s.sent > last)
+        last = max(s.sent_at for s in history if s.answered)
+        first = min(s.received_at for s in history if not s.answered and s.sent_at > last)
         assert last <= lost.start <= first and last <= powered_off_at
         assert any(i.state is State.NO_LEADER and i.end > last for i in timeline.get_intervals("etcd"))
         assert any(i.state is State.DEGRADED for i in timeline.get_intervals("etcd") if i.start > injected_at)

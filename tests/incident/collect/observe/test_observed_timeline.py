@@ -128,7 +128,7 @@ def test_unhealthy_intervals_cite_samples(cluster):
             for citation in interval.evidence:
                 source, line = citation.split(":")
                 assert source == "samples.jsonl"
-                assert lines[int(line)].sent <= interval.end + 0.5
+                assert lines[int(line)].sent_at <= interval.end + 0.5
 
 
 def test_vault_without_an_active_pod_has_no_leader(cluster):
@@ -249,7 +249,7 @@ def test_site_partition_marks_mesh_down(cluster: Topology):
 
 
 def test_gap_in_samples_has_no_state(cluster):
-    run = [s for s in sample_probe("machine", "worker-1", 60.0, lambda _: UP) if not 20 < s.sent < 40]
+    run = [s for s in sample_probe("machine", "worker-1", 60.0, lambda _: UP) if not 20 < s.sent_at < 40]
     timeline = samples_to_timeline(merge_samples(run, end=60.0), cluster)
     assert list_states(timeline, "worker-1") == ["up", "up"]
     assert timeline.state_at("worker-1", 30.0) is None
@@ -268,7 +268,7 @@ def test_vault_down_differs_from_unreachable(cluster):
 def test_late_responses_do_not_extend_timeline(cluster):
     """`calibrate` reads the output of `observe` and rejects states outside the watch."""
     samples = record_leader_failure(at=10.0)
-    timeline = samples_to_timeline(replace(samples, ended=samples.items[-1].got - 0.3), cluster)
+    timeline = samples_to_timeline(replace(samples, ended=samples.items[-1].received_at - 0.3), cluster)
     assert timeline.intervals
     assert all(0 <= interval.start < interval.end <= timeline.horizon for interval in timeline.intervals)
     assert all(event.time <= timeline.horizon for event in timeline.events)

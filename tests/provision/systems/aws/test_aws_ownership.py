@@ -49,7 +49,7 @@ def list_write_calls(account: EmulatedAccount) -> list[str]:
 def list_unowned(account: EmulatedAccount, design: Topology) -> list[str]:
     with account.acquire_runner() as (_, context):
         report = find_unowned(account.plan(design), context)
-    assert not report.unread
+    assert not report.read_errors
     return [resource.description for resource in report.distinct]
 
 

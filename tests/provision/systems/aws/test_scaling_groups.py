@@ -43,7 +43,9 @@ def terminate(account: EmulatedAccount, instance: str) -> None:
 
 def passes_verification(account: EmulatedAccount, cluster: Topology) -> bool:
     zones = {machine.name: machine.zone for machine in cluster.control_plane}
-    subject = SimpleNamespace(parts={"aws": list(zones)}, get_locations=lambda _: sorted(zones.values()))
+    subject = SimpleNamespace(
+        expectations={"aws": list(zones)}, get_locations=lambda _: sorted(zones.values())
+    )
     with account.acquire_runner() as (_, context):
         return all(claim.holds for claim in verification.check_instances(context, subject))
 
@@ -115,9 +117,9 @@ def test_pending_voter_survives_faults_and_removal(instant: EmulatedAccount, clu
         with pytest.raises(StepFailed):
             operation.perform(context)
         (group,) = operation.find_all(context)
-        assert (group.members, group.active) == ({voter: "Pending"}, [])
+        assert (group.members, group.active_processes) == ({voter: "Pending"}, [])
 
-        operation.find = lambda _: replace(group, members={}, desired=0)
+        operation.find = lambda _: replace(group, members={}, desired_capacity=0)
         with pytest.raises(StepFailed):
             operation.perform(context)
         assert operation.find_all(context) == [group]

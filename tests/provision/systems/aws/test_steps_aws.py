@@ -51,7 +51,7 @@ __all__ = ["account", "instant"]
 
 MAX_READ_LAG = ScriptedFaultInjector()
 """A fault injector that makes every read as stale as possible."""
-MAX_READ_LAG.always = frozenset({ApiFault.OUTDATED})
+MAX_READ_LAG.always = frozenset({ApiFault.STALE_READ})
 MAX_READS = 25
 """The request budget for comparing the reference cluster's plan with AWS."""
 
@@ -520,7 +520,7 @@ def test_kms_seal_gets_key_and_scoped_role(account: EmulatedAccount, cluster: To
         key = keys.find_key(aws, "alias/hybrid-vault")
         assert key is not None and key.state == "Enabled"
         policy = aws.call("iam", "get_role_policy", RoleName="hybrid-vault", PolicyName="vault-unseal")
-        assert policy["PolicyDocument"] == keys.unseal_policy(key.arn)
+        assert policy["PolicyDocument"] == keys.build_unseal_policy(key.arn)
         (template,) = find_by_tag(aws, "launch-template", {CLUSTER_TAG: "hybrid"})
         data = compute.get_template_data(aws, template.id)
     assert data["IamInstanceProfile"] == {"Name": "hybrid-vault"}

@@ -187,7 +187,7 @@ def test_drain_preview_uses_live_pods_if_readable(fake, cluster, target, monkeyp
     assert "debug" in drain.interrupted
     fake.errors["poddisruptionbudgets"] = 403
     from_spec = request.plan(cluster, target)
-    assert from_spec.observed is None and from_spec.hash == live.hash
+    assert from_spec.observed_topology is None and from_spec.hash == live.hash
 
 
 def test_the_skip_label_applies_to_one_boot(fake):

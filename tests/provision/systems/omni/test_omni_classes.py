@@ -52,10 +52,13 @@ def test_worker_joins_by_class_and_keeps_foreign_labels(
         clock.until(lambda: site.worker.ready and site.master.ready, "both to run")
         node = site.client.get(types.MACHINE_SET_NODE, site.worker.hardware.uuid)
         assert (
-            types.LABEL_BY_CLASS in node.labels and get_worker_labels(site)[machine_labels.NAME] == "worker-1"
+            types.LABEL_BY_CLASS in node.labels
+            and get_worker_labels(site)[machine_labels.NAME_LABEL] == "worker-1"
         )
         assert site.worker.config is not None
-        assert site.worker.config.at("machine.nodeLabels") == step.settings["nodes"]["worker-1"]["labels"]
+        assert (
+            site.worker.config.get_value("machine.nodeLabels") == step.settings["nodes"]["worker-1"]["labels"]
+        )
         assert create_operation(step).probe(context) == Found({"cluster": "hybrid"})
         assert create_operation(step).find_unmet_preconditions(context) == ()
         (reason,) = create_operation(
@@ -79,7 +82,7 @@ def test_worker_joins_by_class_and_keeps_foreign_labels(
             assert removal.probe(context) == Absent() and not site.client.resources(types.MACHINE_CLASS)
         clock.until(lambda: is_worker_unallocated(site), "it to be wiped")
         assert get_worker_labels(site) == {"rack": "7"}
-        assert not site.client.resources(types.CONFIG_PATCH, {machine_labels.CLUSTER: "hybrid"})
+        assert not site.client.resources(types.CONFIG_PATCH, {machine_labels.CLUSTER_LABEL: "hybrid"})
 
     run_with_omni(tmp_path, target, scenario)
 
@@ -95,9 +98,9 @@ def test_cluster_label_resolves_duplicate_address(tmp_path: Path, target: Target
 
         with pytest.raises(StepFailed, match="set the label meshlab/cluster"):
             find_uuid()
-        set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER: "hybrid"})
+        set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER_LABEL: "hybrid"})
         assert find_uuid() == site.worker.hardware.uuid
-        set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER: "another"})
+        set_labels(site, site.worker.hardware.uuid, {machine_labels.CLUSTER_LABEL: "another"})
         assert find_uuid() == site.master.hardware.uuid
 
     run_with_omni(tmp_path, target, scenario)
@@ -107,7 +110,7 @@ def test_deleted_labels_can_be_removed_but_not_set(tmp_path: Path, target: Targe
     def scenario(site: OmniSite, _: OperationContext) -> None:
         uuid = site.worker.hardware.uuid
         kind = types.MACHINE_LABELS
-        set_labels(site, uuid, {machine_labels.CLUSTER: "hybrid"})
+        set_labels(site, uuid, {machine_labels.CLUSTER_LABEL: "hybrid"})
         deleted = replace(site.client.get(kind, uuid), id="forgotten")
 
         def sync(desired: DesiredResource) -> None:

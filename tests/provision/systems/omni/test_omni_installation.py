@@ -194,7 +194,7 @@ def test_uninspected_disk_is_never_wiped(site: BareMetalSite, hazard: str) -> No
             types.MACHINE_LABELS,
             culprit,
             types.MACHINE_LABELS.spec_class(),
-            {machine_labels.CLASS: "lab-pool"},
+            {machine_labels.CLASS_LABEL: "lab-pool"},
         )
         site.wait(other.power_on())
         until(lambda: other.siderolink_address, "the other machine to join")

@@ -165,7 +165,8 @@ def test_kubernetes_upgrade_and_worker_removal(tmp_path: Path, target: Target, c
             await call(run_in_context, site, target, create_operation(request_step).perform)
             await call(run_in_context, site, target, create_operation(wait_step).perform)
             images = [
-                site.master.config.at(f"cluster.{part}.image") for part in ("apiServer", "scheduler", "proxy")
+                site.master.config.get_value(f"cluster.{part}.image")
+                for part in ("apiServer", "scheduler", "proxy")
             ]
             assert all(str(image).endswith(":v1.36.4") for image in images)
             assert (site.master.boots, site.worker.boots) == boots

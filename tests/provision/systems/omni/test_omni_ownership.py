@@ -59,7 +59,7 @@ def get_resource_versions(site: BareMetalSite) -> dict[tuple[str, str], str]:
 
 
 def set_lock(site: BareMetalSite, kind: Any, id: str, locked: bool) -> None:
-    key = types.CLUSTER_LOCKED if kind is types.CLUSTER else types.LOCKED
+    key = types.ANNOTATION_CLUSTER_LOCKED if kind is types.CLUSTER else types.ANNOTATION_LOCKED
     live = site.client.get(kind, id)
     others = {name: value for name, value in live.annotations.items() if name != key}
     site.client.update(live, live.spec, annotations=others | ({key: ""} if locked else {}))
@@ -117,7 +117,7 @@ def test_ownership_is_checked_per_template_resource(site: BareMetalSite) -> None
     with open_context(site.target, "lab") as context:
         for change in (item for item in changes if item.kind.name in OWNED_TYPES):
             if change.kind is types.INSTALL_DISK:
-                change.wanted.spec.disk = "/dev/nvme0n1"
+                change.desired.spec.disk = "/dev/nvme0n1"
             clusters.sync(site.client, [change], wait_for_cleanup)
             (unowned,) = find_unowned(plan, context).distinct
             assert unowned.uid.startswith(f"{change.kind.name}/{change.id}@")
@@ -189,7 +189,10 @@ def test_update_respects_locks_and_foreign_settings(site: BareMetalSite) -> None
     parts = {item.id: item for item in clusters.list_cluster_resources(client, "lab")}
     assert {"500-no-proxy", "lab-gpu"} <= parts.keys()
     assert all((item.labels["team"], item.annotations["ticket"]) == ("a", "7") for item in parts.values())
-    assert parts["lab"].spec.features.enable_workload_proxy and types.LOCKED in parts[worker].annotations
+    assert (
+        parts["lab"].spec.features.enable_workload_proxy
+        and types.ANNOTATION_LOCKED in parts[worker].annotations
+    )
     with open_context(site.target, "lab") as context:
         create_operation(plan["omni/talosconfig"]).perform(context)
         reboot = replace(

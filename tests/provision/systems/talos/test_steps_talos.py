@@ -112,7 +112,7 @@ def test_talos_1_12_accepts_its_config(tmp_path: Path, cluster: Topology, target
                 assert result == Found({"version": "v1.12.11", "configured": False})
                 await call(create_operation(config).perform, context)
                 assert await wait_for_probe(config, context, Found) == Found({"configured": True})
-            assert machine.config is not None and not machine.config.documents_of("KubeSpanConfig")
+            assert machine.config is not None and not machine.config.get_documents("KubeSpanConfig")
 
     asyncio.run(scenario())
 

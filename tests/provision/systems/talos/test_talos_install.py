@@ -210,11 +210,11 @@ def test_guard_allows_only_non_disruptive_change(
     plan = replace(plan, actions=actions, edits={step.id: create_operation(step).probe(context).differs})
     guard = Guard(cluster, lambda: ["master-2"])
     assert bool(guard.refusals(plan)) != allowed
-    gate = QuorumGate(plan, cluster, guard, done=tuple, overridden=bool)
+    gate = QuorumGate(plan, cluster, guard, get_completed_steps=tuple, is_overridden=bool)
     attempt = StepAttempt("run", step, context, context.journal, lambda *_: None, gate)
     if allowed:
         attempt.execute()
-        assert machine.boots == 1 and machine.config.at("machine.sysctls") == change["sysctls"]
+        assert machine.boots == 1 and machine.config.get_value("machine.sysctls") == change["sysctls"]
     else:
         with pytest.raises(StepRefused):
             attempt.execute()

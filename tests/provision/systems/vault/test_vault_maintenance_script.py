@@ -16,7 +16,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshlab.emulate.pods.commands import build_keeper_command
+from meshlab.emulate.pods.commands import build_maintenance_command
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
@@ -146,7 +146,7 @@ def test_emulator_runs_only_the_unmodified_script(tmp_path: Path) -> None:
     container = {"command": VaultMaintenance(1, 2, 60).wrap_command(["bao", "server"])}
     (tmp_path / "config").mkdir()
     (tmp_path / "config/keeper.sh").write_text(SCRIPT.read_text())
-    assert build_keeper_command(container, tmp_path, "here/bao", 7) == [
+    assert build_maintenance_command(container, tmp_path, "here/bao", 7) == [
         "sh",
         str(SCRIPT),
         "here/bao",
@@ -156,7 +156,7 @@ def test_emulator_runs_only_the_unmodified_script(tmp_path: Path) -> None:
         "60",
     ]
     (tmp_path / "config/keeper.sh").write_text(SCRIPT.read_text() + "rm -rf ~\n")
-    assert build_keeper_command(container, tmp_path, "here/bao", 7) is None
+    assert build_maintenance_command(container, tmp_path, "here/bao", 7) is None
 
 
 def test_audit_and_snapshots_use_separate_volumes(cluster: Topology, target: Target) -> None:

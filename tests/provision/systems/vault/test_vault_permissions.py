@@ -103,12 +103,12 @@ def test_step_policy_is_sufficient_and_minimal(ctx: OperationContext, name: str)
     run_step(ctx, step)
     assert name == "save" or create_operation(step).probe(ctx).differs == ()  # type: ignore[union-attr]
 
-    paths = {permission.on for permission in permissions if permission.system == "vault"} - set(
+    paths = {permission.resource for permission in permissions if permission.system == "vault"} - set(
         CREATED_PATHS[3:] if declared else ()
     )
     assert paths
     for path in sorted(paths):
-        reset_and_grant(ctx, {permission for permission in permissions if permission.on != path})
+        reset_and_grant(ctx, {permission for permission in permissions if permission.resource != path})
         with pytest.raises(StepFailed, match="permission denied"):
             run_step(ctx, step)
 

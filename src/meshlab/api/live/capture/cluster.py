@@ -82,17 +82,19 @@ def find_used_systems(topology: Topology) -> set[str]:
 
 
 def _find_available_systems(
-    topology: Topology, connections: Connections, wanted: Collection[str]
+    topology: Topology, connections: Connections, requested_systems: Collection[str]
 ) -> tuple[set[str], list[str]]:
     """Return the systems to read, and notes on their credentials."""
-    bound_systems = set((connections.target.clients or Clients()).systems).intersection(wanted)
+    bound_systems = set((connections.target.clients or Clients()).systems).intersection(requested_systems)
     used_systems = find_used_systems(topology)
     notes = [
         f"{SYSTEMS[system]} is bound, but the spec does not use it."
         for system in sorted(bound_systems - used_systems)
     ]
     try:
-        systems_with_credentials = used_systems.intersection(connections.systems, wanted) - bound_systems
+        systems_with_credentials = (
+            used_systems.intersection(connections.systems, requested_systems) - bound_systems
+        )
     except (MeshlabError, ModuleNotFoundError) as error:
         systems_with_credentials = set()
         notes.append(f"The stored credentials cannot be read: {format_error('', error)}")

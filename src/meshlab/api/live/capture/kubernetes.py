@@ -15,14 +15,14 @@ from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 LEASES = {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 """The leader election Lease in kube-system, by service name."""
-_PARALLEL_LISTS = 8
+_MAX_PARALLEL_LISTS = 8
 
 
 def start_reads(
     reads: ParallelReads, api: KubernetesApi, kinds: Iterable[str], on_pods: Callable[[Snapshot], None]
 ) -> None:
     """Start a list of each kind. `on_pods` receives the pods as soon as they have been listed."""
-    slots = threading.Semaphore(_PARALLEL_LISTS)
+    slots = threading.Semaphore(_MAX_PARALLEL_LISTS)
 
     def report_page(kind: str, count: int) -> None:
         reads.activity = f"{count:,} {kind} objects"

@@ -21,7 +21,7 @@ from meshlab.model.snapshot.kinds import get_reporting_system
 Progress = Callable[[int, int, str], None]
 """Called with the number of finished reads, the number of all reads, and the current activity."""
 _PROGRESS_INTERVAL_S = 0.2
-_DENIED = {"401", "403", "PERMISSION_DENIED", "UNAUTHENTICATED", "denied", "forbidden"}
+_ACCESS_DENIED_CODES = {"401", "403", "PERMISSION_DENIED", "UNAUTHENTICATED", "denied", "forbidden"}
 """The `code` or `kind` with which the clients' errors report missing permissions."""
 
 
@@ -39,20 +39,20 @@ class ParallelReads:
         self.activity = ""
         self._timeout_s = timeout_s
         self._deadline = time.monotonic() + timeout_s
-        self._changed = threading.Condition()
+        self._condition = threading.Condition()
         self._reads: list[_Read] = []
         self._abandoned = False
 
     def start(self, kind: str, scope: str, read: Callable[[], Iterable[Record]]) -> None:
         """Start a read, which may start further ones. If it returns a `Snapshot`, that snapshot's coverage is used."""
         entry = _Read(kind, scope)
-        with self._changed:
+        with self._condition:
             self._reads.append(entry)
         threading.Thread(target=self._run, args=(entry, read), name=f"read-{kind}", daemon=True).start()
 
     def finish(self, progress: Progress | None = None) -> list[Snapshot]:
         """Wait for all reads or for the deadline. Return one snapshot per read, sorted by kind and scope."""
-        with self._changed:
+        with self._condition:
             try:
                 self._wait(progress)
             finally:
@@ -72,7 +72,7 @@ class ParallelReads:
             remaining_s = self._deadline - time.monotonic()
             if finished == len(self._reads) or remaining_s <= 0:
                 return
-            self._changed.wait(min(remaining_s, _PROGRESS_INTERVAL_S))
+            self._condition.wait(min(remaining_s, _PROGRESS_INTERVAL_S))
 
     def _raise_if_abandoned(self) -> None:
         if self._abandoned:
@@ -89,15 +89,15 @@ class ParallelReads:
                     result = Snapshot(records, [coverage])
         except Exception as error:
             result = Snapshot((), [describe_failed_read(entry.kind, entry.scope, error)])
-        with self._changed:
+        with self._condition:
             entry.result = result
-            self._changed.notify_all()
+            self._condition.notify_all()
 
 
 def describe_failed_read(kind: str, scope: str, error: Exception) -> Coverage:
     """Return the coverage of a read that raised."""
     system = get_reporting_system(kind)
-    denied = any(str(getattr(error, name, "")) in _DENIED for name in ("code", "kind"))
+    denied = any(str(getattr(error, name, "")) in _ACCESS_DENIED_CODES for name in ("code", "kind"))
     outcome = Outcome.DENIED if denied else Outcome.FAILED
     return Coverage(kind, outcome, scope, time.time(), SYSTEMS[system], format_error(system, error))
 

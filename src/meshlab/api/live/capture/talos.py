@@ -52,7 +52,7 @@ class MachineReader:
                 spec = client.get(MACHINE_STATUS, "machine").spec
                 version = client.talos_version()
         except TalosError as error:
-            if error.distrust or error.code not in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
+            if error.certificate_rejected or error.code not in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
                 raise
             reason = format_error("talos", error)
             health = Health("unknown", "no response", reason)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @compiled
 def sweep(
-    starts: NDArray[np.int32],
+    row_starts: NDArray[np.int32],
     targets: NDArray[np.int32],
     rates: NDArray[np.float64],
     exits: NDArray[np.float64],
@@ -31,7 +31,7 @@ def sweep(
     for state in range(1, states):
         for column in range(columns):
             total = rewards[state, column]
-            for entry in range(starts[state], starts[state + 1]):
+            for entry in range(row_starts[state], row_starts[state + 1]):
                 total += rates[entry] * solution[targets[entry], column]
             total /= exits[state]
             if abs(total - solution[state, column]) > change * total:

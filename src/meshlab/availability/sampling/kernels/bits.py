@@ -11,45 +11,45 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from meshlab.simulate.kernels.compiling import inlined, subroutine
-from meshlab.simulate.kernels.draws import GOLDEN, mix64
+from meshlab.simulate.kernels.draws import GOLDEN_GAMMA, mix64
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 Int = Any  # a Python int at the call site, int64 in compiled code
-NONE = np.uint64(0)
+NO_BITS = np.uint64(0)
 ONE = np.uint64(1)
-ALL = np.uint64(0xFFFFFFFFFFFFFFFF)
+ALL_BITS = np.uint64(0xFFFFFFFFFFFFFFFF)
 NEVER = 1 << 62
 _MAX_SKIP = 4.0e18
 _WORD_SHIFT = np.int64(6)
 _BIT_INDEX_MASK = np.int64(63)
-_M1 = np.uint64(0x5555555555555555)
-_M2 = np.uint64(0x3333333333333333)
-_M4 = np.uint64(0x0F0F0F0F0F0F0F0F)
-_H01 = np.uint64(0x0101010101010101)
-_S1 = ONE
-_S2 = np.uint64(2)
-_S4 = np.uint64(4)
-_S56 = np.uint64(56)
+_ALTERNATE_BITS = np.uint64(0x5555555555555555)
+_ALTERNATE_PAIRS = np.uint64(0x3333333333333333)
+_ALTERNATE_NIBBLES = np.uint64(0x0F0F0F0F0F0F0F0F)
+_ONE_PER_BYTE = np.uint64(0x0101010101010101)
+_SHIFT_1 = ONE
+_SHIFT_2 = np.uint64(2)
+_SHIFT_4 = np.uint64(4)
+_SHIFT_56 = np.uint64(56)
 
 _EXPONENT_MASK = np.uint64(0xFFF)
-_S12 = np.uint64(12)
+_SHIFT_12 = np.uint64(12)
 _OFFSET_MASK = np.uint64((1 << 44) - 1)
 _OFFSET_MIDPOINT = 2.0**43
 _OFFSET_SCALE = 2.0**-52
 LN2 = 0.6931471805599453
-LOGS = np.log1p((np.arange(256) + 0.5) / 256)
-INVERSES = 1.0 / (1.0 + (np.arange(256) + 0.5) / 256)
+LOG_TABLE = np.log1p((np.arange(256) + 0.5) / 256)
+RECIPROCAL_TABLE = 1.0 / (1.0 + (np.arange(256) + 0.5) / 256)
 
 
 @inlined
 def popcount(word: np.uint64) -> Int:
     """Count the set bits. LLVM compiles this to one instruction."""
-    word = word - ((word >> _S1) & _M1)
-    word = (word & _M2) + ((word >> _S2) & _M2)
-    word = (word + (word >> _S4)) & _M4
-    return np.int64((word * _H01) >> _S56)
+    word = word - ((word >> _SHIFT_1) & _ALTERNATE_BITS)
+    word = (word & _ALTERNATE_PAIRS) + ((word >> _SHIFT_2) & _ALTERNATE_PAIRS)
+    word = (word + (word >> _SHIFT_4)) & _ALTERNATE_NIBBLES
+    return np.int64((word * _ONE_PER_BYTE) >> _SHIFT_56)
 
 
 @inlined
@@ -60,22 +60,22 @@ def next_exponential(state: np.uint64) -> tuple[float, np.uint64]:
     bits). log(1 + f) comes from a lookup table and a short series. Avoiding the math library makes this fast
     and bit-identical on every machine.
     """
-    state = state + GOLDEN
+    state = state + GOLDEN_GAMMA
     word = mix64(state)
     exponent = 1
     low_bits = word & _EXPONENT_MASK
-    while low_bits == NONE:
+    while low_bits == NO_BITS:
         exponent += 12
-        state += GOLDEN
+        state += GOLDEN_GAMMA
         low_bits = mix64(state) & _EXPONENT_MASK
     exponent += popcount((low_bits & (~low_bits + ONE)) - ONE)
-    cell = np.int64(word >> _S56)
+    cell = np.int64(word >> _SHIFT_56)
     offset = (
-        (np.float64(np.int64((word >> _S12) & _OFFSET_MASK)) - _OFFSET_MIDPOINT)
+        (np.float64(np.int64((word >> _SHIFT_12) & _OFFSET_MASK)) - _OFFSET_MIDPOINT)
         * _OFFSET_SCALE
-        * INVERSES[cell]
+        * RECIPROCAL_TABLE[cell]
     )
-    log = LOGS[cell] + offset * (1.0 - offset * (0.5 - offset * (1.0 / 3.0 - offset * 0.25)))
+    log = LOG_TABLE[cell] + offset * (1.0 - offset * (0.5 - offset * (1.0 / 3.0 - offset * 0.25)))
     return np.float64(exponent) * LN2 - log, state
 
 
@@ -102,7 +102,7 @@ def place_failures(
     next_failure: NDArray[np.int64],
     scales: NDArray[np.float64],
     proposal: int,
-    failed: NDArray[np.uint64],
+    failure_bits: NDArray[np.uint64],
     row: int,
     begin: int,
     end: int,
@@ -119,7 +119,7 @@ def place_failures(
             scale = scales[proposal, component]
             state = streams[proposal, component]
             while position < span:
-                failed[row + component, begin + (position >> _WORD_SHIFT)] |= ONE << np.uint64(
+                failure_bits[row + component, begin + (position >> _WORD_SHIFT)] |= ONE << np.uint64(
                     position & _BIT_INDEX_MASK
                 )
                 value, state = next_exponential(state)

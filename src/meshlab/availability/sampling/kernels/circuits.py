@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.availability.sampling.kernels.bits import (
-    ALL,
-    NONE,
+    ALL_BITS,
+    NO_BITS,
     ONE,
     draw_first_failures,
     place_failures,
@@ -30,19 +30,19 @@ AND = 0
 AT_LEAST = 1
 XOR = 2
 FIRST_EVENT = 2  # rows are the circuit's node numbers: row 1 is "true", the events follow
-HITS = 0
-TOTAL = 1
-SQUARES = 2
-LARGEST = 3
-SCRATCH = 4
+FAILURE_COUNT = 0
+WEIGHT_SUM = 1
+SQUARED_WEIGHT_SUM = 2
+MAX_WEIGHT = 3
+SCRATCH_START = 4
 
 
 @subroutine
-def clear_failures(rows: NDArray[np.uint64], events: int, width: int) -> None:
+def clear_failures(rows: NDArray[np.uint64], event_count: int, width: int) -> None:
     """Mark every component as up in every sample of the tile."""
-    for row in range(FIRST_EVENT, FIRST_EVENT + events):
+    for row in range(FIRST_EVENT, FIRST_EVENT + event_count):
         for column in range(width):
-            rows[row, column] = NONE
+            rows[row, column] = NO_BITS
 
 
 @subroutine
@@ -66,10 +66,10 @@ def evaluate_gates(
                 digits += 1
             for digit in range(digits):
                 for column in range(width):
-                    planes[digit, column] = NONE
+                    planes[digit, column] = NO_BITS
             for i in range(starts[gate], starts[gate + 1]):
                 node = abs(args[i])
-                negation_mask = ALL if args[i] < 0 else NONE
+                negation_mask = ALL_BITS if args[i] < 0 else NO_BITS
                 for column in range(width):
                     carry = rows[node, column] ^ negation_mask
                     digit = 0
@@ -80,8 +80,8 @@ def evaluate_gates(
                         digit += 1
             threshold = thresholds[gate]
             for column in range(width):
-                greater = NONE
-                equal = ALL
+                greater = NO_BITS
+                equal = ALL_BITS
                 for digit in range(digits - 1, -1, -1):
                     plane = planes[digit, column]
                     if (threshold >> digit) & 1:
@@ -91,12 +91,12 @@ def evaluate_gates(
                         equal &= ~plane
                 rows[output_row, column] = greater | equal
             continue
-        identity = ALL if op == AND else NONE
+        identity = ALL_BITS if op == AND else NO_BITS
         for column in range(width):
             rows[output_row, column] = identity
         for i in range(starts[gate], starts[gate + 1]):
             node = abs(args[i])
-            negation_mask = ALL if args[i] < 0 else NONE
+            negation_mask = ALL_BITS if args[i] < 0 else NO_BITS
             if op == AND:
                 for column in range(width):
                     rows[output_row, column] &= rows[node, column] ^ negation_mask
@@ -123,7 +123,7 @@ def count_failures(
     tile_width = rows.shape[1]
     draw_first_failures(streams, next_failure, scales, 0)
     node = abs(top)
-    negation_mask = ALL if top < 0 else NONE
+    negation_mask = ALL_BITS if top < 0 else NO_BITS
     failures = 0
     remaining = samples
     while remaining > 0:
@@ -180,10 +180,10 @@ def count_failed_cut_sets(
         counts[i] = 0
     for cut_set in range(cut_starts.shape[0] - 1):
         for column in range(rows.shape[1]):
-            word = ALL
+            word = ALL_BITS
             for i in range(cut_starts[cut_set], cut_starts[cut_set + 1]):
                 word &= rows[FIRST_EVENT + cut_events[i], column]
-                if word == NONE:
+                if word == NO_BITS:
                     break
             while word:
                 counts[64 * column + popcount((word & (~word + ONE)) - ONE)] += 1
@@ -233,7 +233,7 @@ def accumulate_weights(
     for tilt in range(tilt_count + 1):
         draw_first_failures(streams, next_failure, scales, tilt)
     node = abs(top)
-    negation_mask = ALL if top < 0 else NONE
+    negation_mask = ALL_BITS if top < 0 else NO_BITS
     event_count = slopes.shape[0]
     for _ in range(tiles):
         clear_failures(rows, event_count, tile_width)
@@ -254,20 +254,20 @@ def accumulate_weights(
                 bit = word & (~word + ONE)
                 word ^= bit
                 for tilt in range(tilt_count):
-                    sums[SCRATCH + tilt] = bases[tilt]
+                    sums[SCRATCH_START + tilt] = bases[tilt]
                 for component in range(event_count):
                     if rows[FIRST_EVENT + component, column] & bit:
                         for tilt in range(tilt_count):
-                            sums[SCRATCH + tilt] += slopes[component, tilt]
+                            sums[SCRATCH_START + tilt] += slopes[component, tilt]
                 mixture_ratio = bounds[0] * counts[64 * column + popcount(bit - ONE)] / cut_total
                 for tilt in range(tilt_count):
-                    mixture_ratio += (bounds[tilt + 1] - bounds[tilt]) * np.exp(sums[SCRATCH + tilt])
+                    mixture_ratio += (bounds[tilt + 1] - bounds[tilt]) * np.exp(sums[SCRATCH_START + tilt])
                 weight = tile_width / mixture_ratio
-                sums[HITS] += 1.0
-                sums[TOTAL] += weight
+                sums[FAILURE_COUNT] += 1.0
+                sums[WEIGHT_SUM] += weight
                 totals[proposal] += weight
-                sums[SQUARES] += weight * weight
-                sums[LARGEST] = max(sums[LARGEST], weight)
+                sums[SQUARED_WEIGHT_SUM] += weight * weight
+                sums[MAX_WEIGHT] = max(sums[MAX_WEIGHT], weight)
                 if shares.shape[0]:
                     for component in range(event_count):
                         if rows[FIRST_EVENT + component, column] & bit:
@@ -297,7 +297,7 @@ def reduce_to_cut_sets(
     tile_width = rows.shape[1]
     backup_row = rows.shape[0] - 1  # a spare row that no gate writes
     node = abs(top)
-    negation_mask = ALL if top < 0 else NONE
+    negation_mask = ALL_BITS if top < 0 else NO_BITS
     draw_first_failures(streams, next_failure, scales, 0)
     clear_failures(rows, next_failure.shape[1], tile_width)
     place_failures(streams, next_failure, scales, 0, rows, FIRST_EVENT, 0, tile_width)

@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from meshlab.availability.sampling.kernels.bits import (
-    ALL,
-    NONE,
+    ALL_BITS,
+    NO_BITS,
     ONE,
     next_exponential,
     popcount,
     to_geometric_skip,
 )
 from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
-from meshlab.simulate.kernels.draws import GOLDEN
+from meshlab.simulate.kernels.draws import GOLDEN_GAMMA
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -36,14 +36,14 @@ DRAWS_PER_TILE = np.uint64(1 << 32)
 
 
 @subroutine
-def draw_cause(causes: Causes, c: int, tile: int) -> None:
+def draw_cause(causes: Causes, cause: int, tile: int) -> None:
     """Draw the samples of a tile in which a failure cause occurs."""
     streams, scales, failure_bits, drawn_tile = causes
-    row = failure_bits[c]
+    row = failure_bits[cause]
     for column in range(row.shape[0]):
-        row[column] = NONE
-    state = streams[c] + np.uint64(tile) * DRAWS_PER_TILE * GOLDEN
-    scale = scales[c]
+        row[column] = NO_BITS
+    state = streams[cause] + np.uint64(tile) * DRAWS_PER_TILE * GOLDEN_GAMMA
+    scale = scales[cause]
     position = -1
     while True:
         value, state = next_exponential(state)
@@ -51,7 +51,7 @@ def draw_cause(causes: Causes, c: int, tile: int) -> None:
         if position >= 64 * row.shape[0]:
             break
         row[np.uint64(position >> 6)] |= ONE << np.uint64(position & 63)
-    drawn_tile[c] = tile
+    drawn_tile[cause] = tile
 
 
 @inlined
@@ -68,7 +68,12 @@ def mask_failures(causes: Causes, cause_lists: RaggedArray, index: int, tile: in
 
 @subroutine
 def propagate_along_tree(
-    tree: NDArray[np.int64], link_causes: RaggedArray, causes: Causes, tile: int, up: Words, reached: Words
+    tree: NDArray[np.int64],
+    link_causes: RaggedArray,
+    causes: Causes,
+    tile: int,
+    up_bits: Words,
+    reached: Words,
 ) -> None:
     """Propagate the root's row of `reached` along a spanning tree.
 
@@ -76,10 +81,10 @@ def propagate_along_tree(
     """
     for j in range(tree.shape[0]):
         machine_reached = reached[tree[j, 0]]
-        machine_up = up[tree[j, 0]]
+        machine_up = up_bits[tree[j, 0]]
         if tree[j, 1] < 0:
             for column in range(machine_reached.shape[0]):
-                machine_reached[column] = NONE
+                machine_reached[column] = NO_BITS
             continue
         peer_reached = reached[tree[j, 1]]
         for column in range(machine_reached.shape[0]):
@@ -96,7 +101,7 @@ def propagate_all_paths(
     link_causes: RaggedArray,
     causes: Causes,
     tile: int,
-    up: Words,
+    up_bits: Words,
     reached: Words,
     candidates: Words,
 ) -> None:
@@ -114,15 +119,15 @@ def propagate_all_paths(
         for j in range(tree.shape[0]):
             machine = tree[j, 0]
             machine_reached = reached[machine]
-            machine_up = up[machine]
-            unreached_bits = NONE
+            machine_up = up_bits[machine]
+            unreached_bits = NO_BITS
             for column in range(candidates.shape[0]):
                 unreached_bits |= root_reached[column] & machine_up[column] & ~machine_reached[column]
             for i in range(starts[machine], starts[machine + 1]):
-                if unreached_bits == NONE:
+                if unreached_bits == NO_BITS:
                     break
                 peer_reached = reached[neighbours[i]]
-                candidate_bits = NONE
+                candidate_bits = NO_BITS
                 for column in range(candidates.shape[0]):
                     candidates[column] = (
                         root_reached[column]
@@ -131,22 +136,27 @@ def propagate_all_paths(
                         & ~machine_reached[column]
                     )
                     candidate_bits |= candidates[column]
-                if candidate_bits == NONE:
+                if candidate_bits == NO_BITS:
                     continue
                 mask_failures(causes, link_causes, adjacent_links[i], tile, candidates)
-                unreached_bits = NONE
-                newly_reached = NONE
+                unreached_bits = NO_BITS
+                newly_reached = NO_BITS
                 for column in range(candidates.shape[0]):
                     machine_reached[column] |= candidates[column]
                     newly_reached |= candidates[column]
                     unreached_bits |= root_reached[column] & machine_up[column] & ~machine_reached[column]
-                changed |= newly_reached != NONE
-            incomplete |= unreached_bits != NONE
+                changed |= newly_reached != NO_BITS
+            incomplete |= unreached_bits != NO_BITS
 
 
 @subroutine
 def mask_lost_quorums(
-    needs: NDArray[np.int64], groups: RaggedArray, reached: Words, planes: Words, carry: Words, serving: Words
+    quorum_sizes: NDArray[np.int64],
+    groups: RaggedArray,
+    reached: Words,
+    planes: Words,
+    carry: Words,
+    serving: Words,
 ) -> None:
     """Clear the bits of `serving` in which some group has too few members reached.
 
@@ -154,12 +164,12 @@ def mask_lost_quorums(
     overflows at one too many. A full adder adds two members at a time.
     """
     members, starts = groups
-    for group in range(needs.shape[0]):
-        spare_members = starts[group + 1] - starts[group] - needs[group]
+    for group in range(quorum_sizes.shape[0]):
+        spare_members = starts[group + 1] - starts[group] - quorum_sizes[group]
         digits = 0
         while digits == 0 or spare_members >> digits:
             plane = planes[digits]
-            initial = NONE if (spare_members >> digits) & 1 else ALL
+            initial = NO_BITS if (spare_members >> digits) & 1 else ALL_BITS
             for column in range(serving.shape[0]):
                 plane[column] = initial
             digits += 1
@@ -168,7 +178,7 @@ def mask_lost_quorums(
         for i in range(starts[group], last + 1, 2):
             first_reached = reached[members[i]]
             second_reached = reached[members[min(i + 1, last)]]
-            second_mask = ALL if i < last else NONE
+            second_mask = ALL_BITS if i < last else NO_BITS
             for column in range(serving.shape[0]):
                 first_missing = ~first_reached[column]
                 second_missing = ~second_reached[column] & second_mask
@@ -195,9 +205,9 @@ def count_mesh_failures(
     link_causes: RaggedArray,
     roots: NDArray[np.int64],
     trees: NDArray[np.int64],
-    needs: NDArray[np.int64],
+    quorum_sizes: NDArray[np.int64],
     groups: RaggedArray,
-    up: Words,
+    up_bits: Words,
     reached: Words,
     planes: Words,
     scratch: Words,
@@ -216,19 +226,19 @@ def count_mesh_failures(
     for tile in range((samples + 64 * width - 1) // (64 * width)):
         for column in range(width):
             remaining = max(0, samples - 64 * (tile * width + column))
-            unresolved[column] = ALL if remaining >= 64 else (ONE << np.uint64(remaining)) - ONE
-        for machine in range(up.shape[0]):
-            machine_up = up[machine]
+            unresolved[column] = ALL_BITS if remaining >= 64 else (ONE << np.uint64(remaining)) - ONE
+        for machine in range(up_bits.shape[0]):
+            machine_up = up_bits[machine]
             for column in range(width):
-                machine_up[column] = ALL
+                machine_up[column] = ALL_BITS
             mask_failures(causes, machine_causes, machine, tile, machine_up)
         for root_index in range(roots.shape[0]):
             root_reached = reached[roots[root_index]]
-            machine_up = up[roots[root_index]]
+            machine_up = up_bits[roots[root_index]]
             for column in range(width):
                 root_reached[column] = serving[column] = machine_up[column] & unresolved[column]
-            propagate_along_tree(trees[root_index], link_causes, causes, tile, up, reached)
-            mask_lost_quorums(needs, groups, reached, planes, work_row, serving)
+            propagate_along_tree(trees[root_index], link_causes, causes, tile, up_bits, reached)
+            mask_lost_quorums(quorum_sizes, groups, reached, planes, work_row, serving)
             for column in range(width):
                 unresolved[column] &= ~serving[column]
                 root_reached[column] = serving[column] = root_reached[column] & unresolved[column]
@@ -240,11 +250,11 @@ def count_mesh_failures(
                 link_causes,
                 causes,
                 tile,
-                up,
+                up_bits,
                 reached,
                 work_row,
             )
-            mask_lost_quorums(needs, groups, reached, planes, work_row, serving)
+            mask_lost_quorums(quorum_sizes, groups, reached, planes, work_row, serving)
             for column in range(width):
                 unresolved[column] &= ~serving[column]
         for column in range(width):

@@ -25,36 +25,38 @@ CONSTANT = 0
 EXPONENTIAL = 1
 LOGNORMAL = 2
 UNIFORM = 3
-SHARE = 0
-SQUARES = 1
-OUTAGES = 2
-WITH_OUTAGE = 3
-LARGEST = 4
+DOWN_FRACTION_SUM = 0
+SQUARED_FRACTION_SUM = 1
+OUTAGE_COUNT = 2
+OUTAGE_HISTORY_COUNT = 3
+MAX_DOWN_FRACTION = 4
 UP = 0
 WAITING = 1
 IN_REPAIR = 2
 
 
 @subroutine
-def draw_repair_time(streams: NDArray[np.uint64], c: int, kind: int, a: float, b: float) -> float:
+def draw_repair_time(streams: NDArray[np.uint64], component: int, kind: int, a: float, b: float) -> float:
     """Draw a repair time. Lognormal times use the Box-Muller transform."""
     if kind == EXPONENTIAL:
-        return a * draw_exponential(streams, c)
+        return a * draw_exponential(streams, component)
     if kind == LOGNORMAL:
-        radius = np.sqrt(2.0 * draw_exponential(streams, c))
-        return float(a * np.exp(b * radius * np.cos(2.0 * np.pi * uniform(streams, c))))
+        radius = np.sqrt(2.0 * draw_exponential(streams, component))
+        return float(a * np.exp(b * radius * np.cos(2.0 * np.pi * uniform(streams, component))))
     if kind == UNIFORM:
-        return a + (b - a) * uniform(streams, c)
+        return a + (b - a) * uniform(streams, component)
     return a
 
 
 @subroutine
-def toggle_node(node: int, fanout: Fanout, value: NDArray[np.uint8], true_counts: NDArray[np.int64]) -> None:
+def toggle_node(
+    node: int, fanout: Fanout, node_values: NDArray[np.uint8], true_counts: NDArray[np.int64]
+) -> None:
     """Invert a node's value and update the counts of its parent gates."""
     gates, signs, starts = fanout
-    value[node] ^= 1
+    node_values[node] ^= 1
     for i in range(starts[node], starts[node + 1]):
-        true_counts[gates[i]] += signs[i] if value[node] else -signs[i]
+        true_counts[gates[i]] += signs[i] if node_values[node] else -signs[i]
 
 
 @subroutine
@@ -64,11 +66,11 @@ def update_gates(
     starts: NDArray[np.int64],
     fanout: Fanout,
     top: int,
-    value: NDArray[np.uint8],
+    node_values: NDArray[np.uint8],
     true_counts: NDArray[np.int64],
 ) -> bool:
     """Update every gate from its count of true arguments, and return whether the top event occurs."""
-    first_gate = value.shape[0] - ops.shape[0]
+    first_gate = node_values.shape[0] - ops.shape[0]
     for gate in range(ops.shape[0]):
         if ops[gate] == AND:
             is_true = true_counts[gate] == starts[gate + 1] - starts[gate]
@@ -76,9 +78,9 @@ def update_gates(
             is_true = true_counts[gate] >= thresholds[gate]
         else:
             is_true = true_counts[gate] & 1 == 1
-        if is_true != (value[first_gate + gate] == 1):
-            toggle_node(first_gate + gate, fanout, value, true_counts)
-    return bool(value[top] == 1) if top > 0 else bool(value[-top] == 0)
+        if is_true != (node_values[first_gate + gate] == 1):
+            toggle_node(first_gate + gate, fanout, node_values, true_counts)
+    return bool(node_values[top] == 1) if top > 0 else bool(node_values[-top] == 0)
 
 
 @subroutine
@@ -125,7 +127,7 @@ def simulate_histories(
     begin: float,
     end: float,
     histories: int,
-    value: NDArray[np.uint8],
+    node_values: NDArray[np.uint8],
     state: NDArray[np.int64],
     due: NDArray[np.float64],
     waiting_since: NDArray[np.float64],
@@ -144,12 +146,12 @@ def simulate_histories(
     is_search_order = places.shape[0] > 0
     for gate in range(ops.shape[0]):
         for i in range(starts[gate], starts[gate + 1]):
-            true_counts[gate] += value[args[i]] if args[i] > 0 else 1 - value[-args[i]]
+            true_counts[gate] += node_values[args[i]] if args[i] > 0 else 1 - node_values[-args[i]]
     for _ in range(histories):
         for index in range(component_count):
             state[index] = UP
-            if value[FIRST_EVENT + index]:
-                toggle_node(FIRST_EVENT + index, fanout, value, true_counts)
+            if node_values[FIRST_EVENT + index]:
+                toggle_node(FIRST_EVENT + index, fanout, node_values, true_counts)
             due[index] = (
                 draw_exponential(streams, index) / failure_rates[index]
                 if failure_rates[index] > 0.0
@@ -160,7 +162,7 @@ def simulate_histories(
         now = 0.0
         down_time = 0.0
         outages = 0
-        is_down = update_gates(ops, thresholds, starts, fanout, top, value, true_counts)
+        is_down = update_gates(ops, thresholds, starts, fanout, top, node_values, true_counts)
         had_outage = is_down and begin <= 0.0
         while True:
             component = -1
@@ -176,7 +178,7 @@ def simulate_histories(
             if component < 0:
                 break
             if state[component] == UP:
-                toggle_node(FIRST_EVENT + component, fanout, value, true_counts)
+                toggle_node(FIRST_EVENT + component, fanout, node_values, true_counts)
                 waiting_count += 1
                 state[component] = WAITING
                 waiting_since[component] = now
@@ -189,7 +191,7 @@ def simulate_histories(
                 busy_crews = busy_crews + 1
                 waiting_count = waiting_count - 1
             else:
-                toggle_node(FIRST_EVENT + component, fanout, value, true_counts)
+                toggle_node(FIRST_EVENT + component, fanout, node_values, true_counts)
                 state[component] = UP
                 due[component] = now + draw_exponential(streams, component) / failure_rates[component]
                 busy_crews -= 1
@@ -217,12 +219,12 @@ def simulate_histories(
                 busy_crews = busy_crews + 1
                 waiting_count = waiting_count - 1
             was_down = is_down
-            is_down = update_gates(ops, thresholds, starts, fanout, top, value, true_counts)
+            is_down = update_gates(ops, thresholds, starts, fanout, top, node_values, true_counts)
             if is_down and not was_down and now >= begin:
                 outages += 1
         down_fraction = down_time / (end - begin)
-        sums[SHARE] += down_fraction
-        sums[SQUARES] += down_fraction * down_fraction
-        sums[OUTAGES] += outages
-        sums[WITH_OUTAGE] += 1.0 if had_outage else 0.0
-        sums[LARGEST] = max(sums[LARGEST], down_fraction)
+        sums[DOWN_FRACTION_SUM] += down_fraction
+        sums[SQUARED_FRACTION_SUM] += down_fraction * down_fraction
+        sums[OUTAGE_COUNT] += outages
+        sums[OUTAGE_HISTORY_COUNT] += 1.0 if had_outage else 0.0
+        sums[MAX_DOWN_FRACTION] = max(sums[MAX_DOWN_FRACTION], down_fraction)

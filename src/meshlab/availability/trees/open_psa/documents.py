@@ -62,7 +62,7 @@ class _DocumentLoader:
         self._limits = replace(
             XML_LIMITS, depth=XML_LIMITS.values
         ).with_env_overrides()  # no recursion, so deep nesting is safe
-        self._elements = 0
+        self._element_count = 0
         self.root = self._read(path, ())
 
     def _read(self, path: Path, ancestors: tuple[Path, ...]) -> Element:
@@ -83,8 +83,8 @@ class _DocumentLoader:
         stack = [root]
         while stack:
             element = stack.pop()
-            self._elements += 1
-            if self._elements > self._limits.values:
+            self._element_count += 1
+            if self._element_count > self._limits.values:
                 raise make_limit_error(
                     element.file,
                     f"the XML has more than {self._limits.values} elements, counting included files",

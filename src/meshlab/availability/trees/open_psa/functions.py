@@ -32,14 +32,16 @@ def _exponential(rate: float, time: float) -> float:
     return -math.expm1(-rate * time)
 
 
-def _glm(on_demand: float, rate: float, repair: float, time: float) -> float:
+def _glm(p_demand_failure: float, rate: float, repair_rate: float, time: float) -> float:
     """Evaluate ``<GLM>`` (gamma, lambda, mu): the unavailability of a repairable component that may also fail
     on demand.
     """
-    _require(rate > 0 and repair >= 0 and time >= 0, "rates and time must be >= 0, and the failure rate > 0")
-    _require(0 <= on_demand <= 1, "the first argument must be a probability")
-    steady_state = rate / (rate + repair)
-    return steady_state - (steady_state - on_demand) * math.exp(-(rate + repair) * time)
+    _require(
+        rate > 0 and repair_rate >= 0 and time >= 0, "rates and time must be >= 0, and the failure rate > 0"
+    )
+    _require(0 <= p_demand_failure <= 1, "the first argument must be a probability")
+    steady_state = rate / (rate + repair_rate)
+    return steady_state - (steady_state - p_demand_failure) * math.exp(-(rate + repair_rate) * time)
 
 
 def _weibull(scale: float, shape: float, shift: float, time: float) -> float:
@@ -68,12 +70,12 @@ def _periodic_test(*args: float) -> float:
     return unavailability_with_repair(*args)
 
 
-def _lognormal_mean(mean: float, second: float, level: float | None = None) -> float:
+def _lognormal_mean(mean: float, spread: float, level: float | None = None) -> float:
     """Return the mean, given either (mean, error factor, confidence level) or (mu, sigma) of the logarithm."""
     if level is None:
-        _require(second > 0, "sigma must be positive")
-        return math.exp(mean + second**2 / 2)
-    _require(mean > 0 and second > 1, "the mean must be positive and the error factor above 1")
+        _require(spread > 0, "sigma must be positive")
+        return math.exp(mean + spread**2 / 2)
+    _require(mean > 0 and spread > 1, "the mean must be positive and the error factor above 1")
     _require(0 < level < 1, "the confidence level must be between 0 and 1")
     return mean
 

@@ -38,7 +38,7 @@ class OpenPsaModel:
         self._deadline = deadline
         self._problems: list[Problem] = list(self.names.problems)
         self._formulas: dict[str, GateFormula] = {}
-        self._used: set[tuple[str, str]] = set()
+        self._references_by_tree: set[tuple[str, str]] = set()
         self._gates = {gate.name: gate for gate in self.names.iter_definitions("gate")}
         for gate in self._gates.values():
             with self._collect_problems():
@@ -96,7 +96,9 @@ class OpenPsaModel:
         if not self._gates:
             raise InputError.single(self.file, "the fault tree has no gate", "add a <define-gate>")
         return [
-            gate.name for gate in self._gates.values() if (_get_tree_name(gate), gate.name) not in self._used
+            gate.name
+            for gate in self._gates.values()
+            if (_get_tree_name(gate), gate.name) not in self._references_by_tree
         ]
 
     def _resolve_reference(self, gate: Definition, reference: Element) -> str:
@@ -110,7 +112,7 @@ class OpenPsaModel:
             hint = f"use <{other.kind} name={name!r}/>" if other else "define it"
             self._problems.append(problem_at(reference, f"{kind} {name!r} is used but {status}", hint))
             return name
-        self._used.add((_get_tree_name(gate), definition.name))
+        self._references_by_tree.add((_get_tree_name(gate), definition.name))
         return definition.name
 
     @contextmanager

@@ -27,13 +27,13 @@ class InstanceRoles:
         self._call_moto = backend.call
         self._keys: dict[str, AwsCredentials] = {}
 
-    def get_credentials(self, instance: str) -> AwsCredentials:
+    def get_credentials(self, instance_id: str) -> AwsCredentials:
         """Return the credentials for the pods of an instance, creating them on first use."""
-        return self._keys.setdefault(instance, generate_credentials())
+        return self._keys.setdefault(instance_id, generate_credentials())
 
-    def start_propagation_delay(self, instance: str, lag_s: float) -> None:
+    def start_propagation_delay(self, instance_id: str, lag_s: float) -> None:
         """Make the role unavailable for `lag_s` after the instance's profile or hop limit changes."""
-        self._effective_at[instance] = self._clock() + lag_s
+        self._effective_at[instance_id] = self._clock() + lag_s
 
     def find_credentials(self, call: AwsRequest) -> AwsCredentials | None:
         """Return the instance credentials that match the call's access key, or None."""
@@ -67,10 +67,10 @@ class InstanceRoles:
             raise AwsFault("KMSInvalidStateException", f"{key['Arn']} is {key['KeyState']}.", 400)
         return str(key["Arn"])
 
-    async def _load_statements(self, instance: str) -> list[dict[str, Any]]:
-        if self._clock() < self._effective_at.get(instance, 0.0):
+    async def _load_statements(self, instance_id: str) -> list[dict[str, Any]]:
+        if self._clock() < self._effective_at.get(instance_id, 0.0):
             return []
-        instances = await self._call_moto("ec2", "DescribeInstances", InstanceIds=[instance])
+        instances = await self._call_moto("ec2", "DescribeInstances", InstanceIds=[instance_id])
         row = instances["Reservations"][0]["Instances"][0]
         profile = row.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]
         if not profile or row["MetadataOptions"]["HttpPutResponseHopLimit"] < 2:

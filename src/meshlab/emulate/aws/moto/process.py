@@ -31,8 +31,8 @@ def _create_service_app(service: Any) -> Any:
     return application
 
 
-def main(socket: Path, ready: Path) -> None:
-    """Serve until terminated. Create the file ``ready`` once the server listens."""
+def main(socket: Path, ready_file: Path) -> None:
+    """Serve until terminated. Create the file ``ready_file`` once the server listens."""
     from moto.core import responses
     from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler
     from werkzeug.serving import make_server
@@ -45,7 +45,7 @@ def main(socket: Path, ready: Path) -> None:
     setattr(responses, function_name, cache(getattr(responses, function_name)))
     # Serve sequentially: requests are short, and a thread per request would double their cost.
     server = make_server(f"unix://{socket}", 0, application, request_handler=MotoRequestHandler)
-    ready.touch()
+    ready_file.touch()
     server.serve_forever()
 
 

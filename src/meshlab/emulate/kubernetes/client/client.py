@@ -93,14 +93,14 @@ class KubeClient:
         self._agent = agent
         self._times = times or BalancerTimes()
         self._healthy = dict.fromkeys(servers, True)
-        self._current = self._servers[0]
+        self._current_server = self._servers[0]
         self._session: aiohttp.ClientSession | None = None
-        self._checker: asyncio.Task[None] | None = None
+        self._health_check_task: asyncio.Task[None] | None = None
 
     @property
     def server(self) -> str:
         """The API server in use."""
-        return self._current
+        return self._current_server
 
     def _get_session(self) -> aiohttp.ClientSession:
         import aiohttp
@@ -118,17 +118,17 @@ class KubeClient:
                 read_bufsize=4 * 1024 * 1024,
                 trust_env=False,
             )
-            self._checker = asyncio.create_task(
+            self._health_check_task = asyncio.create_task(
                 self._run_health_checks(), name=f"health checks of {self._agent}"
             )
         return self._session
 
     async def close(self) -> None:
         """Stop the health checks and close all connections."""
-        if self._checker is not None:
-            self._checker.cancel()
-            await asyncio.gather(self._checker, return_exceptions=True)
-            self._checker = None
+        if self._health_check_task is not None:
+            self._health_check_task.cancel()
+            await asyncio.gather(self._health_check_task, return_exceptions=True)
+            self._health_check_task = None
         if self._session is not None:
             await self._session.close()
             self._session = None
@@ -137,8 +137,8 @@ class KubeClient:
         while True:
             await asyncio.sleep(self._times.check_interval_s)
             await asyncio.gather(*(self._update_health(server) for server in self._servers))
-            if not self._healthy[self._current]:
-                self._fail_over(self._current)
+            if not self._healthy[self._current_server]:
+                self._fail_over(self._current_server)
 
     async def _update_health(self, server: str) -> None:
         self._healthy[server] = await self._is_reachable(server)
@@ -154,14 +154,14 @@ class KubeClient:
         except (TimeoutError, aiohttp.ClientError, OSError):
             return False
 
-    def _fail_over(self, failed: str) -> None:
+    def _fail_over(self, failed_server: str) -> None:
         """Switch to the next healthy server, or simply to the next server if none is healthy."""
-        if failed != self._current:
+        if failed_server != self._current_server:
             return
-        index = self._servers.index(failed)
+        index = self._servers.index(failed_server)
         candidates = self._servers[index + 1 :] + self._servers[:index]
-        fallback = candidates[0] if candidates else failed
-        self._current = next((server for server in candidates if self._healthy[server]), fallback)
+        fallback = candidates[0] if candidates else failed_server
+        self._current_server = next((server for server in candidates if self._healthy[server]), fallback)
 
     async def request(
         self,
@@ -183,7 +183,7 @@ class KubeClient:
         """
         import aiohttp
 
-        server = self._current
+        server = self._current_server
         client_timeout = aiohttp.ClientTimeout(
             total=timeout_s or self._times.idle_timeout_s, sock_connect=self._times.dial_timeout_s
         )
@@ -276,7 +276,7 @@ class KubeClient:
         """
         import aiohttp
 
-        server = self._current
+        server = self._current_server
         client_timeout = aiohttp.ClientTimeout(total=None, sock_connect=self._times.dial_timeout_s)
         params = {**query, "watch": "1"}
         try:
@@ -306,7 +306,7 @@ class KubeClient:
                 done, _ = await asyncio.wait([read_task], timeout=self._times.idle_timeout_s)
                 if done:
                     return read_task.result()
-                if server != self._current or not await self._is_reachable(server):
+                if server != self._current_server or not await self._is_reachable(server):
                     self._fail_over(server)
                     raise KubeError(0, "Timeout", f"{server} stopped responding")
             return b""

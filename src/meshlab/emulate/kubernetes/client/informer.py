@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiResource
 from meshlab.emulate.kubernetes.objects.status import Object
 
 log = logging.getLogger(__name__)
@@ -140,7 +140,7 @@ class InformerFactory:
     def get_informer(self, plural: str, group: str = "", version: str = "v1") -> Informer:
         """Return the informer for a resource, starting it on first use."""
         if plural not in self._informers:
-            informer = Informer(self.client, BY_PATH[(group, version, plural)])
+            informer = Informer(self.client, RESOURCES_BY_PATH[(group, version, plural)])
             informer.start()
             self._informers[plural] = informer
         return self._informers[plural]

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
 log = logging.getLogger(__name__)
 
-LEASES = BY_PATH[("coordination.k8s.io", "v1", "leases")]
+LEASES = RESOURCES_BY_PATH[("coordination.k8s.io", "v1", "leases")]
 _JITTER = 1.2
 
 

@@ -11,12 +11,12 @@ from collections.abc import Iterable
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.client.informer import Informer, InformerFactory
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
 log = logging.getLogger(__name__)
 
-EVENTS = BY_PATH[("", "v1", "events")]
+EVENTS = RESOURCES_BY_PATH[("", "v1", "events")]
 _RETRY_S = 0.5
 
 

@@ -8,13 +8,13 @@ from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource, list_stored_resources
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiResource, list_stored_resources
 from meshlab.emulate.kubernetes.objects.status import Object
 
-PODS = BY_PATH[("", "v1", "pods")]
-NAMESPACES = BY_PATH[("", "v1", "namespaces")]
-ACCOUNTS = BY_PATH[("", "v1", "serviceaccounts")]
-CONFIG_MAPS = BY_PATH[("", "v1", "configmaps")]
+PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
+NAMESPACES = RESOURCES_BY_PATH[("", "v1", "namespaces")]
+ACCOUNTS = RESOURCES_BY_PATH[("", "v1", "serviceaccounts")]
+CONFIG_MAPS = RESOURCES_BY_PATH[("", "v1", "configmaps")]
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 _ORPHAN_AFTER_S = 40.0
 _DEPENDENT_RESOURCES = (

@@ -8,10 +8,10 @@ import time
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, set_condition
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-BUDGETS = BY_PATH[("policy", "v1", "poddisruptionbudgets")]
+BUDGETS = RESOURCES_BY_PATH[("policy", "v1", "poddisruptionbudgets")]
 _DISRUPTED_POD_TIMEOUT_S = 120.0
 
 

@@ -8,11 +8,11 @@ from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, build_owner_reference
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-ENDPOINTS = BY_PATH[("", "v1", "endpoints")]
-SLICES = BY_PATH[("discovery.k8s.io", "v1", "endpointslices")]
+ENDPOINTS = RESOURCES_BY_PATH[("", "v1", "endpoints")]
+SLICES = RESOURCES_BY_PATH[("discovery.k8s.io", "v1", "endpointslices")]
 
 
 class EndpointsController(Controller):

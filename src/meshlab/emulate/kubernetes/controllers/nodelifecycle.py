@@ -18,11 +18,11 @@ from meshlab.emulate.kubernetes.client.informer import InformerFactory
 from meshlab.emulate.kubernetes.controllers.base import Controller, KubeEventRecorder, log, set_condition
 from meshlab.emulate.kubernetes.controllers.scheduler_filters import get_node_labels
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-NODES = BY_PATH[("", "v1", "nodes")]
-PODS = BY_PATH[("", "v1", "pods")]
+NODES = RESOURCES_BY_PATH[("", "v1", "nodes")]
+PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
 UNREACHABLE = "node.kubernetes.io/unreachable"
 NOT_READY = "node.kubernetes.io/not-ready"
 _CONDITIONS = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
@@ -61,7 +61,7 @@ class NodeLifecycleController(Controller):
         self._heartbeats: dict[str, _ObservedHeartbeat] = {}
         self._next_eviction: dict[str, float] = {}
         self._tainted_since: dict[tuple[str, str], float] = {}
-        self._all_down = False
+        self._all_zones_down = False
 
     async def run(self) -> None:
         await self._informers.wait_for_sync(self._watched_informers)
@@ -83,9 +83,9 @@ class NodeLifecycleController(Controller):
         down_zones = {
             zone for zone, (unready_count, ready_count) in zones.items() if unready_count and not ready_count
         }
-        was_all_down = self._all_down
-        self._all_down = bool(zones) and down_zones == set(zones)
-        if self._all_down and not was_all_down:
+        was_all_down = self._all_zones_down
+        self._all_zones_down = bool(zones) and down_zones == set(zones)
+        if self._all_zones_down and not was_all_down:
             log.warning("all zones are down: evictions stop")
         for node in list(self._nodes.items.values()):
             await self.run_or_requeue([self._update_taints(node, now, zones)])
@@ -162,7 +162,7 @@ class NodeLifecycleController(Controller):
         return counts
 
     def _get_eviction_rate(self, unready_count: int, ready_count: int) -> float:
-        if self._all_down:
+        if self._all_zones_down:
             return 0.0
         if (
             unready_count > 2
@@ -194,7 +194,7 @@ class NodeLifecycleController(Controller):
                 taint["key"] in (UNREACHABLE, NOT_READY) and taint["effect"] == "NoExecute"
                 for taint in old_taints
             )
-            if not self._all_down and (
+            if not self._all_zones_down and (
                 already_tainted or has_eviction_taint or self._acquire_eviction_slot(node, now, zones)
             ):
                 taints.append(_get_or_create_taint(old_taints, key, "NoExecute"))

@@ -16,13 +16,13 @@ from meshlab.emulate.kubernetes.controllers.base import (
 from meshlab.emulate.kubernetes.controllers.scheduler_filters import SchedulerSnapshot, run_filters
 from meshlab.emulate.kubernetes.controllers.statefulset import hash_pod_template
 from meshlab.emulate.kubernetes.objects import meta, selectors
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-DEPLOYMENTS = BY_PATH[("apps", "v1", "deployments")]
-REPLICA_SETS = BY_PATH[("apps", "v1", "replicasets")]
-DAEMON_SETS = BY_PATH[("apps", "v1", "daemonsets")]
-PODS = BY_PATH[("", "v1", "pods")]
+DEPLOYMENTS = RESOURCES_BY_PATH[("apps", "v1", "deployments")]
+REPLICA_SETS = RESOURCES_BY_PATH[("apps", "v1", "replicasets")]
+DAEMON_SETS = RESOURCES_BY_PATH[("apps", "v1", "daemonsets")]
+PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
 _TEMPLATE_HASH_LABEL = "pod-template-hash"
 
 
@@ -229,15 +229,18 @@ class DeploymentController(Controller):
         return updated
 
     async def _record_scaling_event(
-        self, deployment: Object, replica_set: Object, before: int, after: int
+        self, deployment: Object, replica_set: Object, old_replicas: int, new_replicas: int
     ) -> None:
-        if before != after:
-            direction = "up" if after > before else "down"
-            message = f"Scaled {direction} replica set {meta.get_name(replica_set)} from {before} to {after}"
+        if old_replicas != new_replicas:
+            direction = "up" if new_replicas > old_replicas else "down"
+            message = (
+                f"Scaled {direction} replica set {meta.get_name(replica_set)}"
+                f" from {old_replicas} to {new_replicas}"
+            )
             await self._recorder.record(deployment, "Normal", "ScalingReplicaSet", message)
 
     async def _update_status(
-        self, deployment: Object, new_set: Object, old_sets: list[Object], desired: int
+        self, deployment: Object, new_set: Object, old_sets: list[Object], desired_replicas: int
     ) -> None:
         def sum_status_field(field: str, sets: list[Object]) -> int:
             return sum(replica_set.get("status", {}).get(field, 0) for replica_set in sets)
@@ -246,13 +249,13 @@ class DeploymentController(Controller):
         available_replicas = sum_status_field("availableReplicas", all_sets)
         conditions = [dict(condition) for condition in deployment.get("status", {}).get("conditions") or ()]
         rolling_update = deployment["spec"]["strategy"].get("rollingUpdate") or {}
-        min_available = desired - _resolve_int_or_percent(
-            rolling_update.get("maxUnavailable", 0), desired, round_up=False
+        min_available = desired_replicas - _resolve_int_or_percent(
+            rolling_update.get("maxUnavailable", 0), desired_replicas, round_up=False
         )
         is_available = available_replicas >= min_available
         is_rolled_out = (
-            sum_status_field("updatedReplicas", [new_set]) == desired
-            or sum_status_field("replicas", [new_set]) == desired
+            sum_status_field("updatedReplicas", [new_set]) == desired_replicas
+            or sum_status_field("replicas", [new_set]) == desired_replicas
         )
         set_condition(
             conditions,
@@ -270,7 +273,7 @@ class DeploymentController(Controller):
                 "type": "Progressing",
                 "status": "True",
                 "reason": "NewReplicaSetAvailable"
-                if is_rolled_out and available_replicas >= desired
+                if is_rolled_out and available_replicas >= desired_replicas
                 else "ReplicaSetUpdated",
                 "message": f'ReplicaSet "{meta.get_name(new_set)}" is progressing.',
                 "lastUpdateTime": meta.now(),
@@ -282,7 +285,7 @@ class DeploymentController(Controller):
             "updatedReplicas": sum_status_field("replicas", [new_set]),
             "readyReplicas": sum_status_field("readyReplicas", all_sets),
             "availableReplicas": available_replicas,
-            "unavailableReplicas": max(0, desired - available_replicas),
+            "unavailableReplicas": max(0, desired_replicas - available_replicas),
             "conditions": conditions,
         }
         status = {k: v for k, v in status.items() if v}

@@ -18,11 +18,11 @@ from meshlab.emulate.kubernetes.controllers.scheduler_filters import (
     run_filters,
 )
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-PODS = BY_PATH[("", "v1", "pods")]
-VOLUMES = BY_PATH[("", "v1", "persistentvolumes")]
+PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
+VOLUMES = RESOURCES_BY_PATH[("", "v1", "persistentvolumes")]
 _ASSUMED_POD_TTL_S = 30.0
 
 
@@ -40,7 +40,7 @@ class PodScheduler(Controller):
         self._claims = self.watch_resource("persistentvolumeclaims")
         self._classes = self.watch_resource("storageclasses", "storage.k8s.io")
         self._recorder = KubeEventRecorder(self.client, "default-scheduler")
-        self._assumed: dict[str, tuple[str, float]] = {}
+        self._assumed_bindings: dict[str, tuple[str, float]] = {}
         self._last_failure_messages: dict[str, str] = {}
 
     async def sync(self) -> None:
@@ -52,7 +52,7 @@ class PodScheduler(Controller):
             and not meta.is_finished(pod)
             and not pod["spec"].get("schedulingGates")
             and pod["spec"].get("schedulerName", "default-scheduler") == "default-scheduler"
-            and pod["metadata"]["uid"] not in self._assumed
+            and pod["metadata"]["uid"] not in self._assumed_bindings
         ]
         queue = sorted(
             pending_pods,
@@ -70,14 +70,16 @@ class PodScheduler(Controller):
         now = time.monotonic()
         pods = []
         for pod in self._pods.items.values():
-            assumed_binding = self._assumed.get(pod["metadata"]["uid"])
+            assumed_binding = self._assumed_bindings.get(pod["metadata"]["uid"])
             if pod["spec"].get("nodeName"):
-                self._assumed.pop(pod["metadata"]["uid"], None)
+                self._assumed_bindings.pop(pod["metadata"]["uid"], None)
             elif assumed_binding is not None and now - assumed_binding[1] < _ASSUMED_POD_TTL_S:
                 pod = {**pod, "spec": {**pod["spec"], "nodeName": assumed_binding[0]}}
             pods.append(pod)
-        self._assumed = {
-            uid: binding for uid, binding in self._assumed.items() if now - binding[1] < _ASSUMED_POD_TTL_S
+        self._assumed_bindings = {
+            uid: binding
+            for uid, binding in self._assumed_bindings.items()
+            if now - binding[1] < _ASSUMED_POD_TTL_S
         }
         return SchedulerSnapshot(
             [self._nodes.items[name] for name in sorted(self._nodes.items)],
@@ -117,9 +119,9 @@ class PodScheduler(Controller):
         )
         await self._bind(pod, meta.get_name(node), filter_result)
 
-    async def _bind(self, pod: Object, node: str, chosen: NodeFilterResult) -> None:
+    async def _bind(self, pod: Object, node: str, filter_result: NodeFilterResult) -> None:
         """Bind the pod. If it has unbound claims, only reserve their volumes and bind the pod in a later pass."""
-        for claim_key, volume_name in chosen.volumes:
+        for claim_key, volume_name in filter_result.volumes:
             claim = self._claims.items[claim_key]
             volume = self._volumes.items[volume_name]
             if (volume["spec"].get("claimRef") or {}).get("uid") == claim["metadata"]["uid"]:
@@ -142,7 +144,7 @@ class PodScheduler(Controller):
             self._volumes.put(
                 await self.client.patch(VOLUMES, "", volume_name, body, kind=STRATEGIC_MERGE_PATCH)
             )
-        if chosen.volumes:
+        if filter_result.volumes:
             return
         namespace = meta.get_namespace(pod)
         name = meta.get_name(pod)
@@ -159,7 +161,7 @@ class PodScheduler(Controller):
             if error.code not in (404, 409):
                 raise
             return
-        self._assumed[pod["metadata"]["uid"]] = (node, time.monotonic())
+        self._assumed_bindings[pod["metadata"]["uid"]] = (node, time.monotonic())
         self._last_failure_messages.pop(pod["metadata"]["uid"], None)
         message = f"Successfully assigned {namespace}/{name} to {node}"
         await self._recorder.record(pod, "Normal", "Scheduled", message)

@@ -122,9 +122,9 @@ def compute_pod_requests(pod: Object) -> dict[str, float]:
     return total
 
 
-def _check_resources(pod: Object, node: Object, cluster: SchedulerSnapshot) -> list[str]:
+def _check_resources(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> list[str]:
     allocatable = node.get("status", {}).get("allocatable") or {}
-    node_pods = cluster.list_pods_on(node)
+    node_pods = snapshot.list_pods_on(node)
     used_amounts: defaultdict[str, float] = defaultdict(float)
     for other_pod in node_pods:
         for name, amount in compute_pod_requests(other_pod).items():
@@ -145,21 +145,21 @@ def _get_required_terms(pod: Object, kind: str) -> list[Object]:
     return terms
 
 
-def _term_selects_pod(term: Object, owner: Object, other: Object) -> bool:
+def _term_selects_pod(term: Object, owner: Object, other_pod: Object) -> bool:
     namespaces = term.get("namespaces") or [meta.get_namespace(owner)]
     if term.get("namespaceSelector") == {}:
-        namespaces = [meta.get_namespace(other)]
-    return meta.get_namespace(other) in namespaces and selectors.matches(
-        term.get("labelSelector"), selectors.get_labels(other)
+        namespaces = [meta.get_namespace(other_pod)]
+    return meta.get_namespace(other_pod) in namespaces and selectors.matches(
+        term.get("labelSelector"), selectors.get_labels(other_pod)
     )
 
 
-def _check_inter_pod_affinity(pod: Object, node: Object, cluster: SchedulerSnapshot) -> str | None:
-    labels_by_node = {meta.get_name(n): get_node_labels(n) for n in cluster.nodes}
+def _check_inter_pod_affinity(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> str | None:
+    labels_by_node = {meta.get_name(n): get_node_labels(n) for n in snapshot.nodes}
     labels = get_node_labels(node)
     placed_pods = [
         (other_pod, labels_by_node[other_pod["spec"]["nodeName"]])
-        for other_pod in cluster.pods
+        for other_pod in snapshot.pods
         if other_pod["spec"].get("nodeName") in labels_by_node and not meta.is_finished(other_pod)
     ]
     for term in _get_required_terms(pod, "podAffinity"):
@@ -191,7 +191,7 @@ def _check_inter_pod_affinity(pod: Object, node: Object, cluster: SchedulerSnaps
     return None
 
 
-def _check_topology_spread(pod: Object, node: Object, cluster: SchedulerSnapshot) -> str | None:
+def _check_topology_spread(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> str | None:
     for rule in pod["spec"].get("topologySpreadConstraints") or ():
         if rule["whenUnsatisfiable"] != "DoNotSchedule":
             continue
@@ -201,14 +201,14 @@ def _check_topology_spread(pod: Object, node: Object, cluster: SchedulerSnapshot
             return "node(s) didn't match pod topology spread constraints (missing required label)"
         eligible_nodes = [
             candidate
-            for candidate in cluster.nodes
+            for candidate in snapshot.nodes
             if key in get_node_labels(candidate) and _check_node_affinity(pod, candidate) is None
         ]
         counts = {get_node_labels(candidate)[key]: 0 for candidate in eligible_nodes}
         domain_by_node = {
             meta.get_name(candidate): get_node_labels(candidate)[key] for candidate in eligible_nodes
         }
-        for other_pod in cluster.pods:
+        for other_pod in snapshot.pods:
             domain = domain_by_node.get(other_pod["spec"].get("nodeName", ""))
             if (
                 domain is not None
@@ -283,10 +283,10 @@ class NodeFilterResult:
     volumes: tuple[tuple[str, str], ...] = ()
 
 
-def check_pod_claims(pod: Object, cluster: SchedulerSnapshot) -> str | None:
+def check_pod_claims(pod: Object, snapshot: SchedulerSnapshot) -> str | None:
     """Return the reason if a missing, terminating, lost or unbound claim rules out every node."""
     for key in list_claim_keys(pod):
-        claim = cluster.claims.get(key)
+        claim = snapshot.claims.get(key)
         if claim is None:
             return f'persistentvolumeclaim "{key.split("/")[1]}" not found'
         if claim["metadata"].get("deletionTimestamp"):
@@ -294,18 +294,18 @@ def check_pod_claims(pod: Object, cluster: SchedulerSnapshot) -> str | None:
         if claim.get("status", {}).get("phase") == "Lost":
             pv_name = claim["spec"].get("volumeName", "")
             return f'persistentvolumeclaim "{meta.get_name(claim)}" bound to non-existent persistentvolume "{pv_name}"'
-        if not claim["spec"].get("volumeName") and not waits_for_consumer(claim, cluster.classes):
+        if not claim["spec"].get("volumeName") and not waits_for_consumer(claim, snapshot.classes):
             return "pod has unbound immediate PersistentVolumeClaims"
     return None
 
 
-def _select_volumes(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFilterResult:
+def _select_volumes(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> NodeFilterResult:
     claims_by_volume: dict[str, str] = {}
     for key in list_claim_keys(pod):
-        claim = cluster.claims[key]
+        claim = snapshot.claims[key]
         name = claim["spec"].get("volumeName")
         if name:
-            volume = cluster.volumes.get(name)
+            volume = snapshot.volumes.get(name)
             affinity = ((volume or {}).get("spec", {}).get("nodeAffinity") or {}).get("required")
             if volume is None:
                 return NodeFilterResult(
@@ -316,14 +316,14 @@ def _select_volumes(pod: Object, node: Object, cluster: SchedulerSnapshot) -> No
             continue
         reserved_volumes = {
             volume_name: candidate
-            for volume_name, candidate in cluster.volumes.items()
+            for volume_name, candidate in snapshot.volumes.items()
             if _is_reserved_for(candidate, claim)
         }
         available_volumes = [
             candidate
-            for volume_name, candidate in sorted((reserved_volumes or cluster.volumes).items())
+            for volume_name, candidate in sorted((reserved_volumes or snapshot.volumes).items())
             if volume_name not in claims_by_volume
-            and cluster.reserved_volumes.get(volume_name) in (None, key)
+            and snapshot.reserved_volumes.get(volume_name) in (None, key)
             and volume_fits(candidate, claim)
             and matches_node_selector((candidate["spec"].get("nodeAffinity") or {}).get("required"), node)
         ]
@@ -337,31 +337,39 @@ def _select_volumes(pod: Object, node: Object, cluster: SchedulerSnapshot) -> No
     return NodeFilterResult((), tuple((key, name) for name, key in claims_by_volume.items()))
 
 
-def run_filters(pod: Object, node: Object, cluster: SchedulerSnapshot) -> NodeFilterResult:
+def run_filters(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> NodeFilterResult:
     """Run the filters for one node in kube-scheduler's order and report the first rejection."""
     for reason in (_check_taints(pod, node), _check_node_affinity(pod, node)):
         if reason is not None:
             return NodeFilterResult((reason,))
-    shortages = _check_resources(pod, node, cluster)
+    shortages = _check_resources(pod, node, snapshot)
     if shortages:
         return NodeFilterResult(tuple(shortages))
-    volume_result = _select_volumes(pod, node, cluster)
+    volume_result = _select_volumes(pod, node, snapshot)
     if volume_result.reasons:
         return volume_result
-    for reason in (_check_topology_spread(pod, node, cluster), _check_inter_pod_affinity(pod, node, cluster)):
+    for reason in (
+        _check_topology_spread(pod, node, snapshot),
+        _check_inter_pod_affinity(pod, node, snapshot),
+    ):
         if reason is not None:
             return NodeFilterResult((reason,))
     return volume_result
 
 
-def format_scheduling_failure(total: int, reasons: Sequence[str]) -> str:
+def format_scheduling_failure(node_count: int, reasons: Sequence[str]) -> str:
     """The FailedScheduling message: ``0/6 nodes are available: 3 node(s) ..., 3 node(s) ....``."""
     counts = Counter(reasons)
     text = ", ".join(sorted(f"{count} {reason}" for reason, count in counts.items()))
-    summary = f"0/{total} nodes are available" + (
+    summary = f"0/{node_count} nodes are available" + (
         f": {text}." if text else ": no nodes available to schedule pods."
     )
     preemption_note = (
-        f"preemption: 0/{total} nodes are available: {total} Preemption is not helpful for scheduling."
+        f"preemption: 0/{node_count} nodes are available:"
+        f" {node_count} Preemption is not helpful for scheduling."
     )
-    return f"{summary} {preemption_note}" if text else summary.replace(f"0/{total} nodes are available: ", "")
+    return (
+        f"{summary} {preemption_note}"
+        if text
+        else summary.replace(f"0/{node_count} nodes are available: ", "")
+    )

@@ -16,13 +16,13 @@ from meshlab.emulate.kubernetes.controllers.base import (
     is_owned_by,
 )
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-STATEFUL_SETS = BY_PATH[("apps", "v1", "statefulsets")]
-PODS = BY_PATH[("", "v1", "pods")]
-CLAIMS = BY_PATH[("", "v1", "persistentvolumeclaims")]
-REVISIONS = BY_PATH[("apps", "v1", "controllerrevisions")]
+STATEFUL_SETS = RESOURCES_BY_PATH[("apps", "v1", "statefulsets")]
+PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
+CLAIMS = RESOURCES_BY_PATH[("", "v1", "persistentvolumeclaims")]
+REVISIONS = RESOURCES_BY_PATH[("apps", "v1", "controllerrevisions")]
 _REVISION_LABEL = "controller-revision-hash"
 
 

@@ -12,11 +12,11 @@ from meshlab.emulate.kubernetes.controllers.scheduler_filters import (
     waits_for_consumer,
 )
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-VOLUMES = BY_PATH[("", "v1", "persistentvolumes")]
-CLAIMS = BY_PATH[("", "v1", "persistentvolumeclaims")]
+VOLUMES = RESOURCES_BY_PATH[("", "v1", "persistentvolumes")]
+CLAIMS = RESOURCES_BY_PATH[("", "v1", "persistentvolumeclaims")]
 _CLAIM_PROTECTION = "kubernetes.io/pvc-protection"
 _VOLUME_PROTECTION = "kubernetes.io/pv-protection"
 

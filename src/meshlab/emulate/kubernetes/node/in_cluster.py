@@ -61,7 +61,7 @@ class InClusterProxy:
         """Stop the proxy and the label updates."""
         self._pods.proxies.pop(self._machine, None)
         await cancel_and_wait(self._label_task)
-        await self._listener.end()
+        await self._listener.shut_down()
 
     async def _update_leader_labels(self) -> None:
         """Label each pod with whether its server is the leader, like ``service_registration "kubernetes"``."""
@@ -89,9 +89,9 @@ class InClusterProxy:
         finally:
             await client.close()
 
-    async def _handle_connection(self, accepted: socket.socket, peer: Address) -> None:
+    async def _handle_connection(self, client_socket: socket.socket, peer: Address) -> None:
         """Serve one CONNECT tunnel carrying one TokenReview. The proxy credentials name the service account."""
-        reader, writer = await open_streams(accepted)
+        reader, writer = await open_streams(client_socket)
         try:
             connect_head = await reader.readuntil(b"\r\n\r\n")
             if not re.match(rb"CONNECT %b(\.cluster\.local)?:443 " % re.escape(API_HOST), connect_head):

@@ -21,14 +21,14 @@ from meshlab.emulate.kubernetes.node.mounts import MountResolver, PodMountError
 from meshlab.emulate.kubernetes.node.podstatus import build_pod_status
 from meshlab.emulate.kubernetes.node.runtime import PodNetworkStatus, PodRuntime, PodRuntimeState
 from meshlab.emulate.kubernetes.objects import meta
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.api_faults import ApiFaultInjector
 
 log = logging.getLogger(__name__)
 
-NODES = BY_PATH[("", "v1", "nodes")]
-PODS = BY_PATH[("", "v1", "pods")]
+NODES = RESOURCES_BY_PATH[("", "v1", "nodes")]
+PODS = RESOURCES_BY_PATH[("", "v1", "pods")]
 _LEASE_NAMESPACE = "kube-node-lease"
 _NETWORK_NOT_READY_MESSAGE = (
     "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady"
@@ -450,15 +450,15 @@ class Kubelet:
         return True, ""
 
     async def _refresh_mounts(
-        self, key: str, pod: Object, last: tuple[object, float]
+        self, key: str, pod: Object, last_refresh: tuple[object, float]
     ) -> tuple[object, float]:
         """Refresh a running pod's mounted files if due. Return the annotations and time of the last refresh."""
         annotations = pod["metadata"].get("annotations")
         now = time.monotonic()
-        if annotations == last[0] and now - last[1] < self._times.sync_s:
-            return last
+        if annotations == last_refresh[0] and now - last_refresh[1] < self._times.sync_s:
+            return last_refresh
         with contextlib.suppress(PodMountError):  # Keep the existing files.
-            self._runtime.renew(key, await self._mounts.fetch_config_files(pod))
+            self._runtime.update_config_files(key, await self._mounts.fetch_config_files(pod))
         return annotations, now
 
     async def _report_pod_status(
@@ -473,7 +473,7 @@ class Kubelet:
             state,
             host=self.facts.address,
             address=address,
-            started=start_time,
+            start_time=start_time,
             waiting_message=waiting_message,
             prior_restarts=prior_restarts,
         )

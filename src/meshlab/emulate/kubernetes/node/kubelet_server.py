@@ -16,7 +16,7 @@ from meshlab.emulate.network.api_faults import ApiFaultInjector
 from meshlab.emulate.network.sockets import connect_from, create_listening_socket
 from meshlab.emulate.pods.vault import API_PORT
 from meshlab.emulate.processes.output import ContainerLogOptions
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -35,7 +35,7 @@ class KubeletTls:
     def create_context(self) -> ssl.SSLContext:
         """Create a server TLS context that requires a client certificate."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_pair(context, self.certificate, self.key)
+        load_key_pair(context, self.certificate, self.key)
         context.load_verify_locations(cadata=self.client_ca.decode())
         context.verify_mode = ssl.CERT_REQUIRED
         return context

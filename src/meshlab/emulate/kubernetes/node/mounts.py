@@ -12,13 +12,13 @@ from pathlib import Path
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.defaults import iter_containers
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 
-CONFIG_MAPS = BY_PATH[("", "v1", "configmaps")]
-SECRETS = BY_PATH[("", "v1", "secrets")]
-CLAIMS = BY_PATH[("", "v1", "persistentvolumeclaims")]
-VOLUMES = BY_PATH[("", "v1", "persistentvolumes")]
+CONFIG_MAPS = RESOURCES_BY_PATH[("", "v1", "configmaps")]
+SECRETS = RESOURCES_BY_PATH[("", "v1", "secrets")]
+CLAIMS = RESOURCES_BY_PATH[("", "v1", "persistentvolumeclaims")]
+VOLUMES = RESOURCES_BY_PATH[("", "v1", "persistentvolumes")]
 
 
 class PodMountError(Exception):

@@ -72,18 +72,18 @@ class PodNetwork:
             return False
         return self.configured and self._is_any_image_running(_CNI_IMAGES)
 
-    def admits(self, opening: ConnectionAttempt) -> bool:
+    def admits(self, attempt: ConnectionAttempt) -> bool:
         """Return whether policies allow a connection from or to this machine. A node can always reach its pods."""
         if self._informers is None:
             return True
-        source = self._resolve_endpoint(self._pods.find_by_pid(opening.pid), opening.source)
-        target = self._resolve_endpoint(self._pods.find_by_address(opening.host), opening.target)
-        if opening.source == opening.target and (source.pod is None or source.address == target.address):
+        source = self._resolve_endpoint(self._pods.find_by_pid(attempt.pid), attempt.source)
+        target = self._resolve_endpoint(self._pods.find_by_address(attempt.host), attempt.target)
+        if attempt.source == attempt.target and (source.pod is None or source.address == target.address):
             return True
-        machines: dict[Direction, str] = {"Ingress": opening.target, "Egress": opening.source}
+        machines: dict[Direction, str] = {"Ingress": attempt.target, "Egress": attempt.source}
         policies = self._get_informers()[0].items.values()
         return all(
-            is_connection_allowed(policies, direction, source, target, opening.port)
+            is_connection_allowed(policies, direction, source, target, attempt.port)
             for direction, machine in machines.items()
             if machine == self._machine
         )

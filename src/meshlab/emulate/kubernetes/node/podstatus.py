@@ -98,7 +98,7 @@ def build_pod_status(
     *,
     host: str,
     address: str,
-    started: str,
+    start_time: str,
     waiting_message: str = "",
     prior_restarts: int = 0,
 ) -> Object:
@@ -132,7 +132,7 @@ def build_pod_status(
         "conditions": conditions,
         "hostIP": host,
         "hostIPs": [{"ip": host}],
-        "startTime": started,
+        "startTime": start_time,
         "qosClass": pod.get("status", {}).get("qosClass", "BestEffort"),
         "containerStatuses": _build_container_statuses(pod, state, waiting_message, prior_restarts),
     }

@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from meshlab.emulate.kubernetes.node.streaming import Connect
 
 PROTOCOL = "SPDY/3.1+portforward.k8s.io"
-_CONTROL = 0x8003_0000
+_CONTROL_FRAME_PREFIX = 0x8003_0000
 _SYN_STREAM = 1
 _SYN_REPLY = 2
 _RESET = 3
 _PING = 6
 _FIN = 1
-_WORDS = (
+_DICTIONARY_WORDS = (
     "options,head,post,put,delete,trace,accept,accept-charset,accept-encoding,accept-language,accept-ranges,age,allow,"
     "authorization,cache-control,connection,content-base,content-encoding,content-language,content-length,"
     "content-location,content-md5,content-range,content-type,date,etag,expect,expires,from,host,if-match,"
@@ -34,7 +34,9 @@ _WORDS = (
     "user-agent,vary,via,warning,www-authenticate,method,get,status,200 OK,version,HTTP/1.1,url,public,set-cookie,"
     "keep-alive,origin"
 )
-_DICTIONARY = b"".join(struct.pack(">I", len(word)) + word.encode() for word in _WORDS.split(",")) + (
+_HEADER_COMPRESSION_DICTIONARY = b"".join(
+    struct.pack(">I", len(word)) + word.encode() for word in _DICTIONARY_WORDS.split(",")
+) + (
     b"100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505"
     b"203 Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized"
     b"403 Forbidden404 Not Found500 Internal Server Error501 Not Implemented503 Service Unavailable"
@@ -96,19 +98,19 @@ class _SpdySession:
     def __init__(self, socket: web.WebSocketResponse, connect: Connect) -> None:
         self._socket = socket
         self._connect = connect
-        self._decompressor = zlib.decompressobj(zdict=_DICTIONARY)
-        self._compressor = zlib.compressobj(zdict=_DICTIONARY)
+        self._decompressor = zlib.decompressobj(zdict=_HEADER_COMPRESSION_DICTIONARY)
+        self._compressor = zlib.compressobj(zdict=_HEADER_COMPRESSION_DICTIONARY)
         self._error_streams: dict[str, int] = {}
         self._open_streams: dict[int, tuple[asyncio.StreamWriter, asyncio.Task[None]]] = {}
 
     async def handle_frame(self, first_word: int, flags: int, payload: bytes) -> None:
-        if first_word == _CONTROL | _SYN_STREAM:
+        if first_word == _CONTROL_FRAME_PREFIX | _SYN_STREAM:
             await self._open_stream(
                 int.from_bytes(payload[:4]), _parse_headers(self._decompressor.decompress(payload[10:]))
             )
-        elif first_word == _CONTROL | _PING:
+        elif first_word == _CONTROL_FRAME_PREFIX | _PING:
             await self._send(first_word, payload)
-        elif first_word == _CONTROL | _RESET:
+        elif first_word == _CONTROL_FRAME_PREFIX | _RESET:
             self._close_stream(int.from_bytes(payload[:4]))
         elif first_word in self._open_streams:
             writer = self._open_streams[first_word][0]
@@ -120,7 +122,7 @@ class _SpdySession:
 
     async def _open_stream(self, stream: int, headers: dict[str, str]) -> None:
         empty_headers = self._compressor.compress(bytes(4)) + self._compressor.flush(zlib.Z_SYNC_FLUSH)
-        await self._send(_CONTROL | _SYN_REPLY, stream.to_bytes(4) + empty_headers)
+        await self._send(_CONTROL_FRAME_PREFIX | _SYN_REPLY, stream.to_bytes(4) + empty_headers)
         if headers["streamtype"] == "error":
             self._error_streams[headers["requestid"]] = stream
             return

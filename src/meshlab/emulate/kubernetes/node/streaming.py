@@ -79,7 +79,7 @@ async def forward_ports(
             for channel in (2 * index, 2 * index + 1):
                 await socket.send_bytes(bytes([channel]) + port.to_bytes(2, "little"))
             try:
-                if fault in (ApiFault.THROTTLED, ApiFault.FAILED):
+                if fault in (ApiFault.THROTTLED, ApiFault.ERROR_BEFORE_COMMIT):
                     raise ConnectionResetError("connection reset by peer")
                 reader, writer = await connect(port)
             except (OSError, TimeoutError) as error:

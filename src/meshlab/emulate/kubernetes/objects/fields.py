@@ -30,7 +30,7 @@ FieldPath = tuple[PathElement, ...]
 FieldSet = frozenset[FieldPath]
 
 _ABSENT = object()
-_NEVER_OWNED = {
+_UNOWNABLE_METADATA_FIELDS = {
     "name",
     "namespace",
     "uid",
@@ -88,26 +88,26 @@ def collect_paths(value: Any, schema: Object, prefix: FieldPath = ()) -> FieldSe
     return frozenset(paths)
 
 
-def _collect(value: Any, schema: Object, prefix: FieldPath, collected: set[FieldPath]) -> None:
+def _collect(value: Any, schema: Object, prefix: FieldPath, paths: set[FieldPath]) -> None:
     if _is_atomic(value, schema) and prefix:
-        collected.add(prefix)
+        paths.add(prefix)
     elif isinstance(value, dict):
         if not value and prefix:
-            collected.add(prefix)
+            paths.add(prefix)
         for name, child in value.items():
-            _collect(child, schemas.get_field_schema(schema, name) or {}, (*prefix, ("f", name)), collected)
+            _collect(child, schemas.get_field_schema(schema, name) or {}, (*prefix, ("f", name)), paths)
     elif isinstance(value, list):
         keys = _get_list_map_keys(schema)
         element_schema = schemas.get_item_schema(schema)
         if not value:
-            collected.add(prefix)
+            paths.add(prefix)
         for child in value:
             if keys is None:
-                collected.add((*prefix, ("v", json.dumps(child, sort_keys=True))))
+                paths.add((*prefix, ("v", json.dumps(child, sort_keys=True))))
             else:
                 child_path = (*prefix, _build_element_key(child, keys, element_schema))
-                collected.add(child_path)
-                _collect(child, element_schema, child_path, collected)
+                paths.add(child_path)
+                _collect(child, element_schema, child_path, paths)
 
 
 def collect_ownable_paths(item: Object, schema: Object, subresource: str = "") -> FieldSet:
@@ -121,7 +121,7 @@ def _can_own(path: FieldPath, subresource: str) -> bool:
     if top_level_field in ("apiVersion", "kind") or (len(path) == 1 and top_level_field == "metadata"):
         return False
     if top_level_field == "metadata":
-        return path[1][1] not in _NEVER_OWNED and subresource != "status"
+        return path[1][1] not in _UNOWNABLE_METADATA_FIELDS and subresource != "status"
     return bool((top_level_field == "status") == (subresource == "status"))
 
 

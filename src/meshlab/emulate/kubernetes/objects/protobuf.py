@@ -19,7 +19,7 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 MAGIC = b"k8s\x00"
 _META_PACKAGE = "k8s.io.apimachinery.pkg.apis.meta.v1."
-_KEEP_WHEN_ZERO = {
+_FIELDS_KEPT_WHEN_ZERO = {
     "replicas",
     "gracePeriodSeconds",
     "terminationGracePeriodSeconds",
@@ -33,7 +33,7 @@ _KEEP_WHEN_ZERO = {
     "backoffLimit",
     "revisionHistoryLimit",
 }
-_KEEP_WHEN_FALSE = {
+_FIELDS_KEPT_WHEN_FALSE = {
     "allowPrivilegeEscalation",
     "automountServiceAccountToken",
     "blockOwnerDeletion",
@@ -45,7 +45,7 @@ _KEEP_WHEN_FALSE = {
     "readOnlyRootFilesystem",
     "runAsNonRoot",
 }
-_OMIT_WHEN_EMPTY = {
+_FIELDS_OMITTED_WHEN_EMPTY = {
     "status",
     "strategy",
     "updateStrategy",
@@ -172,10 +172,10 @@ def _should_omit(name: str, value: Any) -> bool:
     if value is None or value == "":
         return True
     if value is False:
-        return name not in _KEEP_WHEN_FALSE
+        return name not in _FIELDS_KEPT_WHEN_FALSE
     if value == 0 and isinstance(value, int):
-        return name not in _KEEP_WHEN_ZERO
-    return value == {} and name in _OMIT_WHEN_EMPTY
+        return name not in _FIELDS_KEPT_WHEN_ZERO
+    return value == {} and name in _FIELDS_OMITTED_WHEN_EMPTY
 
 
 def decode(body: bytes) -> Object:

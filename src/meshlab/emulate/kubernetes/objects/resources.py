@@ -63,13 +63,13 @@ def _define_status(
     return (("status", ("get", "patch", "update"), (group, version, kind)),)
 
 
-_SCALE = ("scale", ("get", "patch", "update"), ("autoscaling", "v1", "Scale"))
+_SCALE_SUBRESOURCE = ("scale", ("get", "patch", "update"), ("autoscaling", "v1", "Scale"))
 
 
-def _define_workload(plural: str, kind: str, short: str, *, scale: bool = True) -> ApiResource:
-    subresources = _define_status("apps", "v1", kind) + ((_SCALE,) if scale else ())
+def _define_workload(plural: str, kind: str, short_name: str, *, scale: bool = True) -> ApiResource:
+    subresources = _define_status("apps", "v1", kind) + ((_SCALE_SUBRESOURCE,) if scale else ())
     return ApiResource(
-        "apps", "v1", plural, kind, short_names=(short,), categories=("all",), subresources=subresources
+        "apps", "v1", plural, kind, short_names=(short_name,), categories=("all",), subresources=subresources
     )
 
 
@@ -226,10 +226,10 @@ RESOURCES: tuple[ApiResource, ...] = (
     ),
 )
 
-BY_PATH: dict[tuple[str, str, str], ApiResource] = {
+RESOURCES_BY_PATH: dict[tuple[str, str, str], ApiResource] = {
     (resource.group, resource.version, resource.plural): resource for resource in RESOURCES
 }
-BY_KIND: dict[tuple[str, str], ApiResource] = {
+RESOURCES_BY_KIND: dict[tuple[str, str], ApiResource] = {
     (resource.api_version, resource.kind): resource for resource in RESOURCES
 }
 
@@ -252,7 +252,7 @@ def get_resource_by_kind(api_version: str, kind: str) -> ApiResource:
     KeyError
         The kind is not served.
     """
-    return BY_KIND[(api_version, kind)]
+    return RESOURCES_BY_KIND[(api_version, kind)]
 
 
 def get_resource(plural: str) -> ApiResource:

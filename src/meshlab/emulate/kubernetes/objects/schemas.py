@@ -138,7 +138,14 @@ def drop_unknown(value: Any, schema: Object) -> Any:
     return value
 
 
-_JSON_NAMES = {dict: "object", list: "array", str: "string", bool: "bool", int: "number", float: "number"}
+_JSON_TYPE_NAMES = {
+    dict: "object",
+    list: "array",
+    str: "string",
+    bool: "bool",
+    int: "number",
+    float: "number",
+}
 
 
 def find_type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> str | None:
@@ -146,7 +153,7 @@ def find_type_error(value: Any, schema: Object, path: str = "", owner: str = "")
     expected_type = schema.get("type")
     if value is None or "oneOf" in schema or schema.get("format") == "int-or-string":
         return None
-    actual_type = _JSON_NAMES[type(value)]
+    actual_type = _JSON_TYPE_NAMES[type(value)]
     matches_type = {
         "object": isinstance(value, dict),
         "array": isinstance(value, list),

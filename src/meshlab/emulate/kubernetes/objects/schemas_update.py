@@ -81,7 +81,7 @@ def extract_messages(api: Path, machinery: Path) -> bytes:
 
 
 if __name__ == "__main__":
-    here = Path(__file__).parent
+    output_dir = Path(__file__).parent
     sources = [Path(a) for a in sys.argv[1:4]]
-    (here / "schemas.json.gz").write_bytes(extract_schemas(sources[0], sys.argv[4]))
-    (here / "protos.json.gz").write_bytes(extract_messages(sources[1], sources[2]))
+    (output_dir / "schemas.json.gz").write_bytes(extract_schemas(sources[0], sys.argv[4]))
+    (output_dir / "protos.json.gz").write_bytes(extract_messages(sources[1], sources[2]))

@@ -22,7 +22,7 @@ from meshlab.emulate.kubernetes.storage.store import KeyValueStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.api_faults import ApiFault, ApiFaultInjector
 from meshlab.emulate.network.sockets import create_listening_socket
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import abort
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ class ServingTls:
         """Create the server TLS context. Client certificates are optional, and verified if presented."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        load_pair(context, self.certificate, self.key)
+        load_key_pair(context, self.certificate, self.key)
         context.load_verify_locations(cadata=self.client_ca.decode())
         context.verify_mode = ssl.CERT_OPTIONAL
         context.set_alpn_protocols(["http/1.1"])
@@ -71,7 +71,7 @@ class ServingTls:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
-        load_pair(context, self.kubelet_certificate, self.kubelet_key)
+        load_key_pair(context, self.kubelet_certificate, self.kubelet_key)
         return context
 
 
@@ -127,10 +127,15 @@ class ApiServer:
         self.registry = ObjectRegistry(storage, AdmissionChain(service_network, pod_security))
         tokens = ServiceAccountTokens(tls.service_account_key, issuer)
         local_address = loopback(advertise) if advertise else None
-        self._streams = BackendProxy(self.registry, dial, local_address, tls.create_kubelet_context())
+        self._backend_proxy = BackendProxy(self.registry, dial, local_address, tls.create_kubelet_context())
         advertised_address = f"{advertise or host}:6443"
         self._rest = RestHandler(
-            self.registry, tokens, self._streams, advertised_address, bookmark_every_s, self._fault_injector
+            self.registry,
+            tokens,
+            self._backend_proxy,
+            advertised_address,
+            bookmark_every_s,
+            self._fault_injector,
         )
         self._bootstrap_task: asyncio.Task[None] | None = None
         self._runner: object | None = None
@@ -184,7 +189,7 @@ class ApiServer:
             return web.Response(
                 status=429, headers={"Retry-After": "1"}, text="Too many requests, please try again later"
             )
-        if fault is not ApiFault.FAILED:
+        if fault is not ApiFault.ERROR_BEFORE_COMMIT:
             token = _suppress_response.set(True)
             try:
                 await self._rest.handle(request)
@@ -192,7 +197,7 @@ class ApiServer:
                 pass
             finally:
                 _suppress_response.reset(token)
-        if fault is ApiFault.UNANSWERED and request.transport is not None:
+        if fault is ApiFault.LOST_REPLY and request.transport is not None:
             abort(request.transport)
         return web.Response(status=500, text="Internal Server Error: etcdserver: request timed out")
 
@@ -231,7 +236,7 @@ class ApiServer:
             self._runner = None
         for transport in list(self._transports):  # Otherwise TLS shutdown waits 30 s for clients.
             abort(transport)
-        await self._streams.close()
+        await self._backend_proxy.close()
         await self.registry.close()
         await self.registry.storage.close()
 

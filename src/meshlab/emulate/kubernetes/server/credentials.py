@@ -6,7 +6,7 @@ import ssl
 from dataclasses import dataclass, field
 
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 
 
 @dataclass(frozen=True)
@@ -20,7 +20,7 @@ class ClientKeyPair:
 def create_client_context(ca_pem: bytes, pair: ClientKeyPair) -> ssl.SSLContext:
     """Create a client TLS context from the cluster CA and a client certificate."""
     context = ssl.create_default_context(cadata=ca_pem.decode())
-    load_pair(context, pair.certificate, pair.key)
+    load_key_pair(context, pair.certificate, pair.key)
     return context
 
 

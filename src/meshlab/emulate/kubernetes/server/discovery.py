@@ -13,7 +13,7 @@ from meshlab.emulate.kubernetes.objects import schemas
 from meshlab.emulate.kubernetes.objects.resources import RESOURCES, ApiResource, list_api_groups
 from meshlab.emulate.kubernetes.objects.status import Object
 
-AGGREGATED = "as=APIGroupDiscoveryList"
+AGGREGATED_MEDIA_PARAMETER = "as=APIGroupDiscoveryList"
 PATCH_CONTENT_TYPES = (
     "application/apply-patch+yaml",
     "application/json-patch+json",

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from urllib.parse import unquote
 
 from meshlab.emulate.kubernetes.objects import status
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiResource
 from meshlab.emulate.kubernetes.server.identity import AccessAttributes
 
 
@@ -76,7 +76,7 @@ def parse_request(raw_path: str, method: str, query: Mapping[str, str]) -> Reque
         raw_resource_segments = raw_resource_segments[2:]
     if segments and not segments[-1] and "proxy" not in segments:
         segments = segments[:-1]
-    resource = BY_PATH.get((group, version, segments[0])) if segments else None
+    resource = RESOURCES_BY_PATH.get((group, version, segments[0])) if segments else None
     if resource is None or (namespace and not resource.namespaced):
         raise status.no_such_path()
     name = segments[1] if len(segments) > 1 else ""

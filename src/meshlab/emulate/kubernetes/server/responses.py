@@ -39,10 +39,10 @@ def serve_discovery(request: web.Request, path: str, address: str) -> web.Stream
     accept = request.headers.get("Accept", "")
     if path == "/version":
         return build_response(discovery.build_version_info())
-    if path in ("/api", "/apis") and discovery.AGGREGATED in accept:
+    if path in ("/api", "/apis") and discovery.AGGREGATED_MEDIA_PARAMETER in accept:
         version = "v2" if "v=v2;" in accept.replace(",", ";") + ";" else "v2beta1"
         body = encode_json(discovery.build_aggregated_discovery(path == "/api", version))
-        content_type = f"{JSON};g=apidiscovery.k8s.io;v={version};{discovery.AGGREGATED}"
+        content_type = f"{JSON};g=apidiscovery.k8s.io;v={version};{discovery.AGGREGATED_MEDIA_PARAMETER}"
         return web.Response(body=body, headers={"Content-Type": content_type, "Vary": "Accept"})
     if path == "/api":
         return build_response(discovery.build_api_versions(address))

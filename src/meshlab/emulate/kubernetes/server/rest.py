@@ -70,7 +70,7 @@ class RestHandler:
         self,
         registry: ObjectRegistry,
         tokens: ServiceAccountTokens,
-        streams: BackendProxy,
+        backend_proxy: BackendProxy,
         address: str,
         bookmark_every_s: float,
         fault_injector: ApiFaultInjector,
@@ -78,7 +78,7 @@ class RestHandler:
         self._fault_injector = fault_injector
         self._registry = registry
         self._tokens = tokens
-        self._streams = streams
+        self._backend_proxy = backend_proxy
         self._address = address
         self._bookmark_every_s = bookmark_every_s
         self._authorizer = Authorizer(registry)
@@ -154,12 +154,12 @@ class RestHandler:
         self, request: web.Request, info: RequestInfo, user: KubeUser
     ) -> web.StreamResponse:
         if info.subresource == "proxy":
-            return await self._streams.proxy(request, info)
+            return await self._backend_proxy.proxy(request, info)
         if info.subresource == "log":
-            return await self._streams.stream_log(request, info)
+            return await self._backend_proxy.stream_log(request, info)
         if info.subresource in ("exec", "portforward"):
             await self._authorizer.authorize(user, replace(info.attributes, verb="create"))  # also for a GET
-            return await self._streams.proxy_websocket(request, info)
+            return await self._backend_proxy.proxy_websocket(request, info)
         if info.subresource == "attach":
             raise ApiError(501, "", "attach is not available on the embedded cluster")
         if info.verb not in info.resource.verbs and not info.subresource:

@@ -265,14 +265,14 @@ def _format_dial_error(error: BaseException, address: str, port: int) -> str:
     return str(error) or type(error).__name__
 
 
-def _select_container(pod: Object, requested: str) -> str:
+def _select_container(pod: Object, requested_name: str) -> str:
     names = [container["name"] for container in pod["spec"]["containers"]]
     init_names = [container["name"] for container in pod["spec"].get("initContainers") or ()]
     name = meta.get_name(pod)
-    if requested:
-        if requested not in names + init_names:
-            raise status.bad_request(f"container {requested} is not valid for pod {name}")
-        return requested
+    if requested_name:
+        if requested_name not in names + init_names:
+            raise status.bad_request(f"container {requested_name} is not valid for pod {name}")
+        return requested_name
     if len(names) > 1:
         default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container")
         if default in names:

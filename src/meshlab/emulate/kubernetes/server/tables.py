@@ -453,16 +453,16 @@ def build_column_definitions(resource: ApiResource) -> list[Object]:
     ]
 
 
-def build_row(resource: ApiResource, item: Object, include: str) -> Object:
-    """Build a table row. ``include`` is the client's ``includeObject`` policy: Metadata, Object or None."""
+def build_row(resource: ApiResource, item: Object, include_policy: str) -> Object:
+    """Build a table row. ``include_policy`` is the client's ``includeObject`` policy: Metadata, Object or None."""
     _, build_cells = _TABLES.get(resource.kind, ("", _build_created_at_cells))
     cells = build_cells(item)
     if resource.kind != "Event":
         cells = [item["metadata"]["name"], *cells]
     table_row: Object = {"cells": cells}
-    if include == "Object":
+    if include_policy == "Object":
         table_row["object"] = item
-    elif include != "None":
+    elif include_policy != "None":
         table_row["object"] = to_partial_metadata(item)
     return table_row
 
@@ -473,7 +473,7 @@ def to_partial_metadata(item: Object) -> Object:
 
 
 def build_table(
-    resource: ApiResource, items: list[Object], metadata: Object, include: str, *, columns: bool = True
+    resource: ApiResource, items: list[Object], metadata: Object, include_policy: str, *, columns: bool = True
 ) -> Object:
     """Build a Table with one row per item."""
     return {
@@ -481,5 +481,5 @@ def build_table(
         "apiVersion": "meta.k8s.io/v1",
         "metadata": metadata,
         "columnDefinitions": build_column_definitions(resource) if columns else None,
-        "rows": [build_row(resource, item, include) for item in items],
+        "rows": [build_row(resource, item, include_policy) for item in items],
     }

@@ -143,7 +143,7 @@ class WatchStream:
 
     def _maybe_inject_fault(self, last_revision: int, revision: int) -> None:
         """Fail the watch before an event with a simulated compaction or dropped connection, if a fault is drawn."""
-        if self._fault_injector.should_inject("kubernetes", ApiFault.FORGOTTEN):
+        if self._fault_injector.should_inject("kubernetes", ApiFault.WATCH_EXPIRED):
             raise expired(f"too old resource version: {last_revision} ({revision})")
-        if self._fault_injector.should_inject("kubernetes", ApiFault.CUT):
+        if self._fault_injector.should_inject("kubernetes", ApiFault.STREAM_CLOSED):
             raise ConnectionAbortedError

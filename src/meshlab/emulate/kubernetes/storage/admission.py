@@ -13,7 +13,7 @@ import random
 import time
 
 from meshlab.emulate.kubernetes.objects import meta, status
-from meshlab.emulate.kubernetes.objects.resources import BY_PATH, ApiResource
+from meshlab.emulate.kubernetes.objects.resources import RESOURCES_BY_PATH, ApiResource
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 from meshlab.emulate.kubernetes.storage import podsecurity
 from meshlab.emulate.kubernetes.storage.reader import RegistryReader
@@ -106,7 +106,7 @@ class AdmissionChain:
 
     async def _require_active_namespace(self, resource: ApiResource, item: Object) -> Object:
         name = item["metadata"]["namespace"]
-        namespaces = BY_PATH[("", "v1", "namespaces")]
+        namespaces = RESOURCES_BY_PATH[("", "v1", "namespaces")]
         recently_deleted = (
             time.monotonic() - self._namespace_deleted_at.get(name, float("-inf")) < _LIVE_LOOKUP_WINDOW_S
         )
@@ -145,7 +145,7 @@ class AdmissionChain:
         name = pod["spec"]["serviceAccountName"]
         if (pod["metadata"].get("annotations") or {}).get("kubernetes.io/config.mirror"):
             return
-        accounts = BY_PATH[("", "v1", "serviceaccounts")]
+        accounts = RESOURCES_BY_PATH[("", "v1", "serviceaccounts")]
         try:
             await self.reader.get(accounts, namespace, name)
         except ApiError as error:
@@ -160,7 +160,7 @@ class AdmissionChain:
         name = pod["spec"].get("priorityClassName")
         if not name:
             return
-        classes = BY_PATH[("scheduling.k8s.io", "v1", "priorityclasses")]
+        classes = RESOURCES_BY_PATH[("scheduling.k8s.io", "v1", "priorityclasses")]
         try:
             priority_class = await self.reader.get(classes, "", name)
         except ApiError as error:
@@ -214,7 +214,7 @@ class AdmissionChain:
     async def _assign_default_class(self, claim: Object) -> None:
         if claim["spec"].get("storageClassName") is not None:
             return
-        classes = BY_PATH[("storage.k8s.io", "v1", "storageclasses")]
+        classes = RESOURCES_BY_PATH[("storage.k8s.io", "v1", "storageclasses")]
         listing = await self.reader.list(classes, "", lambda item: _is_default(item))
         if listing["items"]:
             newest = max(listing["items"], key=lambda i: i["metadata"]["creationTimestamp"])

@@ -9,7 +9,7 @@ from meshlab.emulate.kubernetes.objects import fields
 from meshlab.emulate.kubernetes.objects.fields import FieldPath, FieldSet, ManagedFieldsEntry
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
 
-_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+_LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 def _format_last_applied(applied: Object) -> str:
@@ -109,8 +109,8 @@ def apply(
     new_entries.append(ManagedFieldsEntry(manager, "Apply", subresource, api_version, time, applied_paths))
     metadata = dict(merged.get("metadata", {}))
     annotations = metadata.get("annotations") or {}
-    if manager == "kubectl" and _LAST_APPLIED in annotations and not subresource:
-        metadata["annotations"] = {**annotations, _LAST_APPLIED: _format_last_applied(applied)}
+    if manager == "kubectl" and _LAST_APPLIED_ANNOTATION in annotations and not subresource:
+        metadata["annotations"] = {**annotations, _LAST_APPLIED_ANNOTATION: _format_last_applied(applied)}
     metadata["managedFields"] = fields.to_managed_fields(new_entries)
     return {**merged, "metadata": metadata}
 

@@ -15,7 +15,7 @@ import ssl
 from meshlab.emulate.kubernetes.server.apiserver import ServingTls, dial_loopback
 from meshlab.emulate.kubernetes.server.streams import CONNECT_TIMEOUT_S, Dial
 from meshlab.emulate.network.sockets import connect_from, create_listening_socket
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.listener import abort
 
 _CHUNK_BYTES = 65536
@@ -46,7 +46,7 @@ class EgressProxy:
     def _create_tls_context(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        load_pair(context, self._tls.certificate, self._tls.key)
+        load_key_pair(context, self._tls.certificate, self._tls.key)
         context.load_verify_locations(cadata=self._tls.client_ca.decode())
         context.verify_mode = ssl.CERT_REQUIRED
         return context

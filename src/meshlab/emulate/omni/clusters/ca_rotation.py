@@ -61,9 +61,12 @@ class CaRotationController:
             request = self._store.get(kind, self._name)
             if (
                 request is not None
-                and self._accepted_versions.get(types.ROTATED[component]) != request.metadata.version
+                and self._accepted_versions.get(types.ROTATION_VERSION_ANNOTATIONS[component])
+                != request.metadata.version
             ):
-                self._accepted_versions[types.ROTATED[component]] = request.metadata.version
+                self._accepted_versions[types.ROTATION_VERSION_ANNOTATIONS[component]] = (
+                    request.metadata.version
+                )
                 return component
         return ""
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 pb: Any = omni_specs_pb2
 
-STAGES = {
+MACHINE_STAGE_CODES = {
     "booting": 1,
     "installing": 2,
     "maintenance": 3,
@@ -46,11 +46,11 @@ STAGES = {
     "upgrading": 6,
     "off": 11,
 }
-SCALING_UP = 1
-RUNNING = 3
-DESTROYING = 4
-SET_SCALING_UP = 1
-SET_RUNNING = 3
+CLUSTER_PHASE_SCALING_UP = 1
+CLUSTER_PHASE_RUNNING = 3
+CLUSTER_PHASE_DESTROYING = 4
+MACHINE_SET_PHASE_SCALING_UP = 1
+MACHINE_SET_PHASE_RUNNING = 3
 REMOVAL_GRACE_S = 1.0
 """How long Omni keeps trying to reach a machine whose Link was removed (10 s in real Omni)."""
 
@@ -66,14 +66,14 @@ class OmniCluster:
         self.kubernetes_upgrade = KubernetesUpgradeController(name, store, nodes)
         self._audit = EtcdAudit()
         self._initial_kubernetes_versions: dict[str, str] = {}
-        self._secrets: CaRotationController | None = None
+        self._ca_rotation: CaRotationController | None = None
         self._store = store
         self._machines = machines
         self._applied_configs: dict[str, str] = {}
         self._config_cache: dict[str, tuple[tuple[object, ...], str]] = {}
         self._errors: dict[str, str] = {}
         self._cascaded_ids: set[str] = set()
-        self._leaving: dict[str, str] = {}
+        self._former_machine_sets: dict[str, str] = {}
         """The former machine set of each removed machine that is waiting to be reset, by UUID."""
         self._release_deadlines: dict[str, float] = {}
         """The monotonic time at which to release each machine whose Link was removed."""
@@ -81,7 +81,7 @@ class OmniCluster:
     @property
     def bundle(self) -> SecretsBundle | None:
         """The cluster's latest secrets; None until they are generated."""
-        return self._secrets.bundle if self._secrets else None
+        return self._ca_rotation.bundle if self._ca_rotation else None
 
     def get_kubernetes_backend(self) -> KubernetesBackend | None:
         """Return the proxy backend, or None if no control-plane node is reachable."""
@@ -123,8 +123,8 @@ class OmniCluster:
 
     async def reconcile(self) -> None:
         """Move the machines one step towards the desired state and publish the status."""
-        if self._secrets is None:
-            self._secrets = CaRotationController(
+        if self._ca_rotation is None:
+            self._ca_rotation = CaRotationController(
                 self.name, self._store, await asyncio.to_thread(SecretsBundle.generate)
             )
         if not self._is_tearing_down:
@@ -132,14 +132,14 @@ class OmniCluster:
                 self._cascade_teardown(allocate(self._store, machine_set))
         nodes = self.get_node_roles()
         for uuid, role in nodes.items():
-            machine = self._machines.get(uuid) if uuid not in self._machines.leaving else None
+            machine = self._machines.get(uuid) if uuid not in self._machines.former_clusters else None
             if machine is not None and machine.powered and machine.siderolink_address:
                 await self._configure(machine, role, nodes)
         if not self._is_tearing_down:
             control_planes = frozenset(uuid for uuid, role in nodes.items() if role == "controlplane")
             joined_machines = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
             await self.talos_upgrade.reconcile(joined_machines, control_planes)
-            self._secrets.reconcile(joined_machines, control_planes)
+            self._ca_rotation.reconcile(joined_machines, control_planes)
             await self._audit.reconcile(
                 [joined_machines[uuid] for uuid in control_planes if uuid in joined_machines]
             )
@@ -172,16 +172,16 @@ class OmniCluster:
         )
         for node in self._list_resources(types.MACHINE_SET_NODE):
             if node.metadata.phase != "running":  # the resource is released now, the machine after its reset
-                self._leaving[node.metadata.id] = node.metadata.labels[types.LABEL_MACHINE_SET]
-                self._machines.leaving[node.metadata.id] = self.name
+                self._former_machine_sets[node.metadata.id] = node.metadata.labels[types.LABEL_MACHINE_SET]
+                self._machines.former_clusters[node.metadata.id] = self.name
                 self._finalize(types.MACHINE_SET_NODE, node.metadata.id)
-        for uuid in list(self._leaving):
+        for uuid in list(self._former_machine_sets):
             self._release(uuid)
         occupied_sets = {
             resource.metadata.labels.get(types.LABEL_MACHINE_SET)
             for resource in self._list_resources(types.MACHINE_SET_NODE)
         }
-        occupied_sets.update(self._leaving.values())
+        occupied_sets.update(self._former_machine_sets.values())
         for id in deleted_sets - occupied_sets:
             self._store.remove(types.MACHINE_SET_STATUS, id)
             self._finalize(types.MACHINE_SET, id)
@@ -223,9 +223,9 @@ class OmniCluster:
         self._initial_kubernetes_versions.pop(uuid, None)
         self.kubernetes_upgrade.forget(uuid)
         self._store.remove(types.CLUSTER_MACHINE_STATUS, uuid)
-        self._machines.leaving.pop(uuid, None)
+        self._machines.former_clusters.pop(uuid, None)
         self._release_deadlines.pop(uuid, None)
-        del self._leaving[uuid]
+        del self._former_machine_sets[uuid]
 
     def _build_settings(self, nodes: dict[str, str]) -> ClusterSettings | None:
         spec = self._store.spec(types.CLUSTER, self.name)
@@ -282,8 +282,8 @@ class OmniCluster:
         election timeout.
         """
         patches = self._list_patches(uuid)
-        assert self._secrets is not None
-        inputs = (self._secrets.get_bundle(uuid), settings, node, patches)
+        assert self._ca_rotation is not None
+        inputs = (self._ca_rotation.get_bundle(uuid), settings, node, patches)
         cached = self._config_cache.get(uuid)
         if cached is None or cached[0] != inputs:
             cached = inputs, await asyncio.to_thread(_render_config, *inputs)
@@ -331,7 +331,9 @@ class OmniCluster:
     def _publish(self, nodes: dict[str, str]) -> None:
         joined_machines = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
         installed_machines = [
-            machine for uuid, machine in joined_machines.items() if uuid in self._machines.persistent
+            machine
+            for uuid, machine in joined_machines.items()
+            if uuid in self._machines.persistent_token_uuids
         ]
         healthy_machines = [
             machine for machine in installed_machines if machine.stage == "running" and machine.ready
@@ -339,7 +341,7 @@ class OmniCluster:
         for uuid, machine in joined_machines.items():
             spec = pb.ClusterMachineStatusSpec(
                 ready=machine in healthy_machines,
-                stage=STAGES[machine.stage],
+                stage=MACHINE_STAGE_CODES[machine.stage],
                 config_up_to_date=uuid in self._applied_configs
                 and uuid not in self._errors
                 and not self.talos_upgrade.needs_upgrade(machine),
@@ -350,7 +352,7 @@ class OmniCluster:
         # As in Omni, a cluster briefly reports ready before its machines are counted.
         ready = bool(self._list_resources(types.MACHINE_SET)) and len(healthy_machines) == len(nodes)
         control_planes = [uuid for uuid, role in nodes.items() if role == "controlplane"]
-        active_phase = RUNNING if ready else SCALING_UP
+        active_phase = CLUSTER_PHASE_RUNNING if ready else CLUSTER_PHASE_SCALING_UP
         status = pb.ClusterStatusSpec(
             available=any(
                 joined_machines[uuid] in healthy_machines
@@ -363,7 +365,7 @@ class OmniCluster:
                 "connected": sum(self._machines.is_connected(uuid) for uuid in joined_machines),
                 "requested": len(nodes),
             },
-            phase=DESTROYING if self._is_tearing_down else active_phase,
+            phase=CLUSTER_PHASE_DESTROYING if self._is_tearing_down else active_phase,
             ready=ready,
             controlplaneReady=bool(control_planes)
             and all(joined_machines.get(uuid) in healthy_machines for uuid in control_planes),
@@ -372,20 +374,20 @@ class OmniCluster:
         for machine_set in self._list_resources(types.MACHINE_SET):
             self._publish_set(machine_set, healthy_machines)
 
-    def _publish_set(self, machine_set: Any, healthy: list[MachineProtocol]) -> None:
+    def _publish_set(self, machine_set: Any, healthy_machines: list[MachineProtocol]) -> None:
         """Publish the status of a machine set."""
         id = machine_set.metadata.id
         nodes = self._list_resources(types.MACHINE_SET_NODE)
         members = [
             node.metadata.id for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) == id
         ]
-        healthy_members = [uuid for uuid in members if self._machines.get(uuid) in healthy]
+        healthy_members = [uuid for uuid in members if self._machines.get(uuid) in healthy_machines]
         connected_count = sum(
             uuid in self._machines and self._machines.is_connected(uuid) for uuid in members
         )
         ready = len(healthy_members) == len(members)
         spec = pb.MachineSetStatusSpec(
-            phase=SET_RUNNING if ready else SET_SCALING_UP,
+            phase=MACHINE_SET_PHASE_RUNNING if ready else MACHINE_SET_PHASE_SCALING_UP,
             ready=ready,
             machines={
                 "total": len(members),

@@ -32,9 +32,9 @@ COMPONENT_IMAGES: Mapping[str, tuple[tuple[str, str, str], ...]] = {
     KUBELET: (("machine", "kubelet", "ghcr.io/siderolabs/kubelet"),),
 }
 """The images of each component as (configuration key, section, repository), in upgrade order."""
-UPGRADING = 1
-DONE = 2
-REVERTING = 4
+PHASE_UPGRADING = 1
+PHASE_DONE = 2
+PHASE_REVERTING = 4
 
 
 class KubernetesUpgradeController:
@@ -54,10 +54,10 @@ class KubernetesUpgradeController:
         """Advance the upgrade by one step and publish its status."""
         spec = self._store.spec(types.CLUSTER, self._name)
         target_version = f"v{spec.kubernetes_version}" if spec is not None else ""
-        if not control_planes or (self._last_completed_version, self._phase) == (target_version, DONE):
+        if not control_planes or (self._last_completed_version, self._phase) == (target_version, PHASE_DONE):
             return
         if not ready and target_version != self._last_completed_version:
-            self._publish_status(UPGRADING, target_version, "waiting for the cluster to be ready")
+            self._publish_status(PHASE_UPGRADING, target_version, "waiting for the cluster to be ready")
             return
         try:
             kubelets = await self._nodes.versions()
@@ -80,18 +80,20 @@ class KubernetesUpgradeController:
         ]
         if not steps and not missing_components:
             self._last_completed_version = target_version
-            self._publish_status(DONE, target_version)
+            self._publish_status(PHASE_DONE, target_version)
         elif target_version == self._last_completed_version:
             for uuid, component in steps:
                 self._patch(uuid, component, target_version)
-            self._publish_status(REVERTING, target_version, "", "reverting the change")
+            self._publish_status(PHASE_REVERTING, target_version, "", "reverting the change")
         elif missing_components:
-            self._publish_status(UPGRADING, target_version, f"{', '.join(missing_components)} not ready")
+            self._publish_status(
+                PHASE_UPGRADING, target_version, f"{', '.join(missing_components)} not ready"
+            )
         else:
             uuid, component = steps[0]
             self._patch(uuid, component, target_version)
             step = f"{machines[uuid].hostname}: updating {component} to {target_version.removeprefix('v')}"
-            self._publish_status(UPGRADING, target_version, "waiting for a restart", step)
+            self._publish_status(PHASE_UPGRADING, target_version, "waiting for a restart", step)
 
     def _patch(self, uuid: str, component: str, target_version: str) -> None:
         """Set a component's images through the machine's system config patch."""
@@ -116,7 +118,7 @@ class KubernetesUpgradeController:
             status=status,
             step=step,
             last_upgrade_version=self._last_completed_version.removeprefix("v"),
-            current_upgrade_version=target_version.removeprefix("v") if phase == UPGRADING else "",
+            current_upgrade_version=target_version.removeprefix("v") if phase == PHASE_UPGRADING else "",
         )
         self._store.put(types.KUBERNETES_UPGRADE_STATUS, self._name, spec)
 

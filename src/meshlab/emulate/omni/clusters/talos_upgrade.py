@@ -19,7 +19,7 @@ from meshlab.emulate.talos.api import roles
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.api.server import RpcMethod
 from meshlab.emulate.talos.api.tls import TalosCaller
-from meshlab.emulate.talos.api.upgrade import PLAIN, parse_schematic_id
+from meshlab.emulate.talos.api.upgrade import DEFAULT_SCHEMATIC_ID, parse_schematic_id
 from meshlab.live._generated import lifecycle_pb2, machine_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.config_schema.minors import get_minor
@@ -33,10 +33,10 @@ lifecycle_pb: Any = lifecycle_pb2
 talos: Any = machine_pb2
 
 CONTAINERD_INSTANCE = {"driver": "CRI", "namespace": "NS_SYSTEM"}
-ADMIN = TalosCaller(frozenset({roles.ADMIN}))
-UPGRADING = 1
-DONE = 2
-REVERTING = 4
+ADMIN_CALLER = TalosCaller(frozenset({roles.ADMIN}))
+PHASE_UPGRADING = 1
+PHASE_DONE = 2
+PHASE_REVERTING = 4
 WAITING_STEP = "waiting for the cluster to be ready"
 
 
@@ -72,14 +72,16 @@ class TalosUpgradeController:
 
     def _get_installer(self, machine: MachineProtocol) -> str:
         """Unless the cluster lists extensions, a machine keeps those that it joined with."""
-        return self.installer.replace(PLAIN, machine.hardware.extensions.schematic or PLAIN)
+        return self.installer.replace(
+            DEFAULT_SCHEMATIC_ID, machine.hardware.extensions.schematic or DEFAULT_SCHEMATIC_ID
+        )
 
     @property
     def installer(self) -> str:
         """The Image Factory installer with the cluster's extensions. Changing them also triggers an upgrade."""
         extensions_spec = self._store.spec(types.EXTENSIONS, f"schematic-{self._name}")
         names = " ".join(sorted(extensions_spec.extensions)) if extensions_spec is not None else ""
-        schematic = sha256(names.encode()).hexdigest() if names else PLAIN
+        schematic = sha256(names.encode()).hexdigest() if names else DEFAULT_SCHEMATIC_ID
         return f"factory.talos.dev/metal-installer/{schematic}:{self._target_version}"
 
     @property
@@ -99,7 +101,7 @@ class TalosUpgradeController:
         outdated_uuids = [uuid for uuid, machine in machines.items() if self.needs_upgrade(machine)]
         if not outdated_uuids and not self._current_uuid:
             self._last_completed_version = self._target_version
-            self._publish_status(DONE)
+            self._publish_status(PHASE_DONE)
             return
         reverting = self._target_version == self._last_completed_version and any(
             machine.talos_version != self._target_version for machine in machines.values()
@@ -110,7 +112,7 @@ class TalosUpgradeController:
             self._start_upgrade(machines[self._current_uuid])
         progress = f"{min(len(machines) - len(outdated_uuids) + 1, len(machines))}/{len(machines)}"
         self._publish_status(
-            REVERTING if reverting else UPGRADING,
+            PHASE_REVERTING if reverting else PHASE_UPGRADING,
             f"reverting update {progress}" if reverting else f"updating machines {progress}",
             f"current machine: {self._current_uuid}" if self._current_uuid else WAITING_STEP,
         )
@@ -188,7 +190,7 @@ class TalosUpgradeController:
             ("LifecycleService", "Upgrade", upgrade_request),
         ):
             call = RpcMethod(f"machine.{service}", name, None)
-            async for _ in machine.api.perform_stream(call, request, ADMIN):
+            async for _ in machine.api.perform_stream(call, request, ADMIN_CALLER):
                 pass
 
     def _publish_status(self, phase: int, status: str = "", step: str = "") -> None:
@@ -197,10 +199,12 @@ class TalosUpgradeController:
             status=status,
             step=step,
             last_upgrade_version=self._last_completed_version.removeprefix("v"),
-            current_upgrade_version=self._target_version.removeprefix("v") if phase == UPGRADING else "",
+            current_upgrade_version=self._target_version.removeprefix("v")
+            if phase == PHASE_UPGRADING
+            else "",
         )
         self._store.put(types.TALOS_UPGRADE_STATUS, self._name, spec)
 
 
 async def _call(machine: MachineProtocol, service: str, name: str, request: Any) -> Any:
-    return await machine.api.perform(RpcMethod(service, name, None), request, ADMIN)
+    return await machine.api.perform(RpcMethod(service, name, None), request, ADMIN_CALLER)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 pb: Any = machine_pb2
 common: Any = common_pb2
 storage: Any = storage_pb2
-times: Any = time_pb2
+time_pb: Any = time_pb2
 
 DISK_TYPES = {"nvme": 3, "sata": 1, "virtio": 1}
 
@@ -232,9 +232,9 @@ class TimeCalls:
         self._machine = machine
 
     async def Time(self, request: Any, caller: TalosCaller) -> Any:
-        reply = times.Time(server=get_time_servers(self._machine)[0])
+        reply = time_pb.Time(server=get_time_servers(self._machine)[0])
         reply.remotetime.GetCurrentTime()
         reply.localtime.FromNanoseconds(
             reply.remotetime.ToNanoseconds() + int(self._machine.clock_ahead_s * 1e9)
         )
-        return times.TimeResponse(messages=[reply])
+        return time_pb.TimeResponse(messages=[reply])

@@ -70,7 +70,7 @@ internal/app/machined/pkg/runtime/v1alpha1/v1alpha1_runtime.go, CanApplyImmediat
 
 def list_changes_needing_reboot(current: ConfigView | None, desired: ConfigView) -> list[str]:
     """Return the changed configuration paths that require a reboot."""
-    old, new = (view.at("machine") or {} if view else {} for view in (current, desired))
+    old, new = (view.get_value("machine") or {} if view else {} for view in (current, desired))
     return [
         *_iter_changed_paths(old, new, IMMEDIATE_MACHINE_KEYS | {"features"}, "machine"),
         *_iter_changed_paths(
@@ -135,12 +135,12 @@ class ConfigCalls:
         return pb.ApplyConfigurationResponse(messages=[reply])
 
     @staticmethod
-    def _resolve_mode(mode: str, changed: list[str]) -> tuple[str, str]:
-        reason = f"this config change can't be applied in immediate mode\ndiff: {', '.join(changed)}"
-        if mode in ("NO_REBOOT", "TRY") and changed:
+    def _resolve_mode(mode: str, changed_paths: list[str]) -> tuple[str, str]:
+        reason = f"this config change can't be applied in immediate mode\ndiff: {', '.join(changed_paths)}"
+        if mode in ("NO_REBOOT", "TRY") and changed_paths:
             raise TalosRpcError("INVALID_ARGUMENT", reason)
         if mode == "AUTO":
-            return ("REBOOT", f": {reason}") if changed else ("NO_REBOOT", "")
+            return ("REBOOT", f": {reason}") if changed_paths else ("NO_REBOOT", "")
         return mode, ""
 
     def _describe_dry_run(self, details: str, text: str, legacy_api: bool) -> str:

@@ -51,7 +51,7 @@ async def call_with_fault(fault: ApiFault | None, handler: Callable[[], Awaitabl
         return await handler()
     if fault is ApiFault.THROTTLED:
         raise TalosRpcError("RESOURCE_EXHAUSTED", "too many requests")
-    if fault is not ApiFault.FAILED:
+    if fault is not ApiFault.ERROR_BEFORE_COMMIT:
         with suppress(Exception):  # an error response is lost too
             await handler()
     raise TalosRpcError("UNAVAILABLE", "error reading from server: EOF")

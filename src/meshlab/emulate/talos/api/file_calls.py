@@ -102,10 +102,10 @@ class FileCalls:
         for child in sorted(children):
             yield from self._walk(f"{name.rstrip('/')}/{child}", depth - 1, virtual_paths)
 
-    def _build_file_info(self, name: str, relative: str) -> Any:
+    def _build_file_info(self, name: str, relative_name: str) -> Any:
         host_path = self._resolve_volume_path(name)
         is_dir = name not in self._get_virtual_files() if host_path is None else host_path.is_dir()
-        info = pb.FileInfo(name=name, relative_name=relative, is_dir=is_dir)
+        info = pb.FileInfo(name=name, relative_name=relative_name, is_dir=is_dir)
         info.mode = (MODE_DIR | 0o755) if is_dir else 0o644
         if host_path is not None:
             stat = host_path.lstat()

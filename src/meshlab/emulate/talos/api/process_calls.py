@@ -90,10 +90,10 @@ class ProcessCalls:
         elif request.driver != CONTAINERD_DRIVER:
             raise TalosRpcError("UNKNOWN", "CRI inspector is supported only for K8s namespace")
 
-    def _iter_pod_containers(self, running: list[MachineProcess]) -> Iterator[Any]:
-        for pod in dict.fromkeys(process.pod for process in running):
+    def _iter_pod_containers(self, processes: list[MachineProcess]) -> Iterator[Any]:
+        for pod in dict.fromkeys(process.pod for process in processes):
             yield self._build_container_info(KUBERNETES_NAMESPACE, pod, pod, pod, 0, status="SANDBOX_READY")
-        for process in running:
+        for process in processes:
             yield self._build_container_info(
                 KUBERNETES_NAMESPACE,
                 _format_container_id(process),

@@ -52,14 +52,14 @@ class TalosApi:
     def __init__(self, machine: MachineProtocol) -> None:
         self._machine = machine
         self._server: Any = None
-        self._front: TlsTerminator | None = None
+        self._tls_terminator: TlsTerminator | None = None
         self._implementations: dict[str, Any] = {}
         self._maintenance = False
 
     @property
     def listening(self) -> bool:
         """Whether the server accepts connections."""
-        return self._front is not None
+        return self._tls_terminator is not None
 
     @property
     def in_maintenance(self) -> bool:
@@ -79,20 +79,20 @@ class TalosApi:
         ]
         self._server = grpc.aio.server(options=options)
         self._server.add_generic_rpc_handlers(self._build_handlers())
-        self._front = TlsTerminator(self._machine.directory)
-        self._server.add_insecure_port(self._front.backend)
+        self._tls_terminator = TlsTerminator(self._machine.directory)
+        self._server.add_insecure_port(self._tls_terminator.backend)
         await self._server.start()
         self._maintenance = False
         machine = self._machine
         if machine.site.exposure is None:
-            await self._front.start(loopback(machine.hardware.address), TALOS_PORT)
+            await self._tls_terminator.start(loopback(machine.hardware.address), TALOS_PORT)
         else:
-            internal_port = await self._front.start("127.0.0.1", 0)
+            internal_port = await self._tls_terminator.start("127.0.0.1", 0)
             await machine.site.exposure.expose(machine.name, TALOS_PORT, ("127.0.0.1", internal_port))
 
     async def stop(self) -> None:
         """Stop listening and abort calls in progress."""
-        tls_terminator, self._front = self._front, None
+        tls_terminator, self._tls_terminator = self._tls_terminator, None
         server, self._server = self._server, None
         exposure = self._machine.site.exposure
         if tls_terminator is not None:
@@ -104,20 +104,22 @@ class TalosApi:
 
     def enter_maintenance_mode(self) -> None:
         """Serve a self-signed certificate and grant unauthenticated callers the reader role."""
-        if self._front is not None:
+        if self._tls_terminator is not None:
             certificate = machine_pki.issue_maintenance_certificate(self._machine)
-            self._front.set_certificate(certificate, client_ca=None, roles=frozenset({talos_roles.READER}))
+            self._tls_terminator.set_certificate(
+                certificate, client_ca=None, roles=frozenset({talos_roles.READER})
+            )
             self._maintenance = True
             self._machine.kernel.write(machine_pki.format_certificate_log(certificate))
 
     def enable_mutual_tls(self, certificate: CertificateAndKey, *, client_ca: str) -> None:
         """Serve this certificate and require client certificates. Drop any maintenance-mode connections."""
-        if self._front is not None:
-            self._front.set_certificate(certificate, client_ca=client_ca)
+        if self._tls_terminator is not None:
+            self._tls_terminator.set_certificate(certificate, client_ca=client_ca)
             if self._maintenance:
                 self._maintenance = False
                 # The delay lets the ApplyConfiguration response reach the client.
-                asyncio.get_running_loop().call_later(0.2, self._front.drop)
+                asyncio.get_running_loop().call_later(0.2, self._tls_terminator.drop)
 
     # --- handlers
 
@@ -170,7 +172,9 @@ class TalosApi:
         metadata: dict[str, list[str]] = {}
         for key, value in context.invocation_metadata() or ():
             metadata.setdefault(key, []).append(value if isinstance(value, str) else value.decode())
-        caller = self._front.get_caller(str(context.peer())) if self._front is not None else None
+        caller = (
+            self._tls_terminator.get_caller(str(context.peer())) if self._tls_terminator is not None else None
+        )
         if caller is None:
             raise TalosRpcError("UNAUTHENTICATED", "no client certificate")
         if talos_roles.IMPERSONATOR in caller.roles:

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.network.unix_proxy import UnixSocketProxy
-from meshlab.live.key_pair import load_pair
+from meshlab.live.key_pair import load_key_pair
 from meshlab.live.talos import pki
 
 CLIENT_AUTH_OID = "1.3.6.1.5.5.7.3.2"
@@ -68,14 +68,14 @@ class TlsTerminator:
     """
 
     def __init__(self, folder: Path | None = None) -> None:
-        self._front = UnixSocketProxy(folder, admit=self._authenticate)
-        self.backend = f"unix:{self._front.server}"
+        self._proxy = UnixSocketProxy(folder, admit=self._authenticate)
+        self.backend = f"unix:{self._proxy.server}"
         self._context: ssl.SSLContext | None = None
         self._maintenance_roles: frozenset[str] = frozenset()
 
     def get_caller(self, peer: str) -> TalosCaller | None:
         """Return the caller for a gRPC peer name, or None if the peer is unknown."""
-        identity = self._front.get_identity(peer.removeprefix("unix:"))
+        identity = self._proxy.get_identity(peer.removeprefix("unix:"))
         return identity if isinstance(identity, TalosCaller) else None
 
     def set_certificate(
@@ -93,7 +93,7 @@ class TlsTerminator:
         context = _AlertCapturingContext(ssl.PROTOCOL_TLS_SERVER)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(["h2"])
-        load_pair(
+        load_key_pair(
             context, certificate.certificate.encode(), pki.standard_key_pem(certificate.key).reveal_bytes()
         )
         if client_ca is not None:
@@ -104,15 +104,15 @@ class TlsTerminator:
 
     async def start(self, host: str, port: int) -> int:
         """Start listening and return the bound port."""
-        return self._front.start(host, port)
+        return self._proxy.start(host, port)
 
     async def stop(self) -> None:
         """Stop listening and close all connections immediately."""
-        await self._front.stop()
+        await self._proxy.stop()
 
     def drop(self) -> None:
         """Close all connections."""
-        self._front.drop()
+        self._proxy.drop()
 
     async def _authenticate(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, address: str
@@ -136,6 +136,6 @@ class TlsTerminator:
         if data is None:
             return TalosCaller(self._maintenance_roles, address)
         certificate = x509.load_der_x509_certificate(data)
-        if pki.extended_usages(certificate) != [CLIENT_AUTH_OID]:
+        if pki.get_extended_key_usages(certificate) != [CLIENT_AUTH_OID]:
             return None  # apid requires clientAuth as the only extended key usage
-        return TalosCaller(frozenset(pki.organizations(certificate)), address)
+        return TalosCaller(frozenset(pki.get_organizations(certificate)), address)

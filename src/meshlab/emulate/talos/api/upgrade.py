@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 pb: Any = lifecycle_pb2
 
-PLAIN = EMPTY_SCHEMATIC
+DEFAULT_SCHEMATIC_ID = EMPTY_SCHEMATIC
 
 
 def parse_installer_version(image: str) -> str:

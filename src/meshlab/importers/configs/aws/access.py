@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from meshlab.importers.configs.aws.resources import INSTANCES, Resource, Resources
+from meshlab.importers.configs.aws.resources import INSTANCE_RESOURCE_TYPES, Resource, Resources
 from meshlab.importers.configs.normalize import normalize_cidr, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBalancer
@@ -19,7 +19,7 @@ _ATTACHMENTS = tuple(f"{kind}_attachment" for kind in _TARGET_GROUPS)
 
 
 def import_firewalls(
-    resources: Resources, names: MachineNameLookup, file: str, left_out: list[str]
+    resources: Resources, get_machine_names: MachineNameLookup, file: str, left_out: list[str]
 ) -> list[PartialComponent]:
     """Return the machines' security groups and the groups they refer to. Rules without a known peer are skipped."""
     groups = {
@@ -32,15 +32,20 @@ def import_firewalls(
         for address, resource in groups.items()
     }
     members = {
-        address: names(
+        address: get_machine_names(
             resource
-            for resource in resources.find_by_type(*INSTANCES, "aws_autoscaling_group")
+            for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES, "aws_autoscaling_group")
             if group in _find_security_groups(resources, resource)
         )
         for address, group in groups.items()
     }
-    rules = {address: list(_rules(resources, resource, group_names)) for address, resource in groups.items()}
-    egress = {address: _egress(resources, resource, group_names) for address, resource in groups.items()}
+    rules = {
+        address: list(_iter_rules(resources, resource, group_names)) for address, resource in groups.items()
+    }
+    egress = {
+        address: _collect_egress_rules(resources, resource, group_names)
+        for address, resource in groups.items()
+    }
     in_use = {address for address, machines in members.items() if machines}
     sources = {source for address in in_use for rule in rules[address] for source in rule.sources}
     sources |= {peer for address in in_use for rule in egress[address] for peer in rule.destinations}
@@ -74,9 +79,11 @@ def _find_security_groups(resources: Resources, resource: Resource) -> list[Reso
     ]
 
 
-def _egress(resources: Resources, group: Resource, group_names: dict[str, str]) -> list[EgressRule]:
+def _collect_egress_rules(
+    resources: Resources, group: Resource, group_names: dict[str, str]
+) -> list[EgressRule]:
     """Return a group's egress rules, or an empty list if it allows all traffic."""
-    rules = list(_rules(resources, group, group_names, "egress"))
+    rules = list(_iter_rules(resources, group, group_names, "egress"))
     unrestricted_protocols = {
         rule.protocol for rule in rules if rule.ports == _ALL_PORTS and "0.0.0.0/0" in rule.sources
     }
@@ -85,7 +92,7 @@ def _egress(resources: Resources, group: Resource, group_names: dict[str, str]) 
     return [EgressRule(rule.protocol, rule.ports, rule.sources, rule.reason) for rule in rules]
 
 
-def _rules(
+def _iter_rules(
     resources: Resources, group: Resource, group_names: dict[str, str], direction: str = "ingress"
 ) -> Iterator[FirewallRule]:
     """Yield a group's inline and standalone rules for one direction."""
@@ -132,7 +139,7 @@ def _parse_rule(
 
 
 def import_load_balancers(
-    resources: Resources, names: MachineNameLookup, file: str
+    resources: Resources, get_machine_names: MachineNameLookup, file: str
 ) -> list[PartialComponent]:
     """Return the load balancers that have machines as targets.
 
@@ -149,7 +156,7 @@ def import_load_balancers(
                 g.address: g for listener in listeners for g in _find_target_groups(resources, listener)
             }.values()
         )
-        targets = names(target for group in groups for target in _targets(resources, group))
+        targets = get_machine_names(target for group in groups for target in _iter_targets(resources, group))
         is_nlb = resource.text("load_balancer_type") == "network"
         fields = {
             "technology": "aws-nlb" if is_nlb else "other",
@@ -161,7 +168,7 @@ def import_load_balancers(
             )
         )
     for resource in resources.find_by_type("aws_elb"):
-        targets = names(find_classic_targets(resources, resource))
+        targets = get_machine_names(find_classic_targets(resources, resource))
         ports = [as_number(block.get("lb_port")) for block in resource.blocks("listener")]
         components.append(_build_load_balancer(resource, ports, targets, {"technology": "other"}, file))
     return [part for part in components if part.get("targets")]
@@ -169,9 +176,9 @@ def import_load_balancers(
 
 def find_classic_targets(resources: Resources, balancer: Resource) -> Iterator[Resource]:
     """Yield the listed and attached instances of a Classic Load Balancer."""
-    yield from resources.find_referenced(balancer, "instances", *INSTANCES)
+    yield from resources.find_referenced(balancer, "instances", *INSTANCE_RESOURCE_TYPES)
     for attachment in resources.find_referrers(balancer, "elb", "aws_elb_attachment"):
-        yield from resources.find_referenced(attachment, "instance", *INSTANCES)
+        yield from resources.find_referenced(attachment, "instance", *INSTANCE_RESOURCE_TYPES)
 
 
 def _build_load_balancer(
@@ -196,13 +203,15 @@ def _find_target_groups(resources: Resources, listener: Resource) -> Iterator[Re
     yield from resources.find_referenced(listener, "default_action", *_TARGET_GROUPS)
 
 
-def _targets(resources: Resources, group: Resource) -> Iterator[Resource]:
+def _iter_targets(resources: Resources, group: Resource) -> Iterator[Resource]:
     """Yield a target group's instances, matched by id or address, and its Auto Scaling groups."""
     for attachment in resources.find_referrers(group, "target_group_arn", *_ATTACHMENTS):
         yield from resources.find_referenced(attachment, "target_id")
         address = attachment.text("target_id")
         yield from (
-            i for i in resources.find_by_type(*INSTANCES) if address and i.text("private_ip") == address
+            i
+            for i in resources.find_by_type(*INSTANCE_RESOURCE_TYPES)
+            if address and i.text("private_ip") == address
         )
     yield from resources.find_referrers(group, "target_group_arns", "aws_autoscaling_group")
 

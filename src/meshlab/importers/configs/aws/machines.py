@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.importers.configs.aws.access import find_classic_targets, import_firewalls, import_load_balancers
-from meshlab.importers.configs.aws.resources import INSTANCES, Resource, Resources
+from meshlab.importers.configs.aws.resources import INSTANCE_RESOURCE_TYPES, Resource, Resources
 from meshlab.importers.configs.normalize import normalize_address, normalize_cidr, normalize_name
 from meshlab.importers.configs.places import resolve_placement
 from meshlab.importers.configs.roles import is_outside_cluster, role_by_names, role_by_tags
@@ -22,7 +22,7 @@ from meshlab.model.parsing.coercion import as_mappings, as_number, as_string, as
 
 GIB = 2.0**30
 _MAX_GROUP_SIZE = 10_000
-_ANY = "any type that meets its instance requirements"
+_ANY_INSTANCE_TYPE = "any type that meets its instance requirements"
 EBS_TYPES: dict[str, Any] = {kind: kind for kind in ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")}
 _API_PORTS = {6443, 50000}
 _IMPORTED_TYPES = re.compile(
@@ -53,10 +53,10 @@ def import_aws_resources(resources: Resources, file: str) -> PartialSpec:
     machines = ImportedMachines()
     groups: list[PartialComponent] = []
     names = _choose_unique_names(
-        [resource for resource in resources.find_by_type(*INSTANCES) if not resource.data]
+        [resource for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES) if not resource.data]
     )
     api_targets = _find_api_targets(resources)
-    for resource in resources.find_by_type(*INSTANCES):
+    for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES):
         where = f"{file}: {resource.address}"
         if resource.data:
             continue
@@ -87,7 +87,7 @@ def import_aws_resources(resources: Resources, file: str) -> PartialSpec:
         if not _IGNORED_TYPES.fullmatch(kind)
     ]
     parts = (
-        *_networks(resources, machines, machine_parts, file),
+        *_iter_sites_and_zones(resources, machines, machine_parts, file),
         *machine_parts,
         *groups,
         *balancers_and_firewalls[0],
@@ -142,13 +142,13 @@ def _import_instance(
         gaps += (f"zone: the subnet has no zone; assuming {zone} for all of {subnets[0].display_name}",)
     if len(set(zones)) > 1:
         gaps += (f"zone: the subnets of {where} span {', '.join(sorted(set(zones)))}; assuming {zone}",)
-    fields |= _place(region, zone, where, machines)
+    fields |= _assign_location(region, zone, where, machines)
     if address := normalize_address(resource.text("private_ip")):
         fields["address"] = address
     template = _find_launch_template(resources, resource)
     if kind := resource.text("instance_type") or (template.text("instance_type") if template else ""):
         fields["instance_type"] = kind
-    disks = tuple(_disks(resources, resource)) or _template_disks(template)
+    disks = tuple(_iter_disks(resources, resource)) or _template_disks(template)
     if disks:
         fields["disks"] = disks
     elastic_ips = [*resources.find_referrers(resource, "instance", "aws_eip")]
@@ -201,7 +201,7 @@ def _import_scaling_group(
     for i in range(min(count, _MAX_GROUP_SIZE)):
         fields, gaps = _infer_role(resource, serves_api)
         gaps += (f"name: {where} creates {count} unnamed machines", *shared_gaps)
-        fields |= _place(
+        fields |= _assign_location(
             resource.text("region") or resources.effective_region,
             zones[i % len(zones)] if zones else "",
             where,
@@ -209,9 +209,9 @@ def _import_scaling_group(
         )
         if len(zones) > 1:
             gaps += ("zone: the group spans several zones; this machine's zone is assumed",)
-        if kind and kind != _ANY:
+        if kind and kind != _ANY_INSTANCE_TYPE:
             fields["instance_type"] = kind
-        if disks := template and (_template_disks(template) or tuple(_disks(resources, template))):
+        if disks := template and (_template_disks(template) or tuple(_iter_disks(resources, template))):
             fields["disks"] = disks
         members.append(PartialComponent(c.Machine, f"{name}-{i + 1}", fields, where, gaps, named=False))
     machines.parts[resource.address] = members
@@ -258,7 +258,7 @@ def _template_disks(template: Resource | None) -> tuple[c.Disk, ...]:
     devices = [(b, e) for b in mappings for e in as_mappings(b.get("ebs"))]
     disks: list[c.Disk] = []
     for index, (device, ebs) in enumerate(devices):
-        disks += _disk(ebs, str(device.get("device_name")), index == 0)
+        disks += _parse_ebs_volume(ebs, str(device.get("device_name")), index == 0)
     return tuple(disks)
 
 
@@ -270,7 +270,11 @@ def _instance_type_overrides(resource: Resource) -> tuple[str, ...]:
         for block in as_mappings(policy_block.get("launch_template"))
     ]
     overrides = [override for block in policy_templates for override in as_mappings(block.get("override"))]
-    return tuple(dict.fromkeys(as_string(override.get("instance_type")) or _ANY for override in overrides))
+    return tuple(
+        dict.fromkeys(
+            as_string(override.get("instance_type")) or _ANY_INSTANCE_TYPE for override in overrides
+        )
+    )
 
 
 def _infer_role(resource: Resource, serves_api: bool) -> tuple[dict[str, Any], tuple[str, ...]]:
@@ -323,20 +327,20 @@ def _assume_zone_letter(resources: Resources, subnet: Resource) -> str:
     return "abc"[zoneless.index(subnet.address) % 3] if subnet.address in zoneless else "a"
 
 
-def _place(region: str, zone: str, where: str, machines: ImportedMachines) -> dict[str, str]:
+def _assign_location(region: str, zone: str, where: str, machines: ImportedMachines) -> dict[str, str]:
     region = zone.rstrip("abcdefgh") if re.match(r"[a-z]{2}-", zone) else region
     fields, parts = resolve_placement(region, zone, where, "aws")
     machines.places |= {part.name: part for part in parts}
     return fields
 
 
-def _networks(
+def _iter_sites_and_zones(
     resources: Resources, machines: ImportedMachines, machine_parts: list[PartialComponent], file: str
 ) -> Iterator[PartialComponent]:
     """Yield sites with their VPC's CIDR, and zones with their subnet's CIDR if only one subnet is used."""
     used_subnets = [
         subnet
-        for resource in resources.find_by_type(*INSTANCES, "aws_autoscaling_group")
+        for resource in resources.find_by_type(*INSTANCE_RESOURCE_TYPES, "aws_autoscaling_group")
         if resource.address in machines.parts
         for key in ("subnet_id", "vpc_zone_identifier")
         for subnet in resources.find_referenced(resource, key, "aws_subnet", "aws_default_subnet")
@@ -367,13 +371,13 @@ def _networks(
         yield PartialComponent(place.kind, place.name, fields, place.where, place.doubts)
 
 
-def _disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:
+def _iter_disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:
     """Yield the inline and attached volumes of an instance."""
     for block in resource.blocks("root_block_device"):
-        yield from _disk(block, str(block.get("device_name") or "root"), True)
+        yield from _parse_ebs_volume(block, str(block.get("device_name") or "root"), True)
     inline_devices = {str(block.get("device_name")) for block in resource.blocks("ebs_block_device")}
     for block in resource.blocks("ebs_block_device"):
-        yield from _disk(block, str(block.get("device_name")), False)
+        yield from _parse_ebs_volume(block, str(block.get("device_name")), False)
     for attachment in resources.find_referrers(resource, "instance_id", "aws_volume_attachment"):
         name = attachment.text("device_name")
         for volume in (
@@ -381,10 +385,12 @@ def _disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:
             if name not in inline_devices
             else ()
         ):
-            yield from _disk({**volume.values, "volume_size": volume.values.get("size")}, name, False)
+            yield from _parse_ebs_volume(
+                {**volume.values, "volume_size": volume.values.get("size")}, name, False
+            )
 
 
-def _disk(block: Any, device: str, system: bool) -> Iterator[c.Disk]:
+def _parse_ebs_volume(block: Any, device: str, system: bool) -> Iterator[c.Disk]:
     """Yield an EBS volume if its size is known. Throughput is in MiB per second."""
     size = as_number(block.get("volume_size"))
     if size:

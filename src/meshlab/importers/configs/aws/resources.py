@@ -10,17 +10,17 @@ from typing import Any
 
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_number, as_string
 
-INSTANCES = ("aws_instance", "aws_spot_instance_request")
+INSTANCE_RESOURCE_TYPES = ("aws_instance", "aws_spot_instance_request")
 """Resource types that create one machine each."""
-OWN_INDEX = ("count.", "each.")
+RESOURCE_INDEX_PREFIXES = ("count.", "each.")
 """Prefixes of a reference to a resource's own index."""
-INDEX_OF = "index of "
+MODULE_INDEX_PREFIX = "index of "
 """The prefix of a reference to an enclosing module's index. The module's address follows it."""
-_MODULE = re.compile(r'(module\.[\w-]+)(?:\["?([^\]"]*)"?\])?')
-_PATH = re.compile(r'(?:^|\.)(?:module|data|aws_\w+)\.([\w-]+)(?:\["?([^\]"]*)"?\])?')
-_LOCAL = re.compile(r"(?:module\.[\w-]+\.)*(local\.[\w-]+)")
+_MODULE_ADDRESS_PATTERN = re.compile(r'(module\.[\w-]+)(?:\["?([^\]"]*)"?\])?')
+_ADDRESS_SEGMENT_PATTERN = re.compile(r'(?:^|\.)(?:module|data|aws_\w+)\.([\w-]+)(?:\["?([^\]"]*)"?\])?')
+_LOCAL_REFERENCE_PATTERN = re.compile(r"(?:module\.[\w-]+\.)*(local\.[\w-]+)")
 _GENERIC_NAMES = {"this", "main", "default"}
-_KEY = re.compile(r"\[\"?([^\]\"]*)\"?\]$")
+_INSTANCE_KEY_PATTERN = re.compile(r"\[\"?([^\]\"]*)\"?\]$")
 
 
 @dataclass(frozen=True)
@@ -36,26 +36,28 @@ class Resource:
     @property
     def key(self) -> str:
         """The instance key, such as ``0`` or ``blue``. Empty for a single instance."""
-        match = _KEY.search(self.address)
+        match = _INSTANCE_KEY_PATTERN.search(self.address)
         return match[1] if match else ""
 
     def resolve_index(self, reference: str) -> str | None:
         """Return the resource or module index that a reference denotes, or None."""
-        if reference.startswith(OWN_INDEX):
+        if reference.startswith(RESOURCE_INDEX_PREFIXES):
             return self.key
-        modules = _MODULE.findall(self.address) if reference.startswith(INDEX_OF) else []
-        depth = len(_MODULE.findall(reference))
+        modules = (
+            _MODULE_ADDRESS_PATTERN.findall(self.address) if reference.startswith(MODULE_INDEX_PREFIX) else []
+        )
+        depth = len(_MODULE_ADDRESS_PATTERN.findall(reference))
         return modules[depth - 1][1] if 0 < depth <= len(modules) else None
 
     @property
     def base(self) -> str:
         """The address without the index."""
-        return _KEY.sub("", self.address)
+        return _INSTANCE_KEY_PATTERN.sub("", self.address)
 
     @property
     def path(self) -> str:
         """The address as a name, without generic parts: ``module.pool[1].aws_instance.this`` is ``pool-1``."""
-        words = _PATH.findall(self.address)
+        words = _ADDRESS_SEGMENT_PATTERN.findall(self.address)
         meaningful = [(name, key) for name, key in words if name not in _GENERIC_NAMES] or words[-1:]
         return "-".join(part for pair in meaningful for part in pair if part)
 
@@ -130,7 +132,9 @@ class Resources:
         names = resource.references.get(attribute, ())
         key = next(filter(None, map(resource.resolve_index, names)), None)
         for name in dict.fromkeys(names):
-            if (local := _LOCAL.fullmatch(name)) and resource.values.get(attribute, "not known yet"):
+            if (local := _LOCAL_REFERENCE_PATTERN.fullmatch(name)) and resource.values.get(
+                attribute, "not known yet"
+            ):
                 self.unresolved_locals.setdefault((resource.base, attribute), local[1])
             instances = self._by_base.get(name, [])
             if key is None or len(instances) < 2:

@@ -25,12 +25,12 @@ from meshlab.importers.configs.hcl.values import (
     Set,
     Unknown,
     first_unknown,
-    number,
-    text,
     to_bool,
+    to_number,
+    to_string,
 )
 from meshlab.importers.configs.normalize import normalize_version
-from meshlab.importers.configs.roles import EACH
+from meshlab.importers.configs.roles import EACH_VALUE_KEY
 from meshlab.model.parsing import coercion
 
 Labels = tuple[str, str]
@@ -62,9 +62,9 @@ _TALOS_DATA = (
 _NAMED_DATA = ("hcloud_location", "hcloud_datacenter", "hcloud_server_type", "vsphere_host")
 """Data sources that look something up by name; the name stands in for the ID."""
 _VERSIONS = {"talos_version": "talos", "kubernetes_version": "kubernetes", "k8s_version": "kubernetes"}
-_LETTERS = "abcdef"
-_CALL = re.compile(r"module\.([\w-]+)")
-_PROVIDER = re.compile(r"([\w-]+(?:\.[\w-]+)?)\s*[=:]\s*([\w-]+(?:\.[\w-]+)?)")
+_ZONE_LETTERS = "abcdef"
+_MODULE_CALL_PATTERN = re.compile(r"module\.([\w-]+)")
+_PROVIDER_MAPPING_PATTERN = re.compile(r"([\w-]+(?:\.[\w-]+)?)\s*[=:]\s*([\w-]+(?:\.[\w-]+)?)")
 
 
 @dataclass
@@ -103,16 +103,16 @@ def evaluate_configuration(
     return evaluation
 
 
-def apply_override(body: Body, other: Body) -> None:
+def apply_override(body: Body, override: Body) -> None:
     """Merge an override into a body. Attributes are replaced individually, and blocks by type."""
-    kinds = {block.kind for block in _effective_blocks(other)}
+    kinds = {block.kind for block in _effective_blocks(override)}
     retained = [
         block
         for block, effective_block in zip(body.blocks, _effective_blocks(body), strict=True)
         if effective_block.kind not in kinds
     ]
-    body.attributes |= other.attributes
-    body.blocks = [*retained, *other.blocks]
+    body.attributes |= override.attributes
+    body.blocks = [*retained, *override.blocks]
 
 
 class _Module:
@@ -154,9 +154,9 @@ class _Module:
         self.loaded_modules: set[str] = set()
         self.entry: dict[str, str] = {}
         self.scope: dict[str, Any] = {
-            "var": Lazy(self._variable),
-            "local": Lazy(lambda name: self._value(self.locals.get(name), f"local.{name}")),
-            "module": Lazy(self._outputs),
+            "var": Lazy(self._resolve_variable),
+            "local": Lazy(lambda name: self._evaluate_attribute(self.locals.get(name), f"local.{name}")),
+            "module": Lazy(self._resolve_module_outputs),
             "data": Lazy(lambda kind: Lazy(lambda name: self._resolve_data_source(kind, name))),
             "terraform": _partial_object("terraform", workspace="default"),
             "path": _partial_object("path", root=".", module=os.path.relpath(folder or ".", evaluation.root)),
@@ -167,28 +167,28 @@ class _Module:
         self.resources |= {
             (f"data.{kind}", name): b for (kind, name), b in self.data_sources.items() if kind in _TALOS_DATA
         }
-        self.regions = {**regions, **dict(self._regions())}
+        self.regions = {**regions, **dict(self._iter_provider_regions())}
 
     def evaluate(self) -> None:
         """Evaluate every resource of this module and its child modules."""
         for labels, block in self.resources.items():
-            for key, instance in self._instances(labels):
+            for key, instance in self._get_instances(labels):
                 if len(self.evaluation.resources) < _MAX_RESOURCES:
                     address = f"{self.prefix}{'.'.join(labels)}{_format_index(key)}"
                     names = (*block.body.attributes, *(b.kind for b in _effective_blocks(block.body)), *_IDS)
                     values = {
                         name: instance[name] for name in dict.fromkeys(names) if name not in _META_ARGUMENTS
                     }
-                    if region := self._region(block) if "provider" in block.body.attributes else "":
+                    if region := self._get_region(block) if "provider" in block.body.attributes else "":
                         values.setdefault("region", region)
                     resolved_values = {
                         name: self._drop_unknowns(value, f"{name} of {address}")
                         for name, value in values.items()
                     }
                     if "config_patches" in values:
-                        resolved_values["config_patches"] = _patches(values["config_patches"])
-                    if entry := instance[EACH] or self.entry:
-                        resolved_values[EACH] = entry
+                        resolved_values["config_patches"] = _extract_patch_texts(values["config_patches"])
+                    if entry := instance[EACH_VALUE_KEY] or self.entry:
+                        resolved_values[EACH_VALUE_KEY] = entry
                     kind = labels[0].removeprefix("data.")
                     self.evaluation.resources.append(
                         Resource(kind, address, resolved_values, data=kind != labels[0])
@@ -198,7 +198,7 @@ class _Module:
             if version := normalize_version(coercion.as_string(self.scope[namespace][name])):
                 self.evaluation.versions.setdefault(software, version)
         for name in self.calls:
-            for _, module in self._modules(name):
+            for _, module in self._get_child_modules(name):
                 module.evaluate()
 
     def _drop_unknowns(self, value: Any, where: str) -> Any:
@@ -219,19 +219,19 @@ class _Module:
 
     # -- name resolution
 
-    def _variable(self, name: str) -> Any:
+    def _resolve_variable(self, name: str) -> Any:
         declaration = self.variables[name].body.attributes if name in self.variables else {}
         if "sensitive" in declaration and declaration["sensitive"].value({}) is True:
             return Unknown(f"{self.prefix}var.{name}")
         value = self.inputs[name]() if name in self.inputs else None
         never_null = "nullable" in declaration and declaration["nullable"].value({}) is False
         if name not in self.inputs or (value is None and never_null):
-            value = self._value(declaration.get("default"), f"{self.prefix}var.{name}")
+            value = self._evaluate_attribute(declaration.get("default"), f"{self.prefix}var.{name}")
         return (
             convert_to_type(value, declaration["type"].value(PLAIN_TYPES)) if "type" in declaration else value
         )
 
-    def _value(self, attribute: Attribute | None, name: str) -> Any:
+    def _evaluate_attribute(self, attribute: Attribute | None, name: str) -> Any:
         return attribute.value(self.scope) if attribute else Unknown(name)
 
     def _resolve_data_source(self, kind: str, name: str) -> Any:
@@ -239,7 +239,7 @@ class _Module:
         if kind in _TALOS_DATA:
             return self._resolve_resource(f"data.{kind}", name)
         block = self.data_sources.get((kind, name))
-        region = self._region(block) if block else ""
+        region = self._get_region(block) if block else ""
         if kind == "aws_region" and region and block and not {"name", "region"} & {*block.body.attributes}:
             return _partial_object(f"data.{kind}.{name}", name=region, id=region, region=region)
         if kind in _NAMED_DATA and block and "name" in block.body.attributes:
@@ -250,7 +250,8 @@ class _Module:
         if kind == "aws_availability_zones":
             self.evaluation.zone_prefix = region or "zone-"
             return _partial_object(
-                f"data.{kind}.{name}", names=[self.evaluation.zone_prefix + letter for letter in _LETTERS]
+                f"data.{kind}.{name}",
+                names=[self.evaluation.zone_prefix + letter for letter in _ZONE_LETTERS],
             )
         return _partial_object(f"data.{kind}.{name}")
 
@@ -259,15 +260,15 @@ class _Module:
             return Unknown(f"{kind}.{name}")
         instances = [
             (key, Lazy(partial(_exported_attribute, f"{kind}.{name}", item)))
-            for key, item in self._instances((kind, name))
+            for key, item in self._get_instances((kind, name))
         ]
         return self._group_instances(self.resources[kind, name], f"{kind}.{name}", instances)
 
-    def _outputs(self, name: str) -> Any:
-        modules = self._modules(name) if name in self.calls else []
+    def _resolve_module_outputs(self, name: str) -> Any:
+        modules = self._get_child_modules(name) if name in self.calls else []
         if name not in self.loaded_modules:
             return _partial_object(f"module.{name}")
-        instances = [(key, Lazy(module._output)) for key, module in modules]
+        instances = [(key, Lazy(module._resolve_output)) for key, module in modules]
         return self._group_instances(self.calls[name], f"module.{name}", instances)
 
     def _group_instances(self, block: Block, address: str, instances: list[tuple[Any, Lazy]]) -> Any:
@@ -280,32 +281,41 @@ class _Module:
             return dict(instances)
         return instances[0][1] if instances else Unknown(address)
 
-    def _output(self, name: str) -> Any:
+    def _resolve_output(self, name: str) -> Any:
         block = self.outputs.get(name)
-        return self._value(block.body.attributes.get("value") if block else None, f"{self.prefix}{name}")
+        return self._evaluate_attribute(
+            block.body.attributes.get("value") if block else None, f"{self.prefix}{name}"
+        )
 
     # -- blocks
 
-    def _instances(self, labels: Labels) -> list[tuple[Any, Lazy]]:
+    def _get_instances(self, labels: Labels) -> list[tuple[Any, Lazy]]:
         """Return the key and lazy attributes of each instance of a resource block."""
         if labels not in self.instances:
             self.instances[labels] = []  # breaks the cycle if the count refers to this resource
             block = self.resources[labels]
             address = f"{self.prefix}{'.'.join(labels)}"
             self.instances[labels] = [
-                (key, Lazy(partial(_attribute, block.body, scope, f"{address}{_format_index(key)}")))
+                (
+                    key,
+                    Lazy(
+                        partial(
+                            _evaluate_resource_attribute, block.body, scope, f"{address}{_format_index(key)}"
+                        )
+                    ),
+                )
                 for key, scope in self._expand_block(block, address)
             ]
         return self.instances[labels]
 
-    def _modules(self, name: str) -> list[tuple[Any, _Module]]:
+    def _get_child_modules(self, name: str) -> list[tuple[Any, _Module]]:
         """Return the instances of a module call, or an empty list if its source is unavailable."""
         if name in self.children:
             return self.children[name]
         self.children[name] = []
         block = self.calls[name]
-        source = coercion.as_string(self._value(block.body.attributes.get("source"), ""))
-        module_key = ".".join(_CALL.findall(f"{self.prefix}module.{name}"))
+        source = coercion.as_string(self._evaluate_attribute(block.body.attributes.get("source"), ""))
+        module_key = ".".join(_MODULE_CALL_PATTERN.findall(f"{self.prefix}module.{name}"))
         loaded = (
             self.modules(self.folder, source, module_key)
             if module_key.count(".") < _MAX_MODULE_DEPTH
@@ -326,7 +336,7 @@ class _Module:
             }
             prefix = f"{self.prefix}module.{name}{_format_index(key)}."
             module = _Module(body, inputs, prefix, folder, regions, self.evaluation, self.modules)
-            module.entry = _entry(scope)
+            module.entry = _get_for_each_entry(scope)
             self.children[name].append((key, module))
         self.loaded_modules.add(name)
         return self.children[name]
@@ -339,7 +349,7 @@ class _Module:
         )
         instances: Any = [(None, {})]
         if "count" in attributes:
-            instances = _expand_count(number(attributes["count"].value(self.scope)))
+            instances = _expand_count(to_number(attributes["count"].value(self.scope)))
         elif "for_each" in attributes:
             instances = _expand_for_each(attributes["for_each"].value(self.scope))
         elif enabled_attribute := next(filter(None, enabled_attributes), None):
@@ -360,14 +370,14 @@ class _Module:
 
     # -- providers
 
-    def _regions(self) -> Iterator[tuple[str, str]]:
+    def _iter_provider_regions(self) -> Iterator[tuple[str, str]]:
         for block in self.body.find_blocks("provider"):
-            region = self._value(block.body.attributes.get("region"), "")
-            alias = coercion.as_string(self._value(block.body.attributes.get("alias"), ""))
+            region = self._evaluate_attribute(block.body.attributes.get("region"), "")
+            alias = coercion.as_string(self._evaluate_attribute(block.body.attributes.get("alias"), ""))
             if block.labels and isinstance(region, str):
                 yield ".".join(filter(None, (block.labels[0], alias))), region
 
-    def _region(self, block: Block) -> str:
+    def _get_region(self, block: Block) -> str:
         provider = block.body.attributes.get("provider")
         return self.regions.get(provider.source if provider else "aws", "")
 
@@ -375,7 +385,7 @@ class _Module:
         """Return a child module's provider regions, from its `providers` argument or from this module."""
         providers_argument = block.body.attributes.get("providers")
         default_regions = {name: region for name, region in self.regions.items() if "." not in name}
-        pairs = _PROVIDER.findall(providers_argument.source) if providers_argument else []
+        pairs = _PROVIDER_MAPPING_PATTERN.findall(providers_argument.source) if providers_argument else []
         return default_regions | {
             child_alias: self.regions[parent_alias]
             for child_alias, parent_alias in pairs
@@ -392,7 +402,7 @@ def _expand_count(count: Any) -> Any:
 def _expand_for_each(collection: Any) -> Any:
     if not isinstance(collection, (dict, Set)):
         return first_unknown([collection]) or Unknown("a for_each that is neither map nor set")
-    keys = [text(key) for key, _ in iteration_pairs(collection)]
+    keys = [to_string(key) for key, _ in iteration_pairs(collection)]
     values = (value for _, value in iteration_pairs(collection))
     return first_unknown(keys) or [(key, {"each": {"key": key, "value": next(values)}}) for key in keys]
 
@@ -415,14 +425,14 @@ def _exported_attribute(address: str, instance: Lazy, name: str) -> Any:
     return Unknown(f"{address}.{name}") if value is None else value
 
 
-def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
+def _evaluate_resource_attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
     """Evaluate a resource's attribute or nested blocks. An id evaluates to a placeholder."""
     if name in body.attributes:
         return body.attributes[name].value(scope)
     if any(block.kind == name for block in _effective_blocks(body)):
-        return _blocks(body, scope, name)
-    if name == EACH:
-        return _entry(scope)
+        return _evaluate_blocks(body, scope, name)
+    if name == EACH_VALUE_KEY:
+        return _get_for_each_entry(scope)
     if name == "name" and "aws_launch_configuration." in address:  # its generated name is its ID
         name = "id"
     return (
@@ -432,13 +442,13 @@ def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
     )
 
 
-def _entry(scope: Scope) -> dict[str, str]:
+def _get_for_each_entry(scope: Scope) -> dict[str, str]:
     """Return the known strings of the current ``for_each`` entry."""
     entry = coercion.as_mapping(coercion.as_mapping(scope.get("each")).get("value"))
     return {key: value for key, value in entry.items() if isinstance(value, str)}
 
 
-def _patches(value: Any) -> list[str | None]:
+def _extract_patch_texts(value: Any) -> list[str | None]:
     """Return the text of each Talos patch, or None where it cannot be evaluated."""
     patches = (item for item in (value if isinstance(value, list) else [value]) if item is not None)
     return [
@@ -447,19 +457,20 @@ def _patches(value: Any) -> list[str | None]:
     ]
 
 
-def _values(body: Body, scope: Scope) -> dict[str, Any]:
+def _evaluate_body(body: Body, scope: Scope) -> dict[str, Any]:
     attributes = {name: item.value(scope) for name, item in body.attributes.items()}
     return attributes | {
-        kind: _blocks(body, scope, kind) for kind in dict.fromkeys(b.kind for b in _effective_blocks(body))
+        kind: _evaluate_blocks(body, scope, kind)
+        for kind in dict.fromkeys(b.kind for b in _effective_blocks(body))
     }
 
 
-def _blocks(body: Body, scope: Scope, kind: str) -> list[Any]:
+def _evaluate_blocks(body: Body, scope: Scope, kind: str) -> list[Any]:
     """Evaluate the nested blocks of one type, including dynamic ones."""
     values: list[Any] = []
     for block in body.blocks:
         if block.kind == kind:
-            values.append(_values(block.body, scope))
+            values.append(_evaluate_body(block.body, scope))
         elif block.kind == "dynamic" and block.labels == (kind,):
             each, iterator = (block.body.attributes.get(name) for name in ("for_each", "iterator"))
             pairs = iteration_pairs(each.value(scope) if each else [])
@@ -468,7 +479,9 @@ def _blocks(body: Body, scope: Scope, kind: str) -> list[Any]:
                 continue
             for key, value in pairs:
                 inner_scope = {**scope, iterator.source if iterator else kind: {"key": key, "value": value}}
-                values += (_values(item.body, inner_scope) for item in block.body.find_blocks("content"))
+                values += (
+                    _evaluate_body(item.body, inner_scope) for item in block.body.find_blocks("content")
+                )
     return values
 
 

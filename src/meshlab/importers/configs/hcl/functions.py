@@ -24,17 +24,17 @@ from meshlab.importers.configs.hcl.values import (
     equal,
     first_error,
     first_unknown,
-    item,
+    get_item,
     limit_size,
-    number,
-    text,
     to_bool,
+    to_number,
+    to_string,
     too_large,
     unify_types,
     walk_values,
 )
 
-_VERB = re.compile(r"%(?:%|[sv]|(?:0?[1-9][0-9]?)?d|)")
+_FORMAT_SPECIFIER_PATTERN = re.compile(r"%(?:%|[sv]|(?:0?[1-9][0-9]?)?d|)")
 
 
 class _UnknownArgument(Exception):
@@ -43,7 +43,7 @@ class _UnknownArgument(Exception):
 
 def call(name: str, arguments: list[Any]) -> Any:
     """Call a built-in function. An unsupported function or invalid argument yields `Unknown`."""
-    if name in _TYPES:
+    if name in _TYPE_CONSTRUCTORS:
         return TypeConstraint(name, tuple(arguments))
     if name == "try":
         chosen = next(
@@ -84,23 +84,23 @@ def _require_type(kind: Any, value: Any, excluded: Any = ()) -> Any:
     return value
 
 
-def _ascii(value: Any) -> str:
+def _require_ascii(value: Any) -> str:
     """Require ASCII, because Terraform applies Go's Unicode rules to other characters."""
-    result: str = _require_known(text(value))
+    result: str = _require_known(to_string(value))
     if not (result.isascii() and result.replace("\n", "").replace("\t", "").isprintable()):
         raise ValueError
     return result
 
 
 def _to_string(value: Any) -> Any:
-    return value if value is None or isinstance(value, PlaceholderId) else _require_known(text(value))
+    return value if value is None or isinstance(value, PlaceholderId) else _require_known(to_string(value))
 
 
 _ARGUMENT_CONVERTERS: dict[str, Callable[[Any], Any]] = {
     "*": lambda value: value,
-    "t": _ascii,
-    "n": lambda value: _require_known(number(value)),
-    "i": lambda value: _require_type(int, number(value)),
+    "t": _require_ascii,
+    "n": lambda value: _require_known(to_number(value)),
+    "i": lambda value: _require_type(int, to_number(value)),
     "L": lambda value: _require_type(list, value, excluded=Set),
     "C": lambda value: _require_type(list, value),
     "M": lambda value: _require_type(dict, value),
@@ -129,7 +129,7 @@ def _distinct(values: list[Any]) -> list[Any]:
 def _sorted(values: list[Any]) -> list[Any]:
     if len(values) > 1:
         _require_known(
-            first_unknown(text(element) for element in values if isinstance(element, PlaceholderId))
+            first_unknown(to_string(element) for element in values if isinstance(element, PlaceholderId))
         )
     return sorted(values)
 
@@ -138,15 +138,15 @@ def _set(values: list[Any]) -> Set:
     return Set(_sorted(_distinct(values)))
 
 
-def _find_index(values: list[Any], wanted: Any) -> int | None:
-    if wanted is None:
+def _find_index(values: list[Any], target: Any) -> int | None:
+    if target is None:
         raise ValueError
-    return next((i for i, element in enumerate(values) if _require_known(equal(element, wanted))), None)
+    return next((i for i, element in enumerate(values) if _require_known(equal(element, target))), None)
 
 
 def _format(pattern: str, *arguments: Any) -> str:
     """Implement Terraform's ``format`` for the specifiers ``%s``, ``%v``, ``%d`` and ``%02d``."""
-    verbs = [verb for verb in _VERB.findall(pattern) if verb != "%%"]
+    verbs = [verb for verb in _FORMAT_SPECIFIER_PATTERN.findall(pattern) if verb != "%%"]
     if "%" in verbs:
         raise ValueError
     converted_arguments = []
@@ -157,7 +157,9 @@ def _format(pattern: str, *arguments: Any) -> str:
         ):
             raise ValueError
         converted_arguments.append(_ARGUMENT_CONVERTERS["i" if verb[-1] == "d" else "t"](element))
-    return _VERB.sub(lambda verb: verb[0].replace("v", "s"), pattern) % tuple(converted_arguments)
+    return _FORMAT_SPECIFIER_PATTERN.sub(lambda verb: verb[0].replace("v", "s"), pattern) % tuple(
+        converted_arguments
+    )
 
 
 def _merge(*maps: Any) -> dict[str, Any]:
@@ -191,7 +193,7 @@ def _regexall(pattern: str, value: str) -> list[str]:
 
 def _join(separator: str, values: list[Any]) -> Any:
     words = [_require_type(str, _to_string(element)) for element in values]
-    return words[0] if len(words) == 1 else separator.join(map(_ascii, words))
+    return words[0] if len(words) == 1 else separator.join(map(_require_ascii, words))
 
 
 def _chunks(values: list[Any], size: int) -> list[Any]:
@@ -259,7 +261,7 @@ def _slice(values: list[Any], begin: int, end: int) -> Any:
 def _lookup(values: Any, key: str, *default: Any) -> Any:
     if len(default) > 1:
         raise TypeError
-    result = item(_require_type((dict, Lazy), values), key)
+    result = get_item(_require_type((dict, Lazy), values), key)
     return default[0] if isinstance(result, ErrorValue) and default else result
 
 
@@ -269,7 +271,7 @@ def _single_element(values: list[Any]) -> Any:
 
 def _sum(values: list[Any]) -> Any:
     first, *more = (_ARGUMENT_CONVERTERS["i"](element) for element in values)
-    return number(sum(more, first))
+    return to_number(sum(more, first))
 
 
 def _unless_null(function: Callable[[Any], Any]) -> Callable[[Any], Any]:
@@ -314,7 +316,9 @@ _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
     "keys": ("M", lambda values: sorted(values)),
     "length": (
         "*",
-        lambda value: len(_ascii(value) if isinstance(value, str) else _require_type((list, dict), value)),
+        lambda value: len(
+            _require_ascii(value) if isinstance(value, str) else _require_type((list, dict), value)
+        ),
     ),
     "lookup": ("*t*", _lookup),
     "lower": ("t", str.lower),
@@ -340,7 +344,7 @@ _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
     "tobool": ("*", _unless_null(to_bool)),
     "tolist": ("*", _unless_null(lambda values: unify_types(list(_require_type(list, values))))),
     "tomap": ("*", _unless_null(lambda values: _map(_require_type(dict, values)))),
-    "tonumber": ("*", _unless_null(number)),
+    "tonumber": ("*", _unless_null(to_number)),
     "toset": ("*", _unless_null(lambda values: _set(_require_type(list, values)))),
     "tostring": ("*", _to_string),
     "trimprefix": ("t", str.removeprefix),
@@ -348,7 +352,7 @@ _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
     "trimsuffix": ("t", str.removesuffix),
     "upper": ("t", str.upper),
     "values": ("M", lambda values: [values[key] for key in sorted(values)]),
-    "zipmap": ("CL", lambda keys, values: dict(zip(map(_ascii, keys), values, strict=True))),
+    "zipmap": ("CL", lambda keys, values: dict(zip(map(_require_ascii, keys), values, strict=True))),
 }
 """Each function's signature and implementation. The last letter of a signature may repeat."""
 
@@ -361,35 +365,36 @@ class TypeConstraint:
     arguments: tuple[Any, ...] = ()
 
 
-_TYPES = ("list", "set", "map", "object", "tuple", "optional")
+_TYPE_CONSTRUCTORS = ("list", "set", "map", "object", "tuple", "optional")
 PLAIN_TYPES = {name: TypeConstraint(name) for name in ("string", "number", "bool")}
 """The scope for evaluating type constraints."""
 
 
-def convert_to_type(value: Any, wanted: Any) -> Any:
+def convert_to_type(value: Any, target_type: Any) -> Any:
     """Convert a value to a variable's type, applying defaults such as ``optional(number, 3)``."""
-    return too_large(value) or _convert(value, wanted)
+    return too_large(value) or _convert(value, target_type)
 
 
-def _convert(value: Any, wanted: Any) -> Any:
-    if not isinstance(wanted, TypeConstraint) or isinstance(value, Unknown):
+def _convert(value: Any, target_type: Any) -> Any:
+    if not isinstance(target_type, TypeConstraint) or isinstance(value, Unknown):
         return value
-    type_argument = wanted.arguments[0] if wanted.arguments else None
-    if wanted.name == "optional":
+    type_argument = target_type.arguments[0] if target_type.arguments else None
+    if target_type.name == "optional":
         return _convert(
-            wanted.arguments[1] if value is None and len(wanted.arguments) > 1 else value, type_argument
+            target_type.arguments[1] if value is None and len(target_type.arguments) > 1 else value,
+            type_argument,
         )
-    if wanted.name in PLAIN_TYPES:
-        return call(f"to{wanted.name}", [value])
-    if isinstance(value, dict) and wanted.name == "object" and isinstance(type_argument, dict):
+    if target_type.name in PLAIN_TYPES:
+        return call(f"to{target_type.name}", [value])
+    if isinstance(value, dict) and target_type.name == "object" and isinstance(type_argument, dict):
         return {key: _convert(value.get(key), element) for key, element in type_argument.items()}
-    if isinstance(value, list) and wanted.name == "tuple" and isinstance(type_argument, list):
+    if isinstance(value, list) and target_type.name == "tuple" and isinstance(type_argument, list):
         return [
             _convert(element, element_type)
             for element, element_type in zip(value, type_argument, strict=False)
         ]
-    if isinstance(value, dict) and wanted.name == "map":
+    if isinstance(value, dict) and target_type.name == "map":
         return call("tomap", [{key: _convert(element, type_argument) for key, element in value.items()}])
-    if isinstance(value, list) and wanted.name in ("list", "set"):
-        return call(f"to{wanted.name}", [[_convert(element, type_argument) for element in value]])
+    if isinstance(value, list) and target_type.name in ("list", "set"):
+        return call(f"to{target_type.name}", [[_convert(element, type_argument) for element in value]])
     return value

@@ -21,11 +21,11 @@ from meshlab.importers.configs.hcl.values import (
     Unknown,
     first_error,
     first_unknown,
-    item,
+    get_item,
     limit_size,
-    number,
-    text,
     to_bool,
+    to_number,
+    to_string,
     unify_types,
     walk_values,
 )
@@ -38,16 +38,16 @@ FUNCTIONS = "()"
 """The key of a scope's file and template functions."""
 
 _COMMENT = r"/\*(?>[^*]|\*(?!/))*+\*/|(?:#|//)[^\n]*+"
-_SPACE = re.compile(rf"(?>[ \t\r]++|{_COMMENT})*+")
-_SPACES = re.compile(rf"(?>\s++|{_COMMENT})*+")
-_NAME = re.compile(r"[^\W\d][\w-]*+")
+_INLINE_WHITESPACE = re.compile(rf"(?>[ \t\r]++|{_COMMENT})*+")
+_MULTILINE_WHITESPACE = re.compile(rf"(?>\s++|{_COMMENT})*+")
+_IDENTIFIER = re.compile(r"[^\W\d][\w-]*+")
 _NUMBER = re.compile(r"[0-9]++(?:\.[0-9]++)?(?:[eE][+-]?[0-9]{1,2})?(?!\w)")
 _CALL_START = re.compile(r"[ \t]*+\(")
-_STEP = re.compile(r"\.\s*+([^\W\d][\w-]*+|[0-9]++)")
+_ATTRIBUTE_ACCESS = re.compile(r"\.\s*+([^\W\d][\w-]*+|[0-9]++)")
 _SPLAT = re.compile(r"\[\s*+\*\s*+\]")
 _HEREDOC = re.compile(r"<<(-?)([^\W\d][\w-]*+)[ \t\r]*\n")
-_PLAIN = re.compile(r"(?>[^\"\\$%\n]|\\[^\n]|\$\$\{|%%\{|[$%](?!\{))++")
-_PLAIN_LINES = re.compile(r"(?>[^$%]|\$\$\{|%%\{|[$%](?!\{))++")
+_QUOTED_LITERAL_TEXT = re.compile(r"(?>[^\"\\$%\n]|\\[^\n]|\$\$\{|%%\{|[$%](?!\{))++")
+_HEREDOC_LITERAL_TEXT = re.compile(r"(?>[^$%]|\$\$\{|%%\{|[$%](?!\{))++")
 _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))|([$%])\4\{", re.DOTALL)
 _ESCAPED_INTERPOLATION = re.compile(r"([$%])\1\{")
 _MAX_DEPTH = 60
@@ -121,11 +121,11 @@ class _Parser:
 
     def parse_body(self) -> Body:
         result = Body()
-        self.go_deeper()
+        self.increase_depth()
         while True:
-            self.position = _SPACES.match(self.text, self.position).end()  # type: ignore[union-attr]
+            self.position = _MULTILINE_WHITESPACE.match(self.text, self.position).end()  # type: ignore[union-attr]
             line = self.line()
-            if not (name := self.take(_NAME)):
+            if not (name := self.take(_IDENTIFIER)):
                 break
             if self.accept("="):
                 begin = self.position
@@ -141,7 +141,7 @@ class _Parser:
         while not self.accept("{"):
             if self.text.startswith('"', self.position):
                 labels.append(str(self.parse_string()({})))
-            elif name := self.take(_NAME):
+            elif name := self.take(_IDENTIFIER):
                 labels.append(name)
             else:
                 raise self.syntax_error("`=` or `{`")
@@ -154,7 +154,7 @@ class _Parser:
     # -- expressions
 
     def parse_expression(self) -> Expression:
-        self.go_deeper()
+        self.increase_depth()
         condition = self.parse_binary(0)
         if self.accept("?"):
             if_true = self.parse_expression()
@@ -175,20 +175,20 @@ class _Parser:
     def parse_unary(self) -> Expression:
         for symbol, operator in (("!", _not), ("-", _minus)):
             if self.accept(symbol):
-                self.go_deeper()
+                self.increase_depth()
                 operand = self.parse_unary()
                 self.depth -= 1
                 return lambda scope: operator(operand(scope))
         return self.parse_traversal(self.parse_term())
 
     def parse_term(self) -> Expression:
-        self.skip()
+        self.skip_whitespace()
         if self.text.startswith('"', self.position):
             return self.parse_string()
         if heredoc := _HEREDOC.match(self.text, self.position):
             return self.parse_heredoc(heredoc)
         if digits := self.take(_NUMBER):
-            value = number(float(digits)) if len(digits) <= 15 else Unknown("a high-precision number")
+            value = to_number(float(digits)) if len(digits) <= 15 else Unknown("a high-precision number")
             return lambda _: value
         for begin, end, read in (
             ("(", ")", self.parse_expression),
@@ -201,14 +201,14 @@ class _Parser:
                 self.expect(end)
                 self.open_brackets -= 1
                 return result
-        if name := self.take(_NAME):
+        if name := self.take(_IDENTIFIER):
             return self.parse_identifier(name)
         raise self.syntax_error("a value")
 
     def parse_identifier(self, name: str) -> Expression:
         while self.text.startswith("::", self.position):  # provider::aws::arn_parse(…)
             self.position += 2
-            name = f"{name}::{self.take(_NAME)}"
+            name = f"{name}::{self.take(_IDENTIFIER)}"
         if call_start := _CALL_START.match(self.text, self.position):
             self.position = call_start.end()
             return self.parse_call(name)
@@ -238,7 +238,7 @@ class _Parser:
             self.steps.charge_for(values)
             if FUNCTIONS in scope and (result := scope[FUNCTIONS](name, values)) is not NotImplemented:
                 return result
-            return _opaque(call(name, values))
+            return _discard_partial_text(call(name, values))
 
         return evaluate
 
@@ -246,14 +246,14 @@ class _Parser:
         """Parse the accessors after a value: ``.id``, ``[0]``, ``[*].id``."""
         for _ in range(_MAX_DEPTH):
             if self.take(_SPLAT):
-                self.go_deeper()
+                self.increase_depth()
                 rest = self.parse_traversal(lambda scope: scope[""])
                 self.depth -= 1
                 return _splat(value, rest)
             if self.accept(".*"):
                 # A legacy splat covers only attributes; a following index applies to the whole list.
                 value = _splat(value, self.parse_attribute_access(lambda scope: scope[""]))
-            elif _STEP.match(self.text, self.position):
+            elif _ATTRIBUTE_ACCESS.match(self.text, self.position):
                 value = self.parse_attribute_access(value)
             elif self.accept("["):
                 self.open_brackets += 1
@@ -266,7 +266,7 @@ class _Parser:
         raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
 
     def parse_attribute_access(self, value: Expression) -> Expression:
-        while step := self.take(_STEP):
+        while step := self.take(_ATTRIBUTE_ACCESS):
             value = _item(value, lambda _, name=step[1:].strip(): name)  # type: ignore[misc]
         return value
 
@@ -297,7 +297,7 @@ class _Parser:
             self.accept(",")
         return lambda scope: _map([(key(scope), value(scope)) for key, value in result])
 
-    def parse_for(self, between: str) -> Expression:
+    def parse_for(self, key_separator: str) -> Expression:
         names = [self.expect_name()]
         if self.accept(","):
             names.append(self.expect_name())
@@ -307,8 +307,8 @@ class _Parser:
         self.expect(":")
         item_expression = self.parse_expression()
         value_expression = None
-        if between:
-            self.expect(between)
+        if key_separator:
+            self.expect(key_separator)
             value_expression = self.parse_expression()
         grouped = self.accept("...")
         condition = self.parse_expression() if self.take(re.compile(r"if\b")) else None
@@ -334,7 +334,7 @@ class _Parser:
                     )
             if not value_expression:
                 return _list([element for element, _ in result])
-            return _group_by_key(result) if grouped else _map(result, once=True)
+            return _group_by_key(result) if grouped else _map(result, unique_keys=True)
 
         return evaluate
 
@@ -342,23 +342,23 @@ class _Parser:
 
     def parse_string(self) -> Expression:
         self.position += 1
-        parts = self.parse_template(_PLAIN, lambda: self.text.startswith('"', self.position))
+        parts = self.parse_template(_QUOTED_LITERAL_TEXT, lambda: self.text.startswith('"', self.position))
         self.position += 1
         return _template([_unescape(part) if isinstance(part, str) else part for part in parts])
 
-    def parse_heredoc(self, begin: re.Match[str]) -> Expression:
+    def parse_heredoc(self, opener: re.Match[str]) -> Expression:
         """Parse a heredoc as a template, using a nested parser."""
-        terminator = re.compile(rf"^[ \t]*{re.escape(begin[2])}[ \t\r]*$", re.MULTILINE).search(
-            self.text, begin.end()
+        terminator = re.compile(rf"^[ \t]*{re.escape(opener[2])}[ \t\r]*$", re.MULTILINE).search(
+            self.text, opener.end()
         )
         if not terminator:
-            raise self.syntax_error(f"the heredoc terminator {begin[2]}")
-        lines = self.text[begin.end() : terminator.start()]
-        heredoc_parser = _Parser(_dedent(lines) if begin[1] else lines, self.file)
+            raise self.syntax_error(f"the heredoc terminator {opener[2]}")
+        lines = self.text[opener.end() : terminator.start()]
+        heredoc_parser = _Parser(_dedent(lines) if opener[1] else lines, self.file)
         heredoc_parser.depth, heredoc_parser.steps = self.depth, self.steps
         try:
             parts = heredoc_parser.parse_template(
-                _PLAIN_LINES, lambda: heredoc_parser.position >= len(heredoc_parser.text)
+                _HEREDOC_LITERAL_TEXT, lambda: heredoc_parser.position >= len(heredoc_parser.text)
             )
         except InputError:
             # Templates with directives add nothing that the design needs.
@@ -368,10 +368,12 @@ class _Parser:
             [_ESCAPED_INTERPOLATION.sub(r"\1{", part) if isinstance(part, str) else part for part in parts]
         )
 
-    def parse_template(self, plain: re.Pattern[str], ended: Callable[[], bool]) -> list[str | Expression]:
+    def parse_template(
+        self, literal_pattern: re.Pattern[str], is_at_end: Callable[[], bool]
+    ) -> list[str | Expression]:
         parts: list[str | Expression] = []
-        while not ended():
-            if result := plain.match(self.text, self.position):
+        while not is_at_end():
+            if result := literal_pattern.match(self.text, self.position):
                 parts.append(result[0])
                 self.position = result.end()
             elif self.text.startswith("${", self.position):
@@ -392,22 +394,26 @@ class _Parser:
 
     # -- tokens
 
-    def skip(self) -> None:
-        self.position = (_SPACES if self.open_brackets else _SPACE).match(self.text, self.position).end()  # type: ignore[union-attr]
+    def skip_whitespace(self) -> None:
+        self.position = (
+            (_MULTILINE_WHITESPACE if self.open_brackets else _INLINE_WHITESPACE)
+            .match(self.text, self.position)
+            .end()
+        )  # type: ignore[union-attr]
 
     def take(self, pattern: re.Pattern[str]) -> str:
-        self.skip()
+        self.skip_whitespace()
         result = pattern.match(self.text, self.position)
         self.position = result.end() if result else self.position
         return result[0] if result else ""
 
     def expect_name(self) -> str:
-        if name := self.take(_NAME):
+        if name := self.take(_IDENTIFIER):
             return name
         raise self.syntax_error("a name")
 
     def peek(self, symbol: str) -> bool:
-        self.skip()
+        self.skip_whitespace()
         return self.text.startswith(symbol, self.position)
 
     def accept(self, symbol: str) -> bool:
@@ -421,7 +427,7 @@ class _Parser:
         if not self.accept(symbol):
             raise self.syntax_error(f"`{symbol}`")
 
-    def go_deeper(self) -> None:
+    def increase_depth(self) -> None:
         self.depth += 1
         if self.depth > _MAX_DEPTH:
             raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
@@ -432,8 +438,8 @@ class _Parser:
             self._line_cache = self.position, line + self.text.count("\n", cached_position, self.position)
         return self._line_cache[1]
 
-    def syntax_error(self, wanted: str) -> InputError:
-        message = f"not valid HCL: expected {wanted}"
+    def syntax_error(self, expected: str) -> InputError:
+        message = f"not valid HCL: expected {expected}"
         return InputError.single(self.file, message, "run `terraform fmt` for details", self.line())
 
 
@@ -462,12 +468,12 @@ def _not(value: Any) -> Any:
 
 
 def _minus(value: Any) -> Any:
-    operand = number(value)
+    operand = to_number(value)
     return operand if isinstance(operand, Unknown) else -operand
 
 
 def _item(value: Expression, key: Expression) -> Expression:
-    return lambda scope: item(value(scope), key(scope))
+    return lambda scope: get_item(value(scope), key(scope))
 
 
 def _splat(value: Expression, path: Expression) -> Expression:
@@ -496,19 +502,19 @@ def _list(values: list[Any]) -> Any:
     return first_error(values) or limit_size(values)
 
 
-def _map(pairs: list[tuple[Any, Any]], *, once: bool = False) -> Any:
-    keys = [text(key) for key, _ in pairs]
+def _map(pairs: list[tuple[Any, Any]], *, unique_keys: bool = False) -> Any:
+    keys = [to_string(key) for key, _ in pairs]
     values = [value for _, value in pairs]
     if unknown := first_error(values) or first_unknown(keys):
         return unknown
     result = dict(zip(keys, values, strict=True))
-    return ErrorValue("a duplicate key") if once and len(result) < len(keys) else limit_size(result)
+    return ErrorValue("a duplicate key") if unique_keys and len(result) < len(keys) else limit_size(result)
 
 
 def _group_by_key(pairs: list[tuple[Any, Any]]) -> Any:
     groups: dict[Any, list[Any]] = {}
     for key, value in pairs:
-        groups.setdefault(text(key), []).append(value)
+        groups.setdefault(to_string(key), []).append(value)
     return _map([(key, _list(values)) for key, values in groups.items()])
 
 
@@ -517,13 +523,15 @@ def _template(parts: list[str | Expression]) -> Expression:
         return parts[0]
 
     def evaluate(scope: Scope) -> Any:
-        values = [part if isinstance(part, str) else text(part(scope)) for part in parts]
-        return _opaque(first_unknown(values)) or limit_size("".join(values)[: MAX_VALUE_LENGTH + 1])
+        values = [part if isinstance(part, str) else to_string(part(scope)) for part in parts]
+        return _discard_partial_text(first_unknown(values)) or limit_size(
+            "".join(values)[: MAX_VALUE_LENGTH + 1]
+        )
 
     return evaluate
 
 
-def _opaque(value: Any) -> Any:
+def _discard_partial_text(value: Any) -> Any:
     """Convert `PartialText` to a plain `Unknown`, because its text is no longer valid after an operation."""
     return Unknown(value.reason) if isinstance(value, PartialText) else value
 

@@ -10,7 +10,14 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.importers.configs.hcl.syntax import FUNCTIONS, Scope, iteration_pairs, parse
-from meshlab.importers.configs.hcl.values import HOLE, PartialText, Unknown, text, to_bool, too_large
+from meshlab.importers.configs.hcl.values import (
+    UNKNOWN_PLACEHOLDER,
+    PartialText,
+    Unknown,
+    to_bool,
+    to_string,
+    too_large,
+)
 from meshlab.model.errors import InputError
 from meshlab.model.parsing import Limits, parse_yaml, read_text, strip_positions
 
@@ -31,7 +38,7 @@ class Functions:
     def __init__(self, root: Path | None) -> None:
         self._root = root
         self._budget = _MAX_OUTPUT
-        self._read = cache(self._file)
+        self._read = cache(self._read_file)
         self._decode = cache(lambda content: strip_positions(parse_yaml(content, "", _LIMITS)))
         self._expression = cache(lambda source: parse(f"x = ({source})", "").attributes["x"].value)
 
@@ -42,11 +49,11 @@ class Functions:
                 case "file", [str(path)]:
                     return self._read(path)
                 case "templatefile", [str(path), dict(variables)]:
-                    pieces = self._render(_tokens(self._read(path)), {**variables, FUNCTIONS: self})
+                    pieces = self._render(_tokenize(self._read(path)), {**variables, FUNCTIONS: self})
                     return PartialText(f"{name}()", "".join(pieces))
                 case "yamlencode" | "jsonencode", [dict() | list() as value] if not too_large(value):
                     # JSON is valid YAML, but not the text that Terraform writes, so the result stays partial.
-                    return PartialText(f"{name}()", json.dumps(value, default=lambda _: HOLE))
+                    return PartialText(f"{name}()", json.dumps(value, default=lambda _: UNKNOWN_PLACEHOLDER))
                 case "yamldecode" | "jsondecode", [str(content)]:
                     return self._decode(content)
                 case "indent", [int(width), str(content)] if 0 <= width * len(content) < _LIMITS.size:
@@ -55,32 +62,34 @@ class Functions:
             return Unknown(f"{name}()")
         return NotImplemented
 
-    def _file(self, name: str) -> str:
+    def _read_file(self, name: str) -> str:
         if self._root is None or Path(name).is_absolute() or Path(name).suffix not in _SUFFIXES:
             raise ValueError
         return read_text(self._root / name, _LIMITS).replace("\r\n", "\n")
 
     def _render(self, tokens: list[Token], scope: Scope) -> Iterator[str]:
-        self._spend(10 + sum(len(source) + 1 for _, source in tokens))
+        self._consume_budget(10 + sum(len(source) + 1 for _, source in tokens))
         remaining = iter(tokens)
         for kind, source in remaining:
             if kind == "$":
-                value = text(self._expression(source)(scope))
-                rendered_text = value if isinstance(value, str) else getattr(value, "text", HOLE)
-                self._spend(len(rendered_text))
+                value = to_string(self._expression(source)(scope))
+                rendered_text = (
+                    value if isinstance(value, str) else getattr(value, "text", UNKNOWN_PLACEHOLDER)
+                )
+                self._consume_budget(len(rendered_text))
                 yield rendered_text
             elif not kind:
                 yield source.replace("$${", "${").replace("%%{", "%{")
             elif loop := _LOOP.fullmatch(source):
-                body, _ = _branches(remaining)
+                body, _ = _split_branches(remaining)
                 for key, item in _require_known(iteration_pairs(self._expression(loop[3])(scope))):
                     yield from self._render(body, {**scope, loop[1] or "": key, loop[2]: item})
             else:
-                then_tokens, else_tokens = _branches(remaining)
+                then_tokens, else_tokens = _split_branches(remaining)
                 condition_value = _require_known(to_bool(self._expression(source.removeprefix("if"))(scope)))
                 yield from self._render(then_tokens if condition_value else else_tokens, scope)
 
-    def _spend(self, characters: int) -> None:
+    def _consume_budget(self, characters: int) -> None:
         self._budget -= characters
         if self._budget < 0:
             raise ValueError
@@ -92,7 +101,7 @@ def _require_known(value: Any) -> Any:
     return value
 
 
-def _tokens(template: str) -> list[Token]:
+def _tokenize(template: str) -> list[Token]:
     tokens = []
     position = 0
     for tag in _TAG.finditer(template):
@@ -105,7 +114,7 @@ def _tokens(template: str) -> list[Token]:
     return [*tokens, ("", template[position:])]
 
 
-def _branches(tokens: Iterator[Token]) -> tuple[list[Token], list[Token]]:
+def _split_branches(tokens: Iterator[Token]) -> tuple[list[Token], list[Token]]:
     """Consume a directive's body; return the tokens before and after its ``else``."""
     branches: tuple[list[Token], list[Token]] = [], []
     depth = branch_index = 0

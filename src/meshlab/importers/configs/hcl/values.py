@@ -29,7 +29,7 @@ class Unknown:
 _TOO_LARGE = Unknown("an oversized value")
 
 
-HOLE = "${unknown}"
+UNKNOWN_PLACEHOLDER = "${unknown}"
 
 
 @dataclass(frozen=True)
@@ -100,9 +100,9 @@ def limit_size(value: Any) -> Any:
     return _TOO_LARGE if isinstance(value, (str, list, dict)) and len(value) > MAX_VALUE_LENGTH else value
 
 
-def item(value: Any, key: Any) -> Any:
+def get_item(value: Any, key: Any) -> Any:
     """Look up a map attribute by name or a list item by index."""
-    if unknown := first_unknown((value, name := text(key))):
+    if unknown := first_unknown((value, name := to_string(key))):
         return unknown
     if isinstance(value, Lazy) or (isinstance(value, dict) and name in value):
         return value[name]
@@ -114,7 +114,7 @@ def item(value: Any, key: Any) -> Any:
     return ErrorValue(name)
 
 
-def text(value: Any) -> Any:
+def to_string(value: Any) -> Any:
     """Convert a value to a string as interpolation does: ``true``, ``3``, ``2.5``."""
     if isinstance(value, PlaceholderId):
         return Unknown(value[2:-1])
@@ -130,7 +130,7 @@ def text(value: Any) -> Any:
     return ErrorValue("a string")
 
 
-def number(value: Any) -> Any:
+def to_number(value: Any) -> Any:
     """Convert a number or numeric string. Whole numbers become `int`."""
     if isinstance(value, str) and re.fullmatch(r"-?[0-9]{1,7}\.[0-9]{1,7}|-?[0-9]{1,15}", value):
         value = float(value)
@@ -160,7 +160,7 @@ def _unify(values: list[Any]) -> Any:
     if kinds <= {int, float} or kinds == {bool} or kinds <= {str, PlaceholderId}:
         return values
     if kinds & {str, PlaceholderId} and not kinds & {list, Set, dict}:
-        return [text(element) if isinstance(element, (int, float)) else element for element in values]
+        return [to_string(element) if isinstance(element, (int, float)) else element for element in values]
     if (
         kinds != {dict}
         and kinds != {list}
@@ -199,20 +199,20 @@ def equal(left: Any, right: Any) -> Any:
 
 
 def _numeric_operator(
-    operation: Callable[[Any, Any], Any], *, exactly: bool = True
+    operation: Callable[[Any, Any], Any], *, is_arithmetic: bool = True
 ) -> Callable[[Any, Any], Any]:
     def apply(left: Any, right: Any) -> Any:
-        numbers = number(left), number(right)
+        numbers = to_number(left), to_number(right)
         if unknown := first_unknown(numbers):
             return unknown
         # Terraform uses 512-bit floats, so 30 * 0.1 may round differently there.
-        if exactly and any(side * 1024 % 1 for side in numbers):
+        if is_arithmetic and any(side * 1024 % 1 for side in numbers):
             return Unknown("a high-precision number")
         try:
             result = operation(*numbers)
         except (ZeroDivisionError, ValueError):
             return Unknown("a number")
-        return number(result) if exactly else result
+        return to_number(result) if is_arithmetic else result
 
     return apply
 
@@ -234,10 +234,10 @@ OPERATORS: tuple[Mapping[str, Callable[[Any, Any], Any]], ...] = (
     {"&&": _logical_operator(False)},
     {"==": equal, "!=": lambda a, b: first_unknown((have_same_shape := equal(a, b),)) or not have_same_shape},
     {
-        "<=": _numeric_operator(operator.le, exactly=False),
-        ">=": _numeric_operator(operator.ge, exactly=False),
-        "<": _numeric_operator(operator.lt, exactly=False),
-        ">": _numeric_operator(operator.gt, exactly=False),
+        "<=": _numeric_operator(operator.le, is_arithmetic=False),
+        ">=": _numeric_operator(operator.ge, is_arithmetic=False),
+        "<": _numeric_operator(operator.lt, is_arithmetic=False),
+        ">": _numeric_operator(operator.gt, is_arithmetic=False),
     },
     {"+": _numeric_operator(operator.add), "-": _numeric_operator(operator.sub)},
     {

@@ -20,7 +20,16 @@ from meshlab.model.snapshot import Detail, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
 _CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
-_NEVER_ATTACHED = {"name", "configMap", "secret", "projected", "downwardAPI", "emptyDir", "hostPath", "nfs"}
+_UNATTACHED_VOLUME_KEYS = {
+    "name",
+    "configMap",
+    "secret",
+    "projected",
+    "downwardAPI",
+    "emptyDir",
+    "hostPath",
+    "nfs",
+}
 
 
 def is_running_cluster(snapshot: Snapshot) -> bool:
@@ -29,7 +38,7 @@ def is_running_cluster(snapshot: Snapshot) -> bool:
         return True
     if any(read.at is not None or read.outcome == Outcome.DENIED for read in snapshot.reads):
         return True
-    return any(_existing_pods(record) for kind in _CONTROLLERS for record in snapshot.get_records(kind))
+    return any(_count_existing_pods(record) for kind in _CONTROLLERS for record in snapshot.get_records(kind))
 
 
 def coverage_gaps(index: Index, groups: list[PodSet]) -> tuple[str, ...]:
@@ -90,7 +99,7 @@ def _unmounted_volumes(snapshot: Snapshot) -> Iterator[str]:
             return
         for volume in as_mappings(pod.get("spec", "volumes")):
             mount_counts[pod.node] += any(
-                source for key, source in volume.items() if key not in _NEVER_ATTACHED
+                source for key, source in volume.items() if key not in _UNATTACHED_VOLUME_KEYS
             )
     unexplained_count = sum(
         max(0, len(as_strings(node.status.get("volumesInUse"))) - mount_counts[node.name])
@@ -101,7 +110,7 @@ def _unmounted_volumes(snapshot: Snapshot) -> Iterator[str]:
         yield f"the nodes have volumes in use that no imported pod mounts ({unexplained_count:,})"
 
 
-def _existing_pods(controller: Record) -> float:
+def _count_existing_pods(controller: Record) -> float:
     key = {"DaemonSet": "currentNumberScheduled", "Job": "active"}.get(controller.kind, "replicas")
     return as_number(controller.status.get(key))
 
@@ -110,7 +119,7 @@ def _missing_pods(groups: list[PodSet]) -> Iterator[str]:
     names = sorted(
         f"{normalize_name(group.namespace)}/{normalize_name(group.name)}"
         for group in groups
-        if group.owner and _existing_pods(group.owner) > len(group.pods) + group.ended
+        if group.owner and _count_existing_pods(group.owner) > len(group.pods) + group.finished_count
     )
     if names:
         yield f"controllers report pods that were not read ({join_truncated(names, 3)})"
@@ -123,7 +132,7 @@ def _unread_volumes(index: Index, pods: list[Record]) -> Iterator[str]:
             as_string(volume.get("spec", "claimRef", "namespace")),
             as_string(volume.get("spec", "claimRef", "name")),
         )
-        for volume in index.of("PersistentVolume")
+        for volume in index.get_records("PersistentVolume")
     }
     unread_claims = set()
     for pod in pods:

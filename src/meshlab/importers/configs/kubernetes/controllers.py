@@ -9,7 +9,7 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
-    location_of,
+    format_location,
 )
 from meshlab.importers.configs.kubernetes.pod_spec import PREFERRED, REQUIRED
 from meshlab.model.components import Controller
@@ -42,12 +42,12 @@ OPERATORS = {
     ("monitoring.coreos.com", "Alertmanager"),
 }
 """Custom resources whose pods can be derived without running their operator."""
-_RANDOM = "[bcdfghjklmnpqrstvwxz0-9]"
-_POD_NAMES = (
+_RANDOM_SUFFIX_CHAR = "[bcdfghjklmnpqrstvwxz0-9]"
+_POD_NAME_PATTERNS = (
     ("CronJob", r"(.+)-[23]\d{7}-\w{5}"),
-    ("Deployment", rf"(.+)-(?:[0-9a-f]{{6,10}}-[a-z0-9]{{5}}|{_RANDOM}{{10,15}})"),
+    ("Deployment", rf"(.+)-(?:[0-9a-f]{{6,10}}-[a-z0-9]{{5}}|{_RANDOM_SUFFIX_CHAR}{{10,15}})"),
     ("StatefulSet", r"(.+)-\d{1,4}"),
-    ("DaemonSet", rf"(.+)-{_RANDOM}{{5}}"),
+    ("DaemonSet", rf"(.+)-{_RANDOM_SUFFIX_CHAR}{{5}}"),
 )
 
 
@@ -61,7 +61,7 @@ class PodSet:
     owner: Record | None = None
     spec: dict[str, Any] = field(default_factory=dict, repr=False)
     pods: list[Record] = field(default_factory=list)
-    ended: int = 0
+    finished_count: int = 0
     """The number of finished or terminating pods, which are not in `pods`."""
 
     @property
@@ -79,7 +79,7 @@ def pod_sets(index: Index) -> list[PodSet]:
     """Return one set for each top-level controller, static pod and unmanaged pod."""
     sets_by_key: dict[Key, PodSet] = {}
     finished: Counter[Key] = Counter()
-    for pod in index.of("Pod"):
+    for pod in index.get_records("Pod"):
         key = _pod_owner(pod, index)
         is_being_replaced = (
             pod.get("metadata", "deletionTimestamp") and CONTROLLERS.get(key[0]) == "deployment"
@@ -96,12 +96,12 @@ def pod_sets(index: Index) -> list[PodSet]:
     for key in sets_by_key:
         keys_by_kind_and_name.setdefault((key[0], key[2]), []).append(key)
     # Operators come last, so that a controller they have already created takes precedence.
-    controllers = index.of_kinds({*CONTROLLERS, *(kind for _, kind in OPERATORS)})
+    controllers = index.get_records_of_kinds({*CONTROLLERS, *(kind for _, kind in OPERATORS)})
     for record in sorted(controllers, key=lambda record: record.kind not in CONTROLLERS):
         supported = record.kind in CONTROLLERS or (record.api_group, record.kind) in OPERATORS
         if not supported or _skip_hook(record, index):
             continue
-        key, spec = _template(record)
+        key, spec = _extract_controller_spec(record)
         if (
             not record.get("metadata", "namespace")
             and len(matching_keys := keys_by_kind_and_name.get((key[0], key[2]), [])) == 1
@@ -111,16 +111,16 @@ def pod_sets(index: Index) -> list[PodSet]:
             continue
         if not as_mappings(dig(spec, "template", "spec", "containers")):
             index.notes.append(
-                f"{location_of(record)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
+                f"{format_location(record)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
             )
         elif key not in sets_by_key and _is_idle_job(record):
             if record.kind == "CronJob":
-                index.notes.append(f"{location_of(record)}: suspended or not running now")
+                index.notes.append(f"{format_location(record)}: suspended or not running now")
         elif (pod_set := sets_by_key.setdefault(key, PodSet(*key))).owner is None:
             pod_set.owner = record
             pod_set.spec = spec
     for key, pod_set in sets_by_key.items():
-        pod_set.ended = finished[key]
+        pod_set.finished_count = finished[key]
     return list(sets_by_key.values())
 
 
@@ -129,7 +129,7 @@ def _skip_hook(record: Record, index: Index) -> bool:
         record.get("metadata", "annotations")
     ).keys()
     if skip := bool(hook) and record.kind in ("Job", "Pod") and not record.live:
-        index.notes.append(f"{location_of(record)}: a hook that runs only during a release or test")
+        index.notes.append(f"{format_location(record)}: a hook that runs only during a release or test")
     return skip
 
 
@@ -161,7 +161,7 @@ def _pod_owner(pod: Record, index: Index) -> Key:
         )
         inferred_owners = (
             (owner_kind, namespace, match[1])
-            for owner_kind, pattern in _POD_NAMES
+            for owner_kind, pattern in _POD_NAME_PATTERNS
             if (match := re.fullmatch(pattern, name[:253]))
         )
         return _top_level_owner(next(existing_owners, None) or next(inferred_owners, pod.key), index)
@@ -179,7 +179,7 @@ def _pod_owner(pod: Record, index: Index) -> Key:
     return kind, namespace, name
 
 
-def _template(record: Record) -> tuple[Key, dict[str, Any]]:
+def _extract_controller_spec(record: Record) -> tuple[Key, dict[str, Any]]:
     spec = as_mapping(record.get("spec"))
     if record.kind in ("Job", "CronJob"):
         job = as_mapping(dig(spec, "jobTemplate", "spec")) or spec
@@ -190,7 +190,7 @@ def _template(record: Record) -> tuple[Key, dict[str, Any]]:
             "replicas": min(job["parallelism"], job["completions"]) if has_both_counts else parallelism
         }
     if record.kind == "Cluster":
-        return record.key, _cloudnative_pg(record.name, spec)
+        return record.key, _build_cloudnative_pg_spec(record.name, spec)
     if record.kind == "Pooler":
         pod = as_mapping(dig(spec, "template", "spec"))
         template = {
@@ -202,13 +202,15 @@ def _template(record: Record) -> tuple[Key, dict[str, Any]]:
             "template": template,
         }
     if record.kind in ("Prometheus", "Alertmanager"):
-        return ("StatefulSet", record.namespace, f"{record.kind.lower()}-{record.name}"), _monitoring(
-            record, spec
-        )
+        return (
+            "StatefulSet",
+            record.namespace,
+            f"{record.kind.lower()}-{record.name}",
+        ), _build_monitoring_spec(record, spec)
     return record.key, spec
 
 
-def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
+def _build_cloudnative_pg_spec(name: str, spec: dict[str, Any]) -> dict[str, Any]:
     rules = as_mapping(spec.get("affinity"))
     labels = {"cnpg.io/cluster": name, "cnpg.io/podRole": "instance"}
     anti_affinity = dict(as_mapping(rules.get("additionalPodAntiAffinity")))
@@ -254,7 +256,7 @@ def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _monitoring(record: Record, spec: dict[str, Any]) -> dict[str, Any]:
+def _build_monitoring_spec(record: Record, spec: dict[str, Any]) -> dict[str, Any]:
     """Prometheus Operator resources have the scheduling fields of a pod spec at their top level."""
     app = record.kind.lower()
     labels = {"app.kubernetes.io/name": app, "app.kubernetes.io/instance": record.name, app: record.name}

@@ -21,7 +21,7 @@ from meshlab.model.snapshot import Record, kubernetes_record
 from meshlab.model.snapshot.records import Key
 
 KUSTOMIZATION_FILES = ("kustomization.yaml", "kustomization.yml")
-_FLUX = "kustomize.toolkit.fluxcd.io"
+_FLUX_API_GROUP = "kustomize.toolkit.fluxcd.io"
 _ALTERING_KEYS = (
     "components",
     "generators",
@@ -57,18 +57,18 @@ def kustomization_record(content: str, file: str, folder: str) -> Record:
 
 def resolve_tree(records: Sequence[Record]) -> dict[Record, Record | None]:
     """Map each manifest to itself in its namespace, or to None if it is a patch or a fully resolved kustomization."""
-    tree = _Tree(records)
+    tree = _GitOpsTree(records)
     namespaced_records = {
         record: tree.apply_namespace(record) for record in records if not tree.is_consumed(record)
     }
     by_folder = _folder_namespaces(namespaced_records.values())
     for original, record in namespaced_records.items():
-        if _lacks_namespace(record) and (namespace := by_folder.get(_path(record.file).parent)):
+        if _lacks_namespace(record) and (namespace := by_folder.get(_absolute_path(record.file).parent)):
             namespaced_records[original] = _in_namespace(record, namespace)
     return {record: namespaced_records.get(record) for record in records}
 
 
-class _Tree:
+class _GitOpsTree:
     """The references between the files of a repository. No file is opened through them."""
 
     def __init__(self, records: Sequence[Record]) -> None:
@@ -76,12 +76,12 @@ class _Tree:
         self._targets: dict[Record, list[Path]] = {}
         self._patches: set[Path] = set()
         self._folders = {
-            folder for file in {record.file for record in records} for folder in _path(file).parents
+            folder for file in {record.file for record in records} for folder in _absolute_path(file).parents
         }
         for record in records:
             if Path(record.file).name in KUSTOMIZATION_FILES and not record.api_group:
                 self._add_kustomization(record)
-            elif record.api_group == _FLUX:
+            elif record.api_group == _FLUX_API_GROUP:
                 inclusion = _Inclusion(None, as_string(record.get("spec", "targetNamespace")))
                 if folder := self._add_folder(record, as_string(record.get("spec", "path")), inclusion):
                     self._targets[record] = [folder]
@@ -96,23 +96,24 @@ class _Tree:
                     self._add_folder(record, as_string(source.get("path")), inclusion)
 
     def _add_kustomization(self, record: Record) -> None:
-        folder = _path(record.file).parent
+        folder = _absolute_path(record.file).parent
         spec = as_mapping(record.get("spec"))
         names = [name for key in ("resources", "bases", "components") for name in as_strings(spec.get(key))]
-        self._targets[record] = [_path(folder / name) for name in names]
+        self._targets[record] = [_absolute_path(folder / name) for name in names]
         for target in self._targets[record]:
             self._inclusions[target].append(_Inclusion(folder, as_string(spec.get("namespace"))))
         patches = [as_string(patch.get("path")) for patch in as_mappings(spec.get("patches"))]
         self._patches.update(
-            _path(folder / name) for name in (*patches, *as_strings(spec.get("patchesStrategicMerge")))
+            _absolute_path(folder / name)
+            for name in (*patches, *as_strings(spec.get("patchesStrategicMerge")))
         )
 
     def _add_folder(self, record: Record, path: str, inclusion: _Inclusion) -> Path | None:
         """Resolve a path from the repository root, which is one of the folders above the record."""
         if not path.strip("./"):
             return None
-        for root in _path(record.file).parents:
-            if (folder := _path(root / path.lstrip("/"))) in self._folders:
+        for root in _absolute_path(record.file).parents:
+            if (folder := _absolute_path(root / path.lstrip("/"))) in self._folders:
                 self._inclusions[folder].append(inclusion)
                 return folder
         return None
@@ -120,7 +121,7 @@ class _Tree:
     def is_consumed(self, record: Record) -> bool:
         """Return whether a record is a patch, or a kustomization that only lists files that were read."""
         if record not in self._targets:
-            return _path(record.file) in self._patches
+            return _absolute_path(record.file) in self._patches
         if any(record.get("spec", key) for key in _ALTERING_KEYS):
             return False
         return all(self._is_read_once(target) for target in self._targets[record])
@@ -134,7 +135,7 @@ class _Tree:
         if not record.namespace:
             return record
         namespace = as_string(record.get("metadata", "namespace"))
-        path: Path | None = _path(record.file)
+        path: Path | None = _absolute_path(record.file)
         visited = set()
         while path is not None and path not in visited:
             visited.add(path)
@@ -165,7 +166,7 @@ def _folder_namespaces(records: Iterable[Record]) -> dict[Path, str]:
     folders: dict[Key, set[Path]] = defaultdict(set)
     for record in filter(_lacks_namespace, records):
         if record.name and record.kind != "Kustomization":
-            folders[record.key].add(_path(record.file).parent)
+            folders[record.key].add(_absolute_path(record.file).parent)
     colliding = sorted({folder for group in folders.values() if len(group) > 1 for folder in group})
     if not colliding:
         return {}
@@ -190,5 +191,5 @@ def _in_namespace(record: Record, namespace: str) -> Record:
     return replace(record, data={**record.data, "metadata": metadata})
 
 
-def _path(path: str | Path) -> Path:
+def _absolute_path(path: str | Path) -> Path:
     return Path(os.path.abspath(path))  # noqa: PTH100 - removes `..` without reading the disk

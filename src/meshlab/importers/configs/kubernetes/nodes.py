@@ -9,11 +9,11 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
-    location_of,
-    quantity,
+    format_location,
+    parse_quantity,
     report_malformed,
 )
-from meshlab.importers.configs.normalize import labels_of, normalize_address, normalize_name
+from meshlab.importers.configs.normalize import normalize_address, normalize_labels, normalize_name
 from meshlab.importers.configs.places import REGION, ZONE, place_by_labels
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model import components
@@ -22,45 +22,51 @@ from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.snapshot import Detail, Record
 
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
-_ROLES = {_CONTROL_PLANE, "node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"}
-_TAINT = f"{_CONTROL_PLANE}:NoSchedule"
-_CORDON = "node.kubernetes.io/unschedulable:NoSchedule"
-_NOT_READY = ("node.kubernetes.io/not-ready:", "node.kubernetes.io/unreachable:")
+_CONTROL_PLANE_LABELS = {
+    _CONTROL_PLANE,
+    "node-role.kubernetes.io/master",
+    "node-role.kubernetes.io/controlplane",
+}
+_CONTROL_PLANE_TAINT = f"{_CONTROL_PLANE}:NoSchedule"
+_CORDON_TAINT = "node.kubernetes.io/unschedulable:NoSchedule"
+_NOT_READY_TAINT_PREFIXES = ("node.kubernetes.io/not-ready:", "node.kubernetes.io/unreachable:")
 _INSTANCE_TYPE = "node.kubernetes.io/instance-type"
 _OLD_LABELS = {
     "failure-domain.beta.kubernetes.io/region": REGION,
     "failure-domain.beta.kubernetes.io/zone": ZONE,
     "beta.kubernetes.io/instance-type": _INSTANCE_TYPE,
 }
-_TALOS = re.compile(r"Talos \((v\d+\.\d+\.\d+\S*)\)")
+_TALOS_OS_IMAGE_PATTERN = re.compile(r"Talos \((v\d+\.\d+\.\d+\S*)\)")
 _VERSION = re.compile(r"v\d+\.\d+\.\d+")
 
 
 def import_nodes(index: Index) -> PartialSpec:
     """Return the machines, their sites and zones, and the software versions."""
-    nodes = index.of("Node")
+    nodes = index.get_records("Node")
     if not nodes:
         return PartialSpec()
     file = Path(nodes[0].file).name
     control_plane = [
-        node for node in nodes if node.detail > Detail.TABLE and _ROLES & node_labels(node).keys()
+        node
+        for node in nodes
+        if node.detail > Detail.TABLE and _CONTROL_PLANE_LABELS & node_labels(node).keys()
     ]
-    is_control_plane_tainted = all(_TAINT in node_taints(node) for node in control_plane)
+    is_control_plane_tainted = all(_CONTROL_PLANE_TAINT in node_taints(node) for node in control_plane)
     machines_and_places: list[PartialComponent] = []
     versions_by_software: dict[str, dict[str, None]] = {}
     non_talos_notes = []
     for node in nodes:
         with report_malformed(node):
             machines_and_places += _import_node(
-                node, {_CORDON, _TAINT} if is_control_plane_tainted else {_CORDON}
+                node, {_CORDON_TAINT, _CONTROL_PLANE_TAINT} if is_control_plane_tainted else {_CORDON_TAINT}
             )
         image = as_string(node.get("status", "nodeInfo", "osImage"))
         if kubelet := _VERSION.match(as_string(node.get("status", "nodeInfo", "kubeletVersion"))):
             versions_by_software.setdefault("kubernetes", {})[kubelet[0]] = None
-        if talos := _TALOS.search(image):
+        if talos := _TALOS_OS_IMAGE_PATTERN.search(image):
             versions_by_software.setdefault("talos", {})[talos[1]] = None
         elif image:
-            non_talos_notes.append(f"{location_of(node)}: the OS is not Talos; modelled as a Talos node")
+            non_talos_notes.append(f"{format_location(node)}: the OS is not Talos; modelled as a Talos node")
     return PartialSpec(
         tuple(machines_and_places),
         {key: next(iter(versions)) for key, versions in versions_by_software.items()},
@@ -82,7 +88,7 @@ def node_labels(node: Record) -> dict[str, str]:
     """Return the labels of a node."""
     return {
         "kubernetes.io/hostname": normalize_name(node.name),
-        **dict(labels_of(node.get("metadata", "labels"))),
+        **dict(normalize_labels(node.get("metadata", "labels"))),
     }
 
 
@@ -99,7 +105,7 @@ def is_not_ready(node: Record) -> bool | None:
     """Return whether a node is NotReady, by its Ready condition or else its taints; None if unknown."""
     if node.health.state != "unknown":
         return node.health.state == "down"
-    return True if any(taint.startswith(_NOT_READY) for taint in node_taints(node)) else None
+    return True if any(taint.startswith(_NOT_READY_TAINT_PREFIXES) for taint in node_taints(node)) else None
 
 
 def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponent]:
@@ -107,7 +113,7 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
     labels = {new: raw_labels[old] for old, new in _OLD_LABELS.items() if old in raw_labels} | raw_labels
     provider, _, instance = as_string(node.get("spec", "providerID")).partition("://")
     provider = "oci" if provider.startswith("ocid1.") else provider
-    location, places = place_by_labels(labels, location_of(node), provider)
+    location, places = place_by_labels(labels, format_location(node), provider)
     addresses: dict[str, list[str]] = {}
     for entry in as_mappings(node.get("status", "addresses")):
         addresses.setdefault(as_string(entry.get("type")), []).append(as_string(entry.get("address")))
@@ -115,16 +121,16 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
         list(filter(None, map(normalize_address, addresses.get(kind, []))))
         for kind in ("InternalIP", "ExternalIP")
     )
-    disk = quantity(node.get("status", "capacity", "ephemeral-storage"))
+    disk = parse_quantity(node.get("status", "capacity", "ephemeral-storage"))
     # `not_ready` replaces the taints that follow from the Ready condition, so that one edit clears the state.
     taints = tuple(
         taint
         for taint in node_taints(node)
-        if taint not in implied_taints and not taint.startswith(_NOT_READY)
+        if taint not in implied_taints and not taint.startswith(_NOT_READY_TAINT_PREFIXES)
     )
     sorted_labels = tuple(sorted(raw_labels.items()))
     fields = {
-        "role": "control-plane" if _ROLES & labels.keys() else "worker",
+        "role": "control-plane" if _CONTROL_PLANE_LABELS & labels.keys() else "worker",
         "address": next(iter(internal_ips), ""),
         "other_addresses": tuple(internal_ips[1:]),
         "public_address": bool(external_ips),
@@ -153,14 +159,14 @@ def _import_node(node: Record, implied_taints: set[str]) -> list[PartialComponen
     return [
         *places,
         PartialComponent(
-            components.Machine, normalize_name(node.name), values, location_of(node), gaps, known_ids
+            components.Machine, normalize_name(node.name), values, format_location(node), gaps, known_ids
         ),
     ]
 
 
 def _resources(node: Record) -> dict[str, Any]:
     capacity, allocatable = (
-        {name: quantity(value) for name, value in as_mapping(node.get("status", key)).items()}
+        {name: parse_quantity(value) for name, value in as_mapping(node.get("status", key)).items()}
         for key in ("capacity", "allocatable")
     )
     total = allocatable | capacity

@@ -38,11 +38,11 @@ class Index:
         self.notes: list[str] = []
         self._sorted: dict[tuple[str, str | None], list[Record]] = {}
 
-    def of_kinds(self, kinds: Collection[str]) -> list[Record]:
+    def get_records_of_kinds(self, kinds: Collection[str]) -> list[Record]:
         """Return the named objects of several kinds."""
         return _in_import_order(record for record in self.snapshot if record.kind in kinds)
 
-    def of(self, kind: str, namespace: str | None = None) -> list[Record]:
+    def get_records(self, kind: str, namespace: str | None = None) -> list[Record]:
         """Return the named objects of a kind, in one namespace or in all."""
         if (kind, namespace) not in self._sorted:
             self._sorted[kind, namespace] = _in_import_order(self.snapshot.get_records(kind, namespace))
@@ -84,7 +84,7 @@ def has_name(record: Record) -> bool:
     return bool(_ALPHANUMERIC.search(record.name))
 
 
-def location_of(record: Record) -> str:
+def format_location(record: Record) -> str:
     """Return the location for messages: ``apps.yaml:12: Deployment web``."""
     line = f":{record.line}" if record.line else ""
     return f"{Path(record.file).name}{line}: {normalize_name(record.kind)} {normalize_name(record.name)}".rstrip()
@@ -109,7 +109,7 @@ def require_resolved(value: Any) -> Any:
     return value
 
 
-def quantity(value: Any) -> float:
+def parse_quantity(value: Any) -> float:
     """Parse a resource quantity; a missing one is 0. Raise ValueError if it is invalid."""
     if isinstance(value, dict | list):
         raise TypeError
@@ -119,7 +119,7 @@ def quantity(value: Any) -> float:
     return parsed
 
 
-def count(value: Any, default: int) -> int:
+def parse_count(value: Any, default: int) -> int:
     """Parse a non-negative integer; raise ValueError if it is invalid."""
     if value is None:
         return default

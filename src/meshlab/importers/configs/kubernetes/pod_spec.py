@@ -7,8 +7,8 @@ from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
-    count,
-    quantity,
+    parse_count,
+    parse_quantity,
     require_resolved,
 )
 from meshlab.model.constraints import (
@@ -33,7 +33,7 @@ _UNREACHABLE = "node.kubernetes.io/unreachable:NoExecute"
 def apply_admission_defaults(spec: Spec, namespace: str, index: Index) -> Spec:
     """Return a template's spec after the LimitRanger, RuntimeClass and Priority admission plugins."""
     defaults: dict[str, Any] = {}
-    for limit_range in reversed(index.of("LimitRange", namespace)):
+    for limit_range in reversed(index.get_records("LimitRange", namespace)):
         for limit in as_mappings(limit_range.get("spec", "limits")):
             if limit.get("type") == "Container":
                 # The API server defaults `default` from `max`, and `defaultRequest` from `default`, then `min`.
@@ -42,7 +42,7 @@ def apply_admission_defaults(spec: Spec, namespace: str, index: Index) -> Spec:
     spec = dict(spec)
     for key in ("containers", "initContainers"):
         spec[key] = [
-            {**entry, "resources": {"requests": defaults | _amounts(entry)}}
+            {**entry, "resources": {"requests": defaults | _get_requested_amounts(entry)}}
             for entry in as_mappings(spec.get(key))
         ]
     if runtime := index.find("RuntimeClass", "", spec.get("runtimeClassName")):
@@ -54,16 +54,16 @@ def apply_admission_defaults(spec: Spec, namespace: str, index: Index) -> Spec:
             runtime.get("scheduling", "tolerations")
         )
     name = as_string(spec.get("priorityClassName"))
-    for entry in index.of("PriorityClass"):
+    for entry in index.get_records("PriorityClass"):
         if entry.name == name or (not name and entry.get("globalDefault")):
             spec |= {"priority": entry.get("value"), "preemptionPolicy": entry.get("preemptionPolicy")}
     return spec
 
 
-def _amounts(holder: Spec) -> dict[str, Any]:
+def _get_requested_amounts(pod_or_container: Spec) -> dict[str, Any]:
     limits_and_requests = (
-        *as_mapping(dig(holder, "resources", "limits")).items(),
-        *as_mapping(dig(holder, "resources", "requests")).items(),
+        *as_mapping(dig(pod_or_container, "resources", "limits")).items(),
+        *as_mapping(dig(pod_or_container, "resources", "requests")).items(),
     )
     return {name: value for name, value in limits_and_requests if value is not None}
 
@@ -75,8 +75,8 @@ def requests(spec: Spec) -> dict[str, Any]:
         *as_mappings(spec.get("containers")),
         *as_mappings(spec.get("initContainers")),
     ):
-        for value in _amounts(pod_or_container).values():
-            quantity(value)
+        for value in _get_requested_amounts(pod_or_container).values():
+            parse_quantity(value)
     total = dict(pod_requests(spec))
     return {
         "cores": round(total.pop("cpu", 0.0), 3),
@@ -86,7 +86,7 @@ def requests(spec: Spec) -> dict[str, Any]:
     }
 
 
-def selector(value: Any) -> str:
+def convert_selector(value: Any) -> str:
     """Return a label selector or node selector term as text; raise ValueError if it is invalid."""
     labels = {
         k: str(v).lower() if isinstance(v, bool) else "" if v is None else v
@@ -97,22 +97,22 @@ def selector(value: Any) -> str:
     return formatted
 
 
-def constraints(spec: Spec) -> dict[str, Any]:
+def parse_constraints(spec: Spec) -> dict[str, Any]:
     """Return the workload fields that restrict where a pod runs and when it is evicted."""
     terms = as_mappings(dig(spec, "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"))
     priority = require_resolved(spec.get("priority")) or _SYSTEM_PRIORITIES.get(
         as_string(spec.get("priorityClassName")), 0
     )
     return {
-        "node_selector": selector({"matchLabels": spec.get("nodeSelector")}).strip("*"),
-        "node_affinity": tuple(selector(term) for term in terms if term),
+        "node_selector": convert_selector({"matchLabels": spec.get("nodeSelector")}).strip("*"),
+        "node_affinity": tuple(convert_selector(term) for term in terms if term),
         "affinity": tuple(_pod_affinity(dig(spec, "affinity", "podAffinity"))),
         "anti_affinity": tuple(_pod_affinity(dig(spec, "affinity", "podAntiAffinity"))),
         "spread": tuple(_spread(spec)),
         "host_ports": tuple(dict.fromkeys(_host_ports(spec))),
         "priority": int(priority),
         "preempts": spec.get("preemptionPolicy") != "Never",
-        "grace_period": float(count(spec.get("terminationGracePeriodSeconds"), 0)),
+        "grace_period": float(parse_count(spec.get("terminationGracePeriodSeconds"), 0)),
         **_tolerations(spec),
     }
 
@@ -134,7 +134,7 @@ def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
             continue
         namespaces = as_strings(term.get("namespaces"))
         if term.get("namespaceSelector") is not None:
-            requirements = parse_selector(selector(term["namespaceSelector"]))
+            requirements = parse_selector(convert_selector(term["namespaceSelector"]))
             selected_namespaces = [
                 name
                 for entry in requirements
@@ -142,18 +142,20 @@ def _pod_affinity(rules: Any) -> Iterator[PodAffinity]:
                 for name in entry.values
             ]
             namespaces = [*namespaces, *selected_namespaces] if selected_namespaces else ["*"]
-        yield PodAffinity(_topology(term), selector(term["labelSelector"]), tuple(namespaces), required)
+        yield PodAffinity(
+            _topology(term), convert_selector(term["labelSelector"]), tuple(namespaces), required
+        )
 
 
 def _spread(spec: Spec) -> Iterator[TopologySpread]:
     for term in as_mappings(spec.get("topologySpreadConstraints")):
         if term.get("labelSelector") is not None:
-            pod_selector = selector(term["labelSelector"])
+            pod_selector = convert_selector(term["labelSelector"])
             yield TopologySpread(
                 _topology(term),
                 "" if pod_selector == "*" and term.get("matchLabelKeys") else pod_selector,
-                max_skew=count(term.get("maxSkew"), 1),
-                min_domains=count(term.get("minDomains"), 1),
+                max_skew=parse_count(term.get("maxSkew"), 1),
+                min_domains=parse_count(term.get("minDomains"), 1),
                 required=term.get("whenUnsatisfiable") != "ScheduleAnyway",
                 honor_node_affinity=term.get("nodeAffinityPolicy") != "Ignore",
                 honor_taints=term.get("nodeTaintsPolicy") == "Honor",
@@ -167,7 +169,7 @@ def _host_ports(spec: Spec) -> Iterator[str]:
     for container in (*as_mappings(spec.get("containers")), *sidecars):
         for port in as_mappings(container.get("ports")):
             number = port.get("hostPort") or (port.get("containerPort") if spec.get("hostNetwork") else 0)
-            if count(number, 0):
+            if parse_count(number, 0):
                 address = require_resolved(as_string(port.get("hostIP")))
                 protocol = as_string(port.get("protocol")) or "TCP"
                 yield (

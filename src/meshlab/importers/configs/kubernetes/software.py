@@ -14,15 +14,17 @@ from meshlab.model.profiles import PROFILES
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
 _SNAPSHOT_SCRIPT = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
 _FLAGS = {"--cluster-cidr": "pods", "--service-cluster-ip-range": "services"}
-_SERVER = re.compile(r"(?:^|(?:vault|bao) +)server\b|(?:agave|solana)-validator\b|--datadir\b")
-_TOOL = re.compile(
+_SERVER_COMMAND_PATTERN = re.compile(
+    r"(?:^|(?:vault|bao) +)server\b|(?:agave|solana)-validator\b|--datadir\b"
+)
+_TOOL_COMMAND_PATTERN = re.compile(
     r"(?:^|(?:vault|bao|geth) +)(?:agent|proxy|operator|login|attach)\b"
     r"|watchtower|test-validator|^(?:sleep|solana) |sleep infinity"
 )
 _TOOL_NAME = re.compile(r"(?:^|-)(?:agent|exporter|unseal\w*|backup|cli|toolbox)(?:-|$)")
 
 
-def profile_of(spec: Mapping[str, Any]) -> tuple[str, str]:
+def detect_profile(spec: Mapping[str, Any]) -> tuple[str, str]:
     """Return the profile of a pod (or an empty string) and its main image.
 
     An agent or command-line tool that only shares the server's image has no profile.
@@ -31,8 +33,8 @@ def profile_of(spec: Mapping[str, Any]) -> tuple[str, str]:
     images = [as_string(container.get("image")).partition("@")[0] for container in containers]
     for container, image in zip(containers, images, strict=True):
         command = " ".join(_arguments(container)).strip()
-        tool = _TOOL.search(command) or _TOOL_NAME.search(as_string(container.get("name")))
-        if (role := _role(image)) and (not tool or _SERVER.search(command)):
+        tool = _TOOL_COMMAND_PATTERN.search(command) or _TOOL_NAME.search(as_string(container.get("name")))
+        if (role := _role(image)) and (not tool or _SERVER_COMMAND_PATTERN.search(command)):
             return role, image
     return "", next(iter(images), "")
 
@@ -51,18 +53,18 @@ def snapshot_interval(spec: Mapping[str, Any]) -> float:
     return next((float(match[1]) for match in matches if match and int(match[1]) >= 60), 0.0)
 
 
-def cni_of(index: Index) -> str:
+def detect_cni(index: Index) -> str:
     """Return the CNI whose DaemonSet is among the objects, or an empty string."""
-    names = [daemon_set.name for daemon_set in index.of("DaemonSet")]
-    pods = (pod for pod in index.of("Pod") if pod.name.startswith(tuple(_CNIS)))
+    names = [daemon_set.name for daemon_set in index.get_records("DaemonSet")]
+    pods = (pod for pod in index.get_records("Pod") if pod.name.startswith(tuple(_CNIS)))
     names += [pod.owner[2] if pod.owner else pod.name.rpartition("-")[0] for pod in pods]
     return next((_CNIS[name] for name in names if name in _CNIS), "")
 
 
-def ranges_of(index: Index) -> dict[str, str]:
+def detect_cidrs(index: Index) -> dict[str, str]:
     """Return the pod and service CIDRs from the arguments of the control plane's static pods."""
     cidrs: dict[str, str] = {}
-    for pod in index.of("Pod"):
+    for pod in index.get_records("Pod"):
         if pod.name.startswith(("kube-controller-manager", "kube-apiserver")):
             for container in as_mappings(pod.get("spec", "containers")):
                 for argument in " ".join(_arguments(container)).split():

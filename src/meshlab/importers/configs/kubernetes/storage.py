@@ -10,19 +10,19 @@ from typing import Any, Literal
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
-    quantity,
+    parse_quantity,
 )
-from meshlab.importers.configs.kubernetes.pod_spec import selector
+from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
 from meshlab.model.snapshot import Record
 
 VolumeType = Literal["local", "zonal", "network"]
-_REPLICATED = r"longhorn|rook|mayastor|linstor|piraeus|cstor|jiva|portworx"
+_REPLICATED_STORAGE_REGEX = r"longhorn|rook|mayastor|linstor|piraeus|cstor|jiva|portworx"
 _DRIVERS: tuple[tuple[VolumeType, str], ...] = (
     (
         "network",
-        rf"nfs|smb|cifs|iscsi|nvmeof|ceph|rbd|gluster|\befs|\bfsx|azurefile|^file|s3|juicefs|seaweed|{_REPLICATED}",
+        rf"nfs|smb|cifs|iscsi|nvmeof|ceph|rbd|gluster|\befs|\bfsx|azurefile|^file|s3|juicefs|seaweed|{_REPLICATED_STORAGE_REGEX}",
     ),
     ("local", r"local|host-?path|no-provisioner|lvm|zfs\.csi|openebs-zfs|directpv|rawfile"),
     (
@@ -52,20 +52,20 @@ class Storage:
 
     def __init__(self, index: Index) -> None:
         self.index = index
-        self._bound = {
+        self._volumes_by_claim = {
             (
                 as_string(entry.get("spec", "claimRef", "namespace")),
                 as_string(entry.get("spec", "claimRef", "name")),
             ): entry
-            for entry in index.of("PersistentVolume")
+            for entry in index.get_records("PersistentVolume")
             if entry.get("status", "phase") != "Released"
         }
         defaults = (
             storage_class
-            for storage_class in index.of("StorageClass")
+            for storage_class in index.get_records("StorageClass")
             if storage_class.get("metadata", "annotations", _DEFAULT_CLASS) in ("true", True)
         )
-        self._default = next((entry.name for entry in defaults), "")
+        self._default_class = next((entry.name for entry in defaults), "")
 
     def claims(
         self, spec: Mapping[str, Any], namespace: str, templates: list[dict[str, Any]]
@@ -77,11 +77,14 @@ class Storage:
             if claim := as_string(dig(volume, "persistentVolumeClaim", "claimName")):
                 record = self.index.find("PersistentVolumeClaim", namespace, claim)
                 template = unused_templates.pop(name, {})
-                yield self._claim(
-                    name, claim, record.data if record else template, self._bound.get((namespace, claim))
+                yield self._resolve_claim(
+                    name,
+                    claim,
+                    record.data if record else template,
+                    self._volumes_by_claim.get((namespace, claim)),
                 )
             elif ephemeral := dig(volume, "ephemeral", "volumeClaimTemplate"):
-                ephemeral_volume = self._claim(name, "", ephemeral, None)
+                ephemeral_volume = self._resolve_claim(name, "", ephemeral, None)
                 # The volume is deleted with its pod, so it never restricts where the replacement runs.
                 gap = f"ephemeral-volume: {ephemeral_volume.name} is not counted against any node's disks"
                 yield PodVolume(
@@ -92,9 +95,9 @@ class Storage:
                     gaps=(gap,) * (ephemeral_volume.type == "local"),
                 )
         for name, template in unused_templates.items():
-            yield self._claim(name, "", template, None)
+            yield self._resolve_claim(name, "", template, None)
 
-    def _claim(self, name: str, claim: str, data: Any, volume: Record | None) -> PodVolume:
+    def _resolve_claim(self, name: str, claim: str, data: Any, volume: Record | None) -> PodVolume:
         name = normalize_name(name) or "data"
         volume = self.index.find("PersistentVolume", "", dig(data, "spec", "volumeName")) or volume
         source = as_mapping(volume.get("spec")) if volume else {}
@@ -102,18 +105,20 @@ class Storage:
         size = 0.0
         nodes = tuple[str, ...]()
         try:
-            size = quantity(
+            size = parse_quantity(
                 dig(source, "capacity", "storage")
                 or dig(data, "status", "capacity", "storage")
                 or dig(data, "spec", "resources", "requests", "storage")
             )
-            nodes = tuple(map(selector, terms))
+            nodes = tuple(map(convert_selector, terms))
             gaps = [] if size else [f"storage: the size of volume {name} is not in the imported objects"]
         except UnresolvedVariableError:
             gaps = [f"storage: volume {name} uses a variable that another tool substitutes"]
         explicit_class = source.get("storageClassName", dig(data, "spec", "storageClassName"))
         class_name = (
-            self._default if explicit_class is None and data and not volume else as_string(explicit_class)
+            self._default_class
+            if explicit_class is None and data and not volume
+            else as_string(explicit_class)
         )
         record = self.index.find("StorageClass", "", class_name)
         storage_class = record.data if record else {}
@@ -128,7 +133,7 @@ class Storage:
             gaps.append(
                 f"volume: {subject} was not imported or has an unknown provisioner; assuming {kind} volumes"
             )
-        if kind != "local" and (system := re.search(_REPLICATED, driver or class_name)):
+        if kind != "local" and (system := re.search(_REPLICATED_STORAGE_REGEX, driver or class_name)):
             gaps.append(f"replication: the disk space and placement of {system[0]} replicas are not modelled")
         return PodVolume(name, claim, size, kind, nodes, tuple(gaps))
 

@@ -18,14 +18,14 @@ from meshlab.importers.configs.kubernetes.nodes import node_labels, node_taints
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
     UnresolvedVariableError,
-    count,
-    location_of,
+    format_location,
+    parse_count,
     report_malformed,
     require_resolved,
 )
-from meshlab.importers.configs.kubernetes.software import profile_of, snapshot_interval
+from meshlab.importers.configs.kubernetes.software import detect_profile, snapshot_interval
 from meshlab.importers.configs.kubernetes.storage import PodVolume, Storage
-from meshlab.importers.configs.normalize import labels_of, normalize_name
+from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Application, Workload
 from meshlab.model.constraints import DisruptionBudget, Volume, matches_selector, parse_selector, tolerates
@@ -33,10 +33,10 @@ from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, d
 from meshlab.model.snapshot import Detail, Record
 
 _HOSTNAME = "kubernetes.io/hostname"
-_BOOKKEEPING = re.compile(
+_GENERATED_LABEL_PATTERN = re.compile(
     r"hash$|chart$|version$|managed-by$|generation$|uid$|pod-name$|pod-index$|^heritage$"
 )
-_VARIABLE = "the manifest uses a variable that another tool substitutes"
+_UNRESOLVED_REASON = "the manifest uses a variable that another tool substitutes"
 _DEFAULTS = Application(name="")
 _PROFILE_SIZES = ("cores", "memory", "storage", "volume", "grace_period", "image")
 """Kept even at their defaults, so that they are not filled in from the reference cluster."""
@@ -61,7 +61,7 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
     drafts: list[_WorkloadDraft] = []
     for group in groups:
         with report_malformed(group.source):
-            drafts += converter.drafts(group)
+            drafts += converter.build_drafts(group)
     _apply_budgets(index, drafts)
     terms = (
         term
@@ -71,9 +71,13 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
     )
     selector_keys = {requirement.key for term in terms for requirement in parse_selector(term.selector)}
     components = []
-    for draft, name in zip(drafts, _names(drafts), strict=True):
-        labels = {k: v for k, v in draft.labels.items() if k in selector_keys or not _BOOKKEEPING.search(k)}
-        fields = draft.fields | {"labels": labels_of(labels)}
+    for draft, name in zip(drafts, _generate_unique_names(drafts), strict=True):
+        labels = {
+            k: v
+            for k, v in draft.labels.items()
+            if k in selector_keys or not _GENERATED_LABEL_PATTERN.search(k)
+        }
+        fields = draft.fields | {"labels": normalize_labels(labels)}
         always_kept = ("replicas", *(_PROFILE_SIZES if "role" in fields else ()))
         values = {
             key: value
@@ -84,13 +88,13 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
         ids = {"controller": normalize_name(draft.group.name), "profile": draft.profile}
         components.append(
             PartialComponent(
-                kind, name, values, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids
+                kind, name, values, format_location(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids
             )
         )
     return components
 
 
-def _names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
+def _generate_unique_names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
     namespaces = Counter(name for _, name in {(draft.group.namespace, draft.group.name) for draft in drafts})
     used_names: set[str] = set()
     for draft in drafts:
@@ -112,7 +116,8 @@ class _Converter:
         self.index = index
         self.storage = Storage(index)
         self.nodes = {
-            normalize_name(node.name): (node_labels(node), node_taints(node)) for node in index.of("Node")
+            normalize_name(node.name): (node_labels(node), node_taints(node))
+            for node in index.get_records("Node")
         }
         self.counted_claims: set[tuple[str, str]] = set()
         self.has_vault = False
@@ -123,22 +128,22 @@ class _Converter:
                 record.namespace,
                 as_string(record.get("spec", "scaleTargetRef", "name")),
             ): record
-            for record in (*index.of("ScaledObject"), *index.of("HorizontalPodAutoscaler"))
+            for record in (*index.get_records("ScaledObject"), *index.get_records("HorizontalPodAutoscaler"))
         }
 
-    def drafts(self, group: PodSet) -> list[_WorkloadDraft]:
+    def build_drafts(self, group: PodSet) -> list[_WorkloadDraft]:
         """Return the workloads of a controller: one, unless its pods have different requests."""
         template = pod_spec.apply_admission_defaults(
             as_mapping(dig(group.spec, "template", "spec")), group.namespace, self.index
         )
         from_template = self._prefers_template(group)
         if from_template:
-            labels = dict(labels_of(dig(group.spec, "template", "metadata", "labels")))
+            labels = dict(normalize_labels(dig(group.spec, "template", "metadata", "labels")))
             is_from_describe = group.pods and group.source.detail == Detail.DESCRIBED
-            spec = self._as_reported(template, group.pods[0]) if is_from_describe else template
+            spec = self._with_reported_requests(template, group.pods[0]) if is_from_describe else template
             drafts = [_WorkloadDraft(group, group.pods, spec, labels)]
         else:
-            drafts = self._by_requests(group)
+            drafts = self._split_by_requests(group)
         for draft in drafts:
             machines = [
                 normalize_name(node) for pod in draft.pods if (node := as_string(pod.get("spec", "nodeName")))
@@ -150,7 +155,7 @@ class _Converter:
                 "machines": tuple(machines),
             }
             _read_spec(draft, group.source.detail if from_template else draft.pods[0].detail)
-        self._scale(drafts[0], from_template)
+        self._apply_replica_count(drafts[0], from_template)
         if group.owner and group.pods and group.owner.detail == Detail.FULL and not group.owner.live:
             running_pod = group.pods[0]
             if running_pod.detail > Detail.TABLE and _size(template) != _size(
@@ -162,7 +167,7 @@ class _Converter:
                 )
         for draft in drafts:
             if group.controller == "daemonset" and draft.pods and not from_template:
-                self._daemon_nodes(draft, drafts, template)
+                self._restore_daemonset_affinity(draft, drafts, template)
             elif draft.fields["machines"] and group.controller != "daemonset":
                 draft.fields["unscheduled"] = draft.fields["replicas"] - len(draft.fields["machines"])
             if from_template and (node := normalize_name(as_string(template.get("nodeName")))):
@@ -185,20 +190,20 @@ class _Converter:
             manifest_came_first and owner.detail == pod.detail == Detail.FULL
         )
 
-    def _as_reported(self, spec: dict[str, Any], pod: Record) -> dict[str, Any]:
+    def _with_reported_requests(self, spec: dict[str, Any], pod: Record) -> dict[str, Any]:
         """A pod's description omits overhead and restart policies; its node's description includes their effect."""
         requests = self.index.reported_requests.get(pod.key, {}) | as_mapping(
             dig(spec, "resources", "requests")
         )
         return spec | {"resources": {"requests": requests}}
 
-    def _by_requests(self, group: PodSet) -> list[_WorkloadDraft]:
+    def _split_by_requests(self, group: PodSet) -> list[_WorkloadDraft]:
         by_size: dict[Any, _WorkloadDraft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
             spec = as_mapping(pod.get("spec"))
-            labels = dict(labels_of(pod.get("metadata", "labels")))
+            labels = dict(normalize_labels(pod.get("metadata", "labels")))
             if pod.detail == Detail.DESCRIBED:
-                spec = self._as_reported(spec, pod)
+                spec = self._with_reported_requests(spec, pod)
             elif not pod.live:
                 spec = pod_spec.apply_admission_defaults(spec, group.namespace, self.index)
             size = next(iter(by_size), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
@@ -206,7 +211,7 @@ class _Converter:
             draft.pods.append(pod)
             draft.labels = dict(draft.labels.items() & labels.items())
         drafts = sorted(by_size.values(), key=lambda draft: -len(draft.pods))
-        if len(drafts) > 1 and profile_of(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
+        if len(drafts) > 1 and detect_profile(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
             largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])
             gap = "variants: the pods have different requests; using those of the largest"
             return [_WorkloadDraft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
@@ -231,7 +236,7 @@ class _Converter:
             self._last_size = inputs, _size(spec)
         return self._last_size[1]
 
-    def _scale(self, draft: _WorkloadDraft, from_template: bool) -> None:
+    def _apply_replica_count(self, draft: _WorkloadDraft, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
         group = draft.group
         running_count = len(draft.group.pods)
@@ -240,18 +245,18 @@ class _Converter:
             return
         desired = running_count or 1
         try:
-            desired = count(group.spec.get("replicas"), desired)
+            desired = parse_count(group.spec.get("replicas"), desired)
             if desired and (scaler := self.autoscalers.get((group.kind, group.namespace, group.name))):
                 spec = as_mapping(scaler.get("spec"))
-                low = count(
+                low = parse_count(
                     spec.get("minReplicas", spec.get("minReplicaCount")), int(scaler.kind != "ScaledObject")
                 )
-                high = count(spec.get("maxReplicas", spec.get("maxReplicaCount")), 100)
+                high = parse_count(spec.get("maxReplicas", spec.get("maxReplicaCount")), 100)
                 desired = min(max(desired, running_count, low), high)
                 draft.fields["max_replicas"] = max(0, high - (running_count - len(draft.pods)))
                 draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
         except UnresolvedVariableError:
-            draft.gaps.append(f"replicas: {_VARIABLE}; assuming {desired}")
+            draft.gaps.append(f"replicas: {_UNRESOLVED_REASON}; assuming {desired}")
         if from_template:
             draft.fields |= {"replicas": desired, "machines": draft.fields["machines"][:desired]}
         else:
@@ -262,7 +267,7 @@ class _Converter:
     def _hostname(self, node: str) -> str:
         return self.nodes[node][0][_HOSTNAME] if node in self.nodes else node
 
-    def _daemon_nodes(
+    def _restore_daemonset_affinity(
         self, draft: _WorkloadDraft, drafts: list[_WorkloadDraft], template: dict[str, Any]
     ) -> None:
         """Restore the node affinity, which the DaemonSet controller replaces with the name of each pod's node."""
@@ -277,7 +282,7 @@ class _Converter:
         excluded = {node for other in drafts[1:] for node in other.fields["machines"]}
         terms: tuple[str, ...] = ()
         if owner and owner.detail == Detail.FULL:
-            terms = pod_spec.constraints(template)["node_affinity"]
+            terms = pod_spec.parse_constraints(template)["node_affinity"]
         elif len(draft_nodes) == len(draft.pods):
             excluded |= {
                 name
@@ -295,7 +300,7 @@ class _Converter:
 
     def _apply_profile(self, draft: _WorkloadDraft) -> None:
         fields = draft.fields
-        role, fields["image"] = profile_of(draft.spec)
+        role, fields["image"] = detect_profile(draft.spec)
         if not role or not fields["replicas"] or draft.group.controller in ("job", "daemonset"):
             return
         draft.profile = role
@@ -322,7 +327,7 @@ class _Converter:
                 spec, group.namespace, as_mappings(group.spec.get("volumeClaimTemplates"))
             ):
                 by_name.setdefault(claim.name, []).append(claim)
-        volumes = {name: self._volume(draft, claims, from_template) for name, claims in by_name.items()}
+        volumes = {name: self._build_volume(draft, claims, from_template) for name, claims in by_name.items()}
         if fields.get("role") == "vault":
             if "audit" in volumes:
                 fields["audit_storage"] = volumes.pop("audit").size
@@ -341,7 +346,7 @@ class _Converter:
             fields |= {"storage": data_volume.size, "volume": volumes.pop(data_volume.name).type}
         fields["extra_volumes"] = tuple(volumes.values())
 
-    def _volume(self, draft: _WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
+    def _build_volume(self, draft: _WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
         largest = max(claims, key=lambda claim: claim.size)
         fields = draft.fields
         size = largest.size
@@ -391,12 +396,12 @@ def _read_spec(draft: _WorkloadDraft, detail: Detail) -> None:
         draft.fields |= pod_spec.requests(draft.spec)
     except UnresolvedVariableError:
         draft.fields |= pod_spec.requests({})
-        unknown_reason = f"{_VARIABLE}; the request is unknown"
+        unknown_reason = f"{_UNRESOLVED_REASON}; the request is unknown"
     draft.gaps += [f"{name}: {unknown_reason}" for name in ("cores", "memory") if unknown_reason]
     try:
-        draft.fields |= pod_spec.constraints(draft.spec)
+        draft.fields |= pod_spec.parse_constraints(draft.spec)
     except UnresolvedVariableError:
-        draft.gaps.append(f"affinity: {_VARIABLE}; scheduling constraints were not imported")
+        draft.gaps.append(f"affinity: {_UNRESOLVED_REASON}; scheduling constraints were not imported")
     if detail < Detail.FULL:
         missing = (
             "affinity or topology spread"
@@ -429,12 +434,12 @@ def _apply_budgets(index: Index, drafts: list[_WorkloadDraft]) -> None:
     namespaces: dict[str, list[_WorkloadDraft]] = {}
     for draft in drafts:
         namespaces.setdefault(draft.group.namespace, []).append(draft)
-    for record in index.of("PodDisruptionBudget"):
+    for record in index.get_records("PodDisruptionBudget"):
         with report_malformed(record):
             try:
                 _apply_budget(record, namespaces.get(record.namespace, []), index.notes)
             except UnresolvedVariableError:
-                index.notes.append(f"{location_of(record)}: {_VARIABLE}")
+                index.notes.append(f"{format_location(record)}: {_UNRESOLVED_REASON}")
     for draft in drafts:
         owner = draft.group.owner
         if owner and owner.kind == "Cluster" and owner.get("spec", "enablePDB") is not False:
@@ -447,15 +452,15 @@ def _apply_budget(record: Record, drafts: list[_WorkloadDraft], notes: list[str]
     limits = [require_resolved(record.get("spec", key)) for key in ("minAvailable", "maxUnavailable")]
     if None not in limits:
         raise ValueError("`minAvailable` and `maxUnavailable` cannot both be set")
-    selector = pod_spec.selector(record.get("spec", "selector"))
+    selector = pod_spec.convert_selector(record.get("spec", "selector"))
     matched = [draft for draft in drafts if matches_selector(selector, draft.labels)]
     if not matched or record.get("spec", "selector") is None or limits == [None, None]:
         notes.append(
-            f"{location_of(record)}: has no limit, or does not select all pods of any imported workload"
+            f"{format_location(record)}: has no limit, or does not select all pods of any imported workload"
         )
         return
     budget = DisruptionBudget(
-        *(v if v is None or re.fullmatch(r"\d{1,3}%", as_string(v)) else count(v, 0) for v in limits)
+        *(v if v is None or re.fullmatch(r"\d{1,3}%", as_string(v)) else parse_count(v, 0) for v in limits)
     )
     if len(matched) > 1:
         budget = DisruptionBudget(

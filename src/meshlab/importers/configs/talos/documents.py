@@ -24,10 +24,10 @@ from meshlab.importers.configs.normalize import (
 from meshlab.model.components import FirewallRule
 from meshlab.model.parsing.coercion import as_number
 
-_VERSION = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
+_IMAGE_VERSION_PATTERN = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
 """The platform in an Image Factory installer name (siderolabs/image-factory, "Installer Images")."""
-_PAIR = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
+_KEY_VALUE_PATTERN = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _IGNORED_PATHS = (
     r"(\w+\.)?(version|debug|persist|apiVersion|kind|name|\$patch)",
@@ -53,7 +53,7 @@ _IGNORED_KINDS = re.compile(
     r"|FilesystemTrimConfig|SecurityProfileConfig|ResolverConfig|DHCPv[46]Config|LinkAliasConfig|EthernetConfig|Registry\w+"
     r"|TrustedRootsConfig|EventSinkConfig|KmsgLogConfig|EnvironmentConfig|UdevRulesConfig|ImageCacheConfig|CRI\w+"
 )
-_ETCD = (
+_ETCD_FLAGS = (
     ("heartbeat-interval", "heartbeat", 1e-3),
     ("election-timeout", "election", 1e-3),
     ("quota-backend-bytes", "quota", 1.0),
@@ -110,7 +110,7 @@ class TalosSettings:
         """Return a copy with the documents applied."""
         config = self.copy()
         for document in documents:
-            if document.deletes():
+            if document.is_deletion():
                 if document.kind in _DELETE_HANDLERS:
                     _DELETE_HANDLERS[document.kind](config, document)
                 continue
@@ -229,7 +229,7 @@ def _read_cluster_section(config: TalosSettings, document: Document) -> None:
             _update_settings(config, document, "cluster", key, allow_scheduling=allowed)
     _read_cert_sans(config, document, "cluster", "apiServer", "certSANs")
     _read_image_version(config, document, "kubernetes", "cluster", "apiServer", "image")
-    for key, name, unit in _ETCD:
+    for key, name, unit in _ETCD_FLAGS:
         text = document.text("cluster", "etcd", "extraArgs", key)
         if text.isdecimal():
             config.etcd[name] = int(text) * unit
@@ -318,7 +318,7 @@ def _read_kube_node(config: TalosSettings, document: Document) -> None:
     config.node_ranges = document.texts("nodeIP", "validSubnets") or config.node_ranges
     read_node_labels(config, document, "labels")
     keys = document.keys("taints")
-    deleted = {key for key in keys if document.deletes("taints", key)}
+    deleted = {key for key in keys if document.is_deletion("taints", key)}
     config.taints = {*(config.taints or ()), *keys} - deleted
     if _CONTROL_PLANE in deleted:
         _update_settings(config, document, "taints", _CONTROL_PLANE, allow_scheduling=True)
@@ -346,10 +346,10 @@ def _read_kubelet(
             f"{flag}.{name}": document.text(*settings, key, name) for name in document.keys(*settings, key)
         }
         config.kubelet |= {
-            f"{flag}.{name}": value for name, value in _PAIR.findall(document.text(*flags, flag))
+            f"{flag}.{name}": value for name, value in _KEY_VALUE_PATTERN.findall(document.text(*flags, flag))
         }
-    config.labels.update(_PAIR.findall(document.text(*flags, "node-labels")))
-    config.node_taints.update(_PAIR.findall(document.text(*flags, "register-with-taints")))
+    config.labels.update(_KEY_VALUE_PATTERN.findall(document.text(*flags, "node-labels")))
+    config.node_taints.update(_KEY_VALUE_PATTERN.findall(document.text(*flags, "register-with-taints")))
     for i in range(document.count(*settings, "registerWithTaints")):
         key, value, effect = (
             document.text(*settings, "registerWithTaints", i, name) for name in ("key", "value", "effect")
@@ -365,7 +365,7 @@ def _read_kubelet_document(config: TalosSettings, document: Document) -> None:
 def read_node_labels(config: TalosSettings, document: Document, *keys: str | int) -> None:
     """Read node labels."""
     for key in document.keys(*keys):
-        if document.deletes(*keys, key):
+        if document.is_deletion(*keys, key):
             config.labels.pop(key, None)
         elif isinstance(value := document.value(*keys, key), bool):
             config.labels[key] = str(value).lower()
@@ -511,7 +511,7 @@ def _read_image_version(config: TalosSettings, document: Document, software: str
     """Read the version and platform from an image reference."""
     if platform := _PLATFORM.search(document.text(*keys)):
         config.platform = platform[1]
-    if match := _VERSION.search(document.text(*keys)):
+    if match := _IMAGE_VERSION_PATTERN.search(document.text(*keys)):
         config.versions[software] = f"v{match[1]}"
         config.record_location(document, *keys, **{software: match[1]})
 

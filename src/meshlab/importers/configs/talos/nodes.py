@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshlab.importers.configs.normalize import labels_of, normalize_name
+from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.configs.places import PLATFORMS, place_by_labels
 from meshlab.importers.configs.talos.documents import TalosSettings
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
@@ -16,7 +16,7 @@ from meshlab.model.constraints import EFFECTS
 from meshlab.model.scheduling.nodes import CONTROL_PLANE, get_reserved_amount
 from meshlab.model.units import parse_kubernetes_quantity
 
-_DEFAULT_EVICTION = 100 * 2.0**20
+_DEFAULT_EVICTION_BYTES = 100 * 2.0**20
 
 
 @dataclass(frozen=True)
@@ -43,17 +43,17 @@ class ConfiguredNode:
 
 
 def build_partial_spec(
-    shared: TalosSettings, nodes: Sequence[ConfiguredNode], parts: Sequence[PartialComponent] = ()
+    shared: TalosSettings, nodes: Sequence[ConfiguredNode], extra_components: Sequence[PartialComponent] = ()
 ) -> PartialSpec:
     """Build a partial spec from the `shared` settings, the nodes and any additional components.
 
     Cluster-wide settings come from `shared` first, then from each node in order.
     """
     configs = [shared, *(node.config for node in nodes)]
-    components = [*parts]
+    components = [*extra_components]
     for node in nodes:
         components += _build_machine(node)
-    components += [*_vips(nodes), *_firewalls(nodes)]
+    components += [*_build_vips(nodes), *_build_firewalls(nodes)]
     etcd_config = next((config for config in configs if config.etcd), None)
     if etcd_config:
         components.append(PartialComponent(c.RaftGroup, "etcd", etcd_config.etcd, etcd_config.places["etcd"]))
@@ -130,7 +130,7 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
         PartialComponent(
             c.Machine,
             node.spec_name,
-            {**fields, **_scheduling(config), **placement, **node.extra_fields},
+            {**fields, **_build_scheduling_fields(config), **placement, **node.extra_fields},
             node.where,
             tuple(gaps),
             node.ids,
@@ -139,12 +139,12 @@ def _build_machine(node: ConfiguredNode) -> list[PartialComponent]:
     ]
 
 
-def _scheduling(config: TalosSettings) -> dict[str, Any]:
+def _build_scheduling_fields(config: TalosSettings) -> dict[str, Any]:
     """Return the machine's labels, taints, pod limit and reserved resources, where they are set."""
     taints = []
     for key, taint_text in config.node_taints.items():
         value, _, effect = taint_text.rpartition(":")
-        if effect in EFFECTS and key != CONTROL_PLANE and labels_of({key: value}):
+        if effect in EFFECTS and key != CONTROL_PLANE and normalize_labels({key: value}):
             taints.append(f"{key}={value}".removesuffix("=") + f":{effect}")
     amounts = {
         key: amount
@@ -152,7 +152,7 @@ def _scheduling(config: TalosSettings) -> dict[str, Any]:
         if (amount := parse_kubernetes_quantity(text)) is not None
     }
     fields = {
-        "labels": labels_of(config.labels),
+        "labels": normalize_labels(config.labels),
         "taints": tuple(taints),
         "max_pods": int(amounts.get("max-pods", 0)),
     }
@@ -164,9 +164,9 @@ def _scheduling(config: TalosSettings) -> dict[str, Any]:
         fields["reserved_cores"] = round(system_reserved + amounts.get("kube-reserved.cpu", 0.0), 3)
     if any(".memory" in key for key in amounts):
         system_reserved = amounts.get(
-            "system-reserved.memory", get_reserved_amount(default_machine, "memory") - _DEFAULT_EVICTION
+            "system-reserved.memory", get_reserved_amount(default_machine, "memory") - _DEFAULT_EVICTION_BYTES
         )
-        eviction = amounts.get("eviction-hard.memory.available", _DEFAULT_EVICTION)
+        eviction = amounts.get("eviction-hard.memory.available", _DEFAULT_EVICTION_BYTES)
         fields["reserved_memory"] = system_reserved + amounts.get("kube-reserved.memory", 0.0) + eviction
     return {key: value for key, value in fields.items() if value}
 
@@ -194,7 +194,7 @@ def _matches_valid_subnets(address: Any, ranges: Sequence[str]) -> bool:
     return is_selected
 
 
-def _vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
+def _build_vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
     """Return the control plane's virtual IPs. Talos rejects them on workers."""
     components: dict[str, PartialComponent] = {}
     for node in (node for node in nodes if node.config.role != "worker"):
@@ -208,7 +208,7 @@ def _vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
     return list(components.values())
 
 
-def _firewalls(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
+def _build_firewalls(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
     """Return one ingress firewall for each set of machines with identical rules."""
     nodes_by_rules: dict[tuple[c.FirewallRule, ...], list[ConfiguredNode]] = {}
     for node in nodes:

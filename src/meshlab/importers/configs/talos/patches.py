@@ -27,9 +27,9 @@ class TalosPatchLoader:
         self.folder = Path(file).parent
         self.file = Path(file).name
         self.missing = False
-        self._known: dict[str, list[Document]] = {}
-        self._read: dict[tuple[str, int, str], list[Document]] = {}
-        self._below: dict[Path, list[Path]] = {}
+        self._documents_by_file: dict[str, list[Document]] = {}
+        self._documents_by_text: dict[tuple[str, int, str], list[Document]] = {}
+        self._files_by_folder: dict[Path, list[Path]] = {}
         # A short file can apply many patches to many machines.
         self._clock = YAML_LIMITS.with_env_overrides().start_timer(file)
 
@@ -50,7 +50,7 @@ class TalosPatchLoader:
 
     def apply_file(self, config: TalosSettings, name: str, where: str) -> TalosSettings:
         """Apply a patch file, named relative to the template's folder."""
-        if name not in self._known:
+        if name not in self._documents_by_file:
             try:
                 text = read_text(self._resolve_path(name), YAML_LIMITS)
             except (InputError, OSError):  # the name may exceed the file system's limit
@@ -61,7 +61,7 @@ class TalosPatchLoader:
                     config.left_out[-1] += "; its name suggests that it enables KubeSpan"
                 return config
             return self.apply_text(config, text, name, 0)
-        return config.with_documents(self._known[name])
+        return config.with_documents(self._documents_by_file[name])
 
     def _resolve_path(self, name: str) -> Path:
         """Find a patch file, dropping leading folders in case the path was written for another machine."""
@@ -71,27 +71,27 @@ class TalosPatchLoader:
 
     def find_files(self, folder: Path, pattern: re.Pattern[str]) -> list[Path]:
         """Return the sorted files under a folder whose names match a pattern."""
-        if folder not in self._below:
+        if folder not in self._files_by_folder:
             paths = []
             for parent, _, files in os.walk(folder):
                 self._clock.check()
                 paths += [Path(parent, file) for file in files if pattern.fullmatch(file)]
-            self._below[folder] = sorted(paths)
-        return self._below[folder]
+            self._files_by_folder[folder] = sorted(paths)
+        return self._files_by_folder[folder]
 
     def apply_text(self, config: TalosSettings, text: str, file: str, line_offset: int) -> TalosSettings:
         """Apply a patch given as YAML text that starts after `line_offset` lines of its file."""
         self._clock.check()
-        documents = self._read.get((file, line_offset, text), [])
+        documents = self._documents_by_text.get((file, line_offset, text), [])
         try:
             documents = documents or list(_parse_patch(text, file, line_offset))
         except InputError:
             return self.record_unreadable(
                 config, f"{Path(file).name}:{line_offset + 1}", "a patch that is not valid YAML"
             )
-        self._read[file, line_offset, text] = documents
+        self._documents_by_text[file, line_offset, text] = documents
         if not line_offset:
-            self._known[file] = documents
+            self._documents_by_file[file] = documents
         return config.with_documents(documents)
 
     def record_unreadable(self, config: TalosSettings, where: str, description: str) -> TalosSettings:

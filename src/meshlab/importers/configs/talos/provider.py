@@ -32,7 +32,7 @@ class _Target:
 def with_talos(machines: PartialSpec, resources: Resources, file: str) -> PartialSpec:
     """Return the machines with their Talos configurations. Without any, nodes come from the apply resources."""
     patches = TalosPatchLoader(file)
-    targets = list(_targets(resources, patches, file))
+    targets = list(_iter_targets(resources, patches, file))
     if not targets:
         return machines
     by_address = {resource.address: resource for resource in resources.all}
@@ -87,15 +87,15 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
     return merge([machines, talos])
 
 
-def _without_placement(part: PartialComponent, known: PartialComponent | None) -> PartialComponent:
-    fields = {key: value for key, value in part.said.items() if key not in ("site", "zone")}
-    return replace(part, said=fields, named=known.named if known else part.named)
+def _without_placement(component: PartialComponent, existing: PartialComponent | None) -> PartialComponent:
+    fields = {key: value for key, value in component.said.items() if key not in ("site", "zone")}
+    return replace(component, said=fields, named=existing.named if existing else component.named)
 
 
-def _machine_keys(part: PartialComponent, resource: Resource | None) -> list[str]:
-    keys = [part.get("address", ""), part.ids.get("address", ""), part.name]
+def _machine_keys(component: PartialComponent, resource: Resource | None) -> list[str]:
+    keys = [component.get("address", ""), component.ids.get("address", ""), component.name]
     if resource:
-        keys += [_index_key(resource, part.get("role", "")), resource.text("user_data")]
+        keys += [_index_key(resource, component.get("role", "")), resource.text("user_data")]
     return keys
 
 
@@ -116,7 +116,7 @@ def _common_config(targets: list[_Target]) -> TalosSettings | None:
     return config
 
 
-def _targets(resources: Resources, patches: TalosPatchLoader, file: str) -> Iterator[_Target]:
+def _iter_targets(resources: Resources, patches: TalosPatchLoader, file: str) -> Iterator[_Target]:
     images = resources.find_by_type("talos_image_factory_urls", "talos_image_factory_extensions_versions")
     image_versions = {normalize_version(resource.text("talos_version")) for resource in images} - {""}
     generated_configs: dict[str, TalosSettings] = {}
@@ -135,7 +135,7 @@ def _targets(resources: Resources, patches: TalosPatchLoader, file: str) -> Iter
         if endpoint := sanitize_url(resource.text("cluster_endpoint")):
             config.networks["endpoint"] = endpoint
         config.places = dict.fromkeys((*config.versions, *config.networks), f"{file}: {resource.address}")
-        target = _target(config, resource, patches)
+        target = _build_target(config, resource, patches)
         generated_configs |= dict.fromkeys(target.keys, target.config)
         yield target
     for resource in resources.find_by_type("talos_machine_configuration_apply"):
@@ -145,10 +145,10 @@ def _targets(resources: Resources, patches: TalosPatchLoader, file: str) -> Iter
         config = base.copy() if base else TalosSettings()
         if address := normalize_address(resource.text("node")):
             config.addresses.setdefault(address, resource.address)
-        yield _target(config, resource, patches)
+        yield _build_target(config, resource, patches)
 
 
-def _target(config: TalosSettings, resource: Resource, patches: TalosPatchLoader) -> _Target:
+def _build_target(config: TalosSettings, resource: Resource, patches: TalosPatchLoader) -> _Target:
     patch_texts = resource.values.get("config_patches")
     where = f"{resource.base}.config_patches"
     for patch in patch_texts if isinstance(patch_texts, list) else ():

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 
 from meshlab.importers.configs.normalize import normalize_version
 from meshlab.importers.diagrams.label_fields import find_addresses
-from meshlab.importers.diagrams.names import Role, role_of
+from meshlab.importers.diagrams.names import Role, detect_role
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
 from meshlab.model.components import Machine
 
-_HEAD = re.compile(r"[\s#>|]*NAME\s+STATUS\s+ROLES\s+AGE\s+VERSION\b.*")
+_HEADER_PATTERN = re.compile(r"[\s#>|]*NAME\s+STATUS\s+ROLES\s+AGE\s+VERSION\b.*")
 _ROW = re.compile(
     r"[\s#>|]*(?P<name>[a-z0-9][a-z0-9.-]{0,252})\s+(?P<status>(?:Not)?Ready\S*|Unknown\S*)\s+(?P<roles>\S+)\s+\S+\s+"
     r"(?P<version>v[\d.]+)\S*(?P<wide>.{0,400})"
@@ -23,7 +23,7 @@ def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
     versions: dict[str, None] = {}
     machines: dict[str, PartialComponent] = {}
     for line_number, row in _rows(prose):
-        role: Role = "control-plane" if role_of(row["roles"]) == "control-plane" else "worker"
+        role: Role = "control-plane" if detect_role(row["roles"]) == "control-plane" else "worker"
         address = {"address": find_addresses(row["wide"])[0]} if find_addresses(row["wide"]) else {}
         machines[row["name"]] = PartialComponent(
             Machine, row["name"], {"role": role, **address}, f"{file}:{line_number}"
@@ -45,7 +45,7 @@ def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
 def _rows(prose: str) -> Iterator[tuple[int, re.Match[str]]]:
     in_table = False
     for line_number, line in enumerate(prose.split("\n"), 1):
-        if _HEAD.fullmatch(line):
+        if _HEADER_PATTERN.fullmatch(line):
             in_table = True
         elif in_table and (row := _ROW.fullmatch(line)):
             yield line_number, row

@@ -11,32 +11,32 @@ from meshlab.importers.diagrams.label_fields import find_addresses, parse_machin
 from meshlab.importers.diagrams.names import (
     MachineNames,
     Role,
+    detect_role,
     parse_hostname,
     parse_machine_names,
     parse_unnumbered_name,
     primary_role,
-    role_of,
 )
 from meshlab.importers.partial_spec import PartialComponent, merge_duplicates
 from meshlab.model.components import Machine
 
 _ITEM = re.compile(r"(?P<indent>[ \t>]*)(?:[-*+•]|\d{1,3}[.)])[ \t]+(?:\[[ xX]\][ \t]+)?(?P<text>\S.{0,400})")
 _ADDRESS = r"(?:\d{1,3}\.){3}\d{1,3}(?:/\d{1,2})?"
-_HOSTS = re.compile(
+_HOSTS_FILE_LINE = re.compile(
     rf"\s*(?P<text>{_ADDRESS}[ \t]+[A-Za-z][\w.-]*(?:[ \t].{{0,200}})?"
     rf"|[A-Za-z][\w.-]*[ \t]*[:=][ \t]*{_ADDRESS}.{{0,200}})"
 )
 """A line of a hosts file, or one like ``k8s-master: 10.0.0.2``."""
 _LEADING_ADDRESS = re.compile(rf"({_ADDRESS})[\s:=→>–—-]+(.+)")
-_HEAD = re.compile(r"\s*(?::|\s[-–—=→]+>?\s|\(|,|\s@\s|\sat\s|\sis\s)\s*")
+_SUBJECT_SEPARATOR = re.compile(r"\s*(?::|\s[-–—=→]+>?\s|\(|,|\s@\s|\sat\s|\sis\s)\s*")
 _HEADING = re.compile(r"#{1,6}\s+(.*)|\*\*(.{1,80})\*\*:?|(.{1,80}):")
-_MARKS = re.compile(r"`|\*\*|__|<[^>]{1,40}>")
+_MARKUP_PATTERN = re.compile(r"`|\*\*|__|<[^>]{1,40}>")
 _COUNT_PREFIX = re.compile(r"(?:an? |one |two |three |\d{1,3}\s*[x×*]?\s*)", re.IGNORECASE)
-_PIECES = re.compile(r"[(),;+]|\band\b")
+_CLAUSE_SEPARATOR = re.compile(r"[(),;+]|\band\b")
 _NUMBER_WORDS = {"one": "1", "two": "2", "three": "3", "a": "1", "an": "1"}
 _REQUIREMENTS = re.compile(r"minimum|recommended|require|prereq|example|at least", re.IGNORECASE)
 _MAX_NAME_WORDS = 5
-_BRACKETS = re.compile(r"(.+?)\s*\(([a-z][\w.-]*\d)\)", re.IGNORECASE)
+_PARENTHESIZED_HOSTNAME = re.compile(r"(.+?)\s*\(([a-z][\w.-]*\d)\)", re.IGNORECASE)
 _NON_CLUSTER_HEADING = re.compile(
     r"load[- ]?balanc|haproxy|proxies|monitor|storage|database|bastion|ansible", re.IGNORECASE
 )
@@ -58,14 +58,14 @@ def _scan_lists(prose: str, file: str) -> Iterator[PartialComponent]:
     heading = ""
     parent_items = [(-1, "")]
     for line_number, line in enumerate(prose.split("\n"), 1):
-        item = _ITEM.fullmatch(line) or _HOSTS.fullmatch(line)
+        item = _ITEM.fullmatch(line) or _HOSTS_FILE_LINE.fullmatch(line)
         if not item:
             if match := _HEADING.fullmatch(line.strip()):
                 heading = next(filter(None, match.groups()), "")
                 parent_items = [(-1, "")]
             continue
         indent = len(item["indent"]) if "indent" in item.re.groupindex else 0
-        text = _MARKS.sub("", item["text"]).strip()
+        text = _MARKUP_PATTERN.sub("", item["text"]).strip()
         parent_items = [entry for entry in parent_items if entry[0] < indent] or [(-1, "")]
         context = [entry for _, entry in reversed(parent_items)] + [heading]
         parent_items.append((indent, text))
@@ -77,10 +77,11 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
     address_match = _LEADING_ADDRESS.fullmatch(text)
     subject, description = _split_item(address_match[2] if address_match else text)
     machine_fields = parse_machine_fields(text)
-    machine_names = _parse_subject(subject, addressed="address" in machine_fields)
+    machine_names = _parse_subject(subject, has_address="address" in machine_fields)
     if machine_names is None and _COUNT_PREFIX.match(subject):  # "5 servers (3 masters, 2 workers)"
         for entry in filter(
-            None, (_parse_subject(clause.strip(), addressed=False) for clause in _PIECES.split(text))
+            None,
+            (_parse_subject(clause.strip(), has_address=False) for clause in _CLAUSE_SEPARATOR.split(text)),
         ):
             yield from (
                 PartialComponent(Machine, name, {"role": entry.role}, where, named=False)
@@ -96,7 +97,7 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
     if not role and not machine_fields:
         return
     addresses = find_addresses(text)
-    if machine_names.several and len(addresses) > 1:  # "nodes: 10.0.0.7 10.0.0.8"
+    if machine_names.count_unknown and len(addresses) > 1:  # "nodes: 10.0.0.7 10.0.0.8"
         stem = machine_names.names[0].removesuffix("s")
         for i, address in enumerate(addresses, 1):
             fields = {"address": address, **({"role": role} if role else {})}
@@ -110,39 +111,43 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
             name,
             {**({"role": role} if role else {}), **machine_fields},
             where,
-            named=not machine_names.counted,
+            named=not machine_names.from_count,
         )
 
 
 def _split_item(text: str) -> tuple[str, str]:
     """Split an item into its subject and description. A hostname may follow a role in parentheses."""
-    if (match := _BRACKETS.match(text)) and (role := role_of(match[1])):
+    if (match := _PARENTHESIZED_HOSTNAME.match(text)) and (role := detect_role(match[1])):
         return match[2], f"{role} {text[match.end() :]}"
-    match = _HEAD.search(text)
+    match = _SUBJECT_SEPARATOR.search(text)
     return (text[: match.start()], text[match.end() :]) if match else (text, "")
 
 
-def _parse_subject(head: str, *, addressed: bool) -> MachineNames | None:
+def _parse_subject(subject: str, *, has_address: bool) -> MachineNames | None:
     """Parse the machines in an item's subject. Any word is a hostname if the item has an address."""
-    if len(head.split()) > _MAX_NAME_WORDS:
+    if len(subject.split()) > _MAX_NAME_WORDS:
         return None
-    if count := _COUNT_PREFIX.match(head):
+    if count := _COUNT_PREFIX.match(subject):
         count_word = count[0].strip().lower()
         machine_names = parse_machine_names(
-            f"{_NUMBER_WORDS.get(count_word, count_word)} {head[count.end() :]}"
+            f"{_NUMBER_WORDS.get(count_word, count_word)} {subject[count.end() :]}"
         )
-        return machine_names if machine_names and machine_names.counted and machine_names.role else None
-    machine_names = parse_machine_names(head)
+        return machine_names if machine_names and machine_names.from_count and machine_names.role else None
+    machine_names = parse_machine_names(subject)
     if machine_names:
-        return None if machine_names.counted and not machine_names.role else machine_names
+        return None if machine_names.from_count and not machine_names.role else machine_names
     unnumbered_name = parse_unnumbered_name(
-        re.sub(r"^(?:kubernetes|k[38]s)\s+", "", head, flags=re.IGNORECASE)
+        re.sub(r"^(?:kubernetes|k[38]s)\s+", "", subject, flags=re.IGNORECASE)
     )
     if (
         unnumbered_name
-        and not _NON_CLUSTER_HEADING.search(head)
-        and (addressed or (unnumbered_name.role and not unnumbered_name.several))
+        and not _NON_CLUSTER_HEADING.search(subject)
+        and (has_address or (unnumbered_name.role and not unnumbered_name.count_unknown))
     ):
-        return unnumbered_name if addressed else replace(unnumbered_name, counted=True)
-    word = re.fullmatch(r"[A-Za-z][\w.-]*", head.split(" ")[0]) if addressed or parse_hostname(head) else None
-    return MachineNames((parse_hostname(word[0]) or word[0].lower(),), role_of(word[0])) if word else None
+        return unnumbered_name if has_address else replace(unnumbered_name, from_count=True)
+    word = (
+        re.fullmatch(r"[A-Za-z][\w.-]*", subject.split(" ")[0])
+        if has_address or parse_hostname(subject)
+        else None
+    )
+    return MachineNames((parse_hostname(word[0]) or word[0].lower(),), detect_role(word[0])) if word else None

@@ -13,10 +13,10 @@ from meshlab.importers.diagrams.label_fields import parse_machine_fields
 from meshlab.importers.diagrams.locations import parse_location
 from meshlab.importers.diagrams.names import (
     Role,
+    detect_role,
     parse_hostname,
     parse_machine_names,
     primary_role,
-    role_of,
     slug,
 )
 from meshlab.importers.partial_spec import PartialComponent, PartialSpec
@@ -35,12 +35,12 @@ _COLUMNS = {
     "size": r"instance(?: ?type)?|flavou?r|(?:node )?types?|resources?|spec(?:s|ifications?)?|hardware|sizes?",
 }
 """Header patterns by field."""
-_RULE = re.compile(r"\|?\s*:?-+:?\s*(?:\|\s*:?-+:?\s*)*\|?")
-_MARKS = re.compile(r"[`*_]{1,3}(?=\S)|(?<=\S)[`*]{1,3}|<[^>]{1,40}>")
+_HEADER_SEPARATOR_ROW = re.compile(r"\|?\s*:?-+:?\s*(?:\|\s*:?-+:?\s*)*\|?")
+_MARKUP_PATTERN = re.compile(r"[`*_]{1,3}(?=\S)|(?<=\S)[`*]{1,3}|<[^>]{1,40}>")
 _LINK = re.compile(r"\[([^\]]{1,80})\]\([^)]{0,200}\)")
 _MAX_AMBIGUOUS_LENGTH = 3
 """A longer name also matches as a suffix without a hyphen: "worker1" in "k8sworker1"."""
-_NODE = re.compile(
+_GENERIC_NODE_NAME = re.compile(
     r"(?:(?:k[38]s|kube|rke2?|talos)[-_]?)?(?:node|storage)[-_]?(?:\d{1,3}|[a-h])", re.IGNORECASE
 )
 """Hostnames that default to the worker role if the table has a control-plane node."""
@@ -57,16 +57,16 @@ def parse_host_tables(prose: str, file: str) -> tuple[PartialComponent, ...]:
     lines = prose.split("\n")
     tables: list[list[PartialComponent]] = []
     for i in range(1, len(lines) - 1):
-        if _RULE.fullmatch(lines[i].strip()) and "|" in lines[i - 1]:
-            columns = _columns(_cells(lines[i - 1]))
+        if _HEADER_SEPARATOR_ROW.fullmatch(lines[i].strip()) and "|" in lines[i - 1]:
+            columns = _classify_columns(_split_cells(lines[i - 1]))
             if "name" in columns and "role" not in columns:
                 columns |= _detect_role_column(lines[i + 1 :], columns["name"][0])
-            heading = _heading(lines[: i - 1])
-            role = role_of(heading)
+            heading = _find_heading(lines[: i - 1])
+            role = detect_role(heading)
             if "name" not in columns and "role" in columns and not _REQUIREMENTS.search(heading):
                 columns["name"] = columns["role"]
             if "name" in columns and (role or columns.keys() & {"role", "address"}):
-                tables.append(assume_worker_roles(list(_rows(lines, i + 1, columns, file, role))))
+                tables.append(assume_worker_roles(list(_parse_rows(lines, i + 1, columns, file, role))))
     named_tables = [
         table for table in tables if any(component.named and component.get("role") for component in table)
     ]
@@ -81,7 +81,9 @@ def parse_host_tables(prose: str, file: str) -> tuple[PartialComponent, ...]:
     )[::-1]
 
 
-def match_rows_to_diagram(rows: Sequence[PartialComponent], drawn: Sequence[PartialComponent]) -> PartialSpec:
+def match_rows_to_diagram(
+    rows: Sequence[PartialComponent], diagram_machines: Sequence[PartialComponent]
+) -> PartialSpec:
     """Attach table rows to the machines in the diagrams, using the diagrams' names.
 
     An unmatched row becomes a machine if nothing is drawn, or if its role is drawn without names. Otherwise it
@@ -89,49 +91,55 @@ def match_rows_to_diagram(rows: Sequence[PartialComponent], drawn: Sequence[Part
     """
     components = []
     left_out = []
-    rows = [row for row in rows if row.named or not drawn]
-    unnamed_roles = {component.get("role") for component in drawn if not component.named}
+    rows = [row for row in rows if row.named or not diagram_machines]
+    unnamed_roles = {component.get("role") for component in diagram_machines if not component.named}
     for row in rows:
         if row.kind is Site:
-            components += [] if drawn else [row]
+            components += [] if diagram_machines else [row]
             continue
-        matching_machine = next((component for component in drawn if is_same_machine(component, row)), None)
+        matching_machine = next(
+            (component for component in diagram_machines if is_same_machine(component, row)), None
+        )
         if matching_machine:
             values = {key: value for key, value in row.said.items() if key != "site"}
             components.append(PartialComponent(Machine, matching_machine.name, values, row.where))
-        elif row.get("role") and not drawn:
+        elif row.get("role") and not diagram_machines:
             components.append(row)
         elif row.get("role") in unnamed_roles:
             values = {key: value for key, value in row.said.items() if key != "site"}
             components.append(replace(row, said=values))
         elif row.get("role"):
             left_out.append(f"{row.where}: {row.name} is in a table but not in any diagram")
-        elif not drawn:
+        elif not diagram_machines:
             left_out.append(f"{row.where}: {row.name} is in a table or list, but its role is unclear")
     etcd = [row for row in rows if not row.get("role") and ETCD_HOST.fullmatch(row.name)]
-    gaps = () if drawn or not etcd else (describe_external_etcd([row.name for row in etcd], etcd[0].where),)
+    gaps = (
+        ()
+        if diagram_machines or not etcd
+        else (describe_external_etcd([row.name for row in etcd], etcd[0].where),)
+    )
     return PartialSpec(tuple(components), left_out=tuple(left_out), doubts=gaps)
 
 
-def is_same_machine(drawn: PartialComponent, row: PartialComponent) -> bool:
+def is_same_machine(diagram_machine: PartialComponent, row: PartialComponent) -> bool:
     """Compare two machines by address, or else by name, allowing a prefix on either name."""
-    if drawn.get("address") and row.get("address"):
-        return bool(drawn.get("address") == row.get("address"))
-    shorter, longer = sorted((drawn.name.lower(), row.name.lower()), key=len)
+    if diagram_machine.get("address") and row.get("address"):
+        return bool(diagram_machine.get("address") == row.get("address"))
+    shorter, longer = sorted((diagram_machine.name.lower(), row.name.lower()), key=len)
     normalized = re.sub(r"[^a-z0-9]", "", shorter)
-    return drawn.named and (
+    return diagram_machine.named and (
         shorter == longer
         or longer.endswith(f"-{shorter}")
         or (re.sub(r"[^a-z0-9]", "", longer).endswith(normalized) and len(normalized) > _MAX_AMBIGUOUS_LENGTH)
     )
 
 
-def _cells(line: str) -> list[str]:
+def _split_cells(line: str) -> list[str]:
     line = _LINK.sub(r"\1", line.strip().removeprefix("|").removesuffix("|"))
-    return [_MARKS.sub("", cell).strip() for cell in re.split(r"(?<!\\)\|", line)]
+    return [_MARKUP_PATTERN.sub("", cell).strip() for cell in re.split(r"(?<!\\)\|", line)]
 
 
-def _heading(lines: Sequence[str]) -> str:
+def _find_heading(lines: Sequence[str]) -> str:
     """Return the heading or caption that ends these lines, if any."""
     previous_line = next((line.strip() for line in reversed(lines) if line.strip()), "")
     return (
@@ -141,7 +149,7 @@ def _heading(lines: Sequence[str]) -> str:
     )
 
 
-def _columns(headers: Sequence[str]) -> dict[str, list[int]]:
+def _classify_columns(headers: Sequence[str]) -> dict[str, list[int]]:
     """Map each field to its column indexes. Only the first name and role columns count."""
     columns: dict[str, list[int]] = {}
     for i, header in enumerate(headers):
@@ -154,7 +162,7 @@ def _columns(headers: Sequence[str]) -> dict[str, list[int]]:
 
 def _detect_role_column(lines: Sequence[str], name: int) -> dict[str, list[int]]:
     """Find the role column by its contents, because headers may be in any language."""
-    rows = [_cells(line) for line in itertools.takewhile(lambda line: "|" in line, lines)]
+    rows = [_split_cells(line) for line in itertools.takewhile(lambda line: "|" in line, lines)]
     role_counts = {
         i: sum(bool(primary_role(row[i])) for row in rows)
         for i in range(min(map(len, rows), default=0))
@@ -169,23 +177,27 @@ def assume_worker_roles(rows: list[PartialComponent]) -> list[PartialComponent]:
     has_control_plane = any(row.get("role") == "control-plane" for row in rows)
     return [
         replace(row, said={**row.said, "role": "worker"})
-        if has_control_plane and row.kind is Machine and not row.get("role") and _NODE.fullmatch(row.name)
+        if has_control_plane
+        and row.kind is Machine
+        and not row.get("role")
+        and _GENERIC_NODE_NAME.fullmatch(row.name)
         else row
         for row in rows
     ]
 
 
-def _rows(
+def _parse_rows(
     lines: Sequence[str], begin: int, columns: dict[str, list[int]], file: str, default_role: Role
 ) -> Iterator[PartialComponent]:
     used_names: list[str] = []
-    headers = _cells(lines[begin - 2])
+    headers = _split_cells(lines[begin - 2])
     role_only = columns["name"] == columns.get("role")
     for line_index in range(begin, len(lines)):
         if "|" not in lines[line_index]:
             return
         cells = [
-            _with_unit(cell, header) for cell, header in zip(_cells(lines[line_index]), headers, strict=False)
+            _with_unit(cell, header)
+            for cell, header in zip(_split_cells(lines[line_index]), headers, strict=False)
         ]
         values = {
             key: "; ".join(cells[i] for i in indexes if i < len(cells)) for key, indexes in columns.items()
@@ -204,7 +216,9 @@ def _rows(
             or default_role
         )
         if not role and not values.get("role"):
-            role = role_of(" ".join(names))  # unlike the desktop "control", whose role is "kubectl client"
+            role = detect_role(
+                " ".join(names)
+            )  # unlike the desktop "control", whose role is "kubectl client"
         generated = (
             bool(role)
             and not machine_names
@@ -216,8 +230,10 @@ def _rows(
             continue
         used_names += names
         machine_fields = _parse_row_fields(values)
-        site = _site(values.get("place", ""), f"{file}:{line_index + 1}")
-        if disks := _disks([(headers[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]):
+        site = _parse_site(values.get("place", ""), f"{file}:{line_index + 1}")
+        if disks := _parse_disks(
+            [(headers[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]
+        ):
             machine_fields["disks"] = disks
         if host := slug(values.get("host", "")):
             machine_fields["host"] = host
@@ -233,36 +249,38 @@ def _rows(
                 name,
                 fields,
                 f"{file}:{line_index + 1}",
-                named=not generated and not (machine_names and machine_names.counted),
+                named=not generated and not (machine_names and machine_names.from_count),
             )
 
 
 def _generate_names(
-    values: dict[str, str], role: Role, taken: Sequence[str], *, role_only: bool
+    values: dict[str, str], role: Role, used_names: Sequence[str], *, role_only: bool
 ) -> tuple[str, ...]:
     """Generate names for a row with a count or hardware model. A row that only explains a role gets none."""
     count = re.match(r"\D?(\d{1,3})\b", values.get("count", ""))
-    if role_only and not (count or taken or values.get("address")):
+    if role_only and not (count or used_names or values.get("address")):
         return ()
     stem = (
         {"control-plane": "master"}.get(role, role)
         if role_only or count
         else slug(values["name"])[:_MAX_NAME_LENGTH].strip("-")
     )
-    unused_names = (name for i in itertools.count(1) if (name := f"{stem}-{i}") not in taken)
+    unused_names = (name for i in itertools.count(1) if (name := f"{stem}-{i}") not in used_names)
     return tuple(itertools.islice(unused_names, int(count[1]) if count else 1)) if stem else ()
 
 
-def _site(text: str, at: str) -> PartialComponent | None:
+def _parse_site(text: str, where: str) -> PartialComponent | None:
     """Parse a cell as an AWS region, another cloud or a data centre."""
     place = parse_location(text)
     if not place.place or (place.place == "aws-region" and not place.region):
         return None
     if place.place == "datacentre":
-        return PartialComponent(Site, place.name or "dc-1", {"place": place.place}, at)
+        return PartialComponent(Site, place.name or "dc-1", {"place": place.place}, where)
     name = "-".join(filter(None, (slug(place.provider), place.region)))
     values = {"place": place.place, "region": place.region, "provider": place.provider}
-    return PartialComponent(Site, name or "cloud", {key: value for key, value in values.items() if value}, at)
+    return PartialComponent(
+        Site, name or "cloud", {key: value for key, value in values.items() if value}, where
+    )
 
 
 def _parse_row_fields(values: dict[str, str]) -> dict[str, Any]:
@@ -284,7 +302,7 @@ def _with_unit(cell: str, header: str) -> str:
     return f"{cell} {unit[1]}" if unit and re.fullmatch(r"[\d.]+", cell) else cell
 
 
-def _disks(cells: Sequence[tuple[str, str]]) -> tuple[Disk, ...]:
+def _parse_disks(cells: Sequence[tuple[str, str]]) -> tuple[Disk, ...]:
     """Return the disks of all disk columns, given as (header, cell)."""
     all_disks: list[Disk] = []
     for header, cell in cells:

@@ -24,7 +24,9 @@ COMPACTIONS_PER_THINNING = 10_000
 
 Compactions are sampled by revision number, so that all logs keep the same ones.
 """
-_COMPACTION = re.compile(r"(compact tree index|store\.index: compact|finished scheduled compaction)\D*(\d+)")
+_COMPACTION_PATTERN = re.compile(
+    r"(compact tree index|store\.index: compact|finished scheduled compaction)\D*(\d+)"
+)
 _MAX_PREFIX_LENGTH = len("finished scheduled ")
 """Starting the search this far before the word "compact" is much faster than scanning the line."""
 _MEMBERSHIP_FIELDS = (
@@ -43,13 +45,13 @@ class AppliedEntryExtractor(ConstraintExtractor):
     text_pattern = "compact|newRaft"
 
     def __init__(self) -> None:
-        self._started: dict[TimestampStream, float] = {}
+        self._start_times: dict[TimestampStream, float] = {}
         self._compaction_count = 0
 
     def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
         stream = reading.stretch.stream
         if record.kind:
-            started = self._started.get(stream, stream.stretches[0].low)
+            started = self._start_times.get(stream, stream.stretches[0].low)
             if 0 <= reading.seconds - started <= REPLAY_WINDOW_S:
                 return
             for change in _MEMBERSHIP_FIELDS:
@@ -57,7 +59,7 @@ class AppliedEntryExtractor(ConstraintExtractor):
                     observations.add_concurrent_event(
                         (f"{change} {record.fields[change]}",), reading, APPLY_WINDOW_S
                     )
-        elif match := _COMPACTION.search(
+        elif match := _COMPACTION_PATTERN.search(
             record.text, max(0, record.text.find("compact") - _MAX_PREFIX_LENGTH)
         ):
             within_s = COMPACTION_WINDOW_S if match[1].startswith("finished") else APPLY_WINDOW_S
@@ -68,4 +70,4 @@ class AppliedEntryExtractor(ConstraintExtractor):
                     rf"compact\D*\d*{'0' * (self._compaction_count // COMPACTIONS_PER_THINNING)}\b|newRaft"
                 )
         elif "newRaft" in record.text:
-            self._started[stream] = reading.seconds
+            self._start_times[stream] = reading.seconds

@@ -16,7 +16,7 @@ MIN_DETECTION_DELAY_S, DETECTION_WINDOW_S = 30.0, 60.0
 
 The next renewal is due 10 s later and is logged as failed when it times out.
 """
-_LEASE = re.compile(r"/kube-node-lease/leases/([\w.-]+)")
+_LEASE_PATH_PATTERN = re.compile(r"/kube-node-lease/leases/([\w.-]+)")
 
 
 class NodeLeaseExtractor(ConstraintExtractor):
@@ -26,7 +26,7 @@ class NodeLeaseExtractor(ConstraintExtractor):
 
     def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
         if record.kind == "lease":
-            lease = _LEASE.search(record.text)
+            lease = _LEASE_PATH_PATTERN.search(record.text)
             if lease:
                 observations.add_causal_event((f"{lease[1]} does not renew its lease",), 0, reading)
         elif record.fields.get("reason") == "NodeStatusUnknown" and record.of:

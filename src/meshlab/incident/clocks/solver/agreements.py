@@ -105,8 +105,8 @@ class ClockAgreement:
         return self.low.bound if self.low.occasions else self.high.bound
 
 
-_NO_LOW = OneSidedBound(-math.inf, math.inf, 0, 0)
-_NO_HIGH = OneSidedBound(math.inf, math.inf, 0, 0)
+_NO_LOWER_BOUND = OneSidedBound(-math.inf, math.inf, 0, 0)
+_NO_UPPER_BOUND = OneSidedBound(math.inf, math.inf, 0, 0)
 
 
 def build_agreements(offset_bounds: Iterable[OffsetBound]) -> list[ClockAgreement]:
@@ -131,7 +131,7 @@ def _convert_bound(bound: OffsetBound) -> ClockAgreement:
     clock, position, other, other_position, link = bound
     lag = link.max_s - link.min_s if link.lag else math.inf
     low = OneSidedBound(link.min_s, lag, link.weight, 1, TIGHT_SLACK_S if lag <= TIGHT_LAG_S else SLACK_S)
-    high = _NO_HIGH if link.lag else OneSidedBound(link.max_s, math.inf, link.weight, 1)
+    high = _NO_UPPER_BOUND if link.lag else OneSidedBound(link.max_s, math.inf, link.weight, 1)
     if clock <= other:
         return ClockAgreement(
             clock, (position, position), other, (other_position, other_position), low, high, link, link

@@ -23,7 +23,7 @@ from meshlab.incident.clocks.solver.steps import ClockPlacement, find_linked_era
 
 AGREEING_CLOCK_ERROR_S = 0.25
 """The assumed error of clocks that agree with each other."""
-OPEN_S = 600.0
+OPEN_INTERVAL_THRESHOLD_S = 600.0
 """An interval wider than this has only one real bound; the other is a placeholder such as "within a day"."""
 Interval = tuple[float, float]
 
@@ -57,7 +57,7 @@ def close_open_bound(offset: Interval) -> Interval:
     """
     low, high = offset
     nearest = min(max(0.0, low), high)
-    if high - low <= OPEN_S or abs(nearest) > OPEN_S:
+    if high - low <= OPEN_INTERVAL_THRESHOLD_S or abs(nearest) > OPEN_INTERVAL_THRESHOLD_S:
         return offset
     slack = max(SKEW_THRESHOLD_S, abs(nearest))
     return max(low, nearest - slack), min(high, nearest + slack)

@@ -10,7 +10,7 @@ from meshlab.incident.clocks.corrected_time import Interval
 from meshlab.incident.clocks.dates import TimeBase
 from meshlab.incident.clocks.solver.reference_clocks import DEFAULT_CLOCK_ERROR_S, ClockKey
 from meshlab.incident.clocks.solver.steps import StepWindow
-from meshlab.incident.clocks.zones import EASTMOST_S, QUARTER_S, WESTMOST_S
+from meshlab.incident.clocks.zones import MAX_UTC_OFFSET_S, MIN_UTC_OFFSET_S, QUARTER_HOUR_S
 
 _MAX_ZONE_CANDIDATES = 4
 
@@ -39,16 +39,20 @@ SYNCHRONIZED_PROFILE = OffsetProfile(((-DEFAULT_CLOCK_ERROR_S, DEFAULT_CLOCK_ERR
 UNBOUNDED_PROFILE = OffsetProfile(((-math.inf, math.inf),))
 
 
-def resolve_profile(time_base: TimeBase, linked: Mapping[ClockKey, OffsetProfile]) -> OffsetProfile:
+def resolve_profile(
+    time_base: TimeBase, profiles_by_clock: Mapping[ClockKey, OffsetProfile]
+) -> OffsetProfile:
     """Return a stream's offset profile from its own constraints and those of its machine's other logs."""
-    stream_profile = linked.get((time_base.clock, time_base.zone_group))
+    stream_profile = profiles_by_clock.get((time_base.clock, time_base.zone_group))
     if time_base.unknown == "date" and stream_profile is None:
         return UNBOUNDED_PROFILE
-    clock = linked.get((time_base.clock, 0)) or _infer_clock_profile(time_base.clock, linked)
+    clock = profiles_by_clock.get((time_base.clock, 0)) or _infer_clock_profile(
+        time_base.clock, profiles_by_clock
+    )
     if not time_base.zone_group:
         return clock
     if stream_profile is None:
-        return clock.widen(-EASTMOST_S, -WESTMOST_S) if time_base.unknown else clock
+        return clock.widen(-MAX_UTC_OFFSET_S, -MIN_UTC_OFFSET_S) if time_base.unknown else clock
     zones = _find_candidate_zones(stream_profile, clock)
     if len(zones) == 1:
         shifted = clock.shift(zones[0])
@@ -60,9 +64,9 @@ def resolve_profile(time_base: TimeBase, linked: Mapping[ClockKey, OffsetProfile
     return stream_profile
 
 
-def _infer_clock_profile(name: str, linked: Mapping[ClockKey, OffsetProfile]) -> OffsetProfile:
+def _infer_clock_profile(name: str, profiles_by_clock: Mapping[ClockKey, OffsetProfile]) -> OffsetProfile:
     """Infer a clock's profile from logs with assumed zones. An offset that matches no zone is clock skew."""
-    for key, candidate in sorted(linked.items()):
+    for key, candidate in sorted(profiles_by_clock.items()):
         if key[0] == name:
             zones = _find_candidate_zones(candidate, SYNCHRONIZED_PROFILE)
             if len(zones) == 1:
@@ -80,9 +84,9 @@ def _infer_clock_profile(name: str, linked: Mapping[ClockKey, OffsetProfile]) ->
 def _find_candidate_zones(stream_profile: OffsetProfile, clock: OffsetProfile) -> list[float]:
     """Return the first few zone offsets that could explain the difference between a stream and its clock."""
     (low, high), (clock_low, clock_high) = stream_profile.intervals[-1], clock.intervals[-1]
-    first = math.ceil((low - clock_high) / QUARTER_S) if low > -math.inf else -10_000
-    last = math.floor((high - clock_low) / QUARTER_S) if high < math.inf else 10_000
-    return [number * QUARTER_S for number in range(first, min(last, first + _MAX_ZONE_CANDIDATES) + 1)]
+    first = math.ceil((low - clock_high) / QUARTER_HOUR_S) if low > -math.inf else -10_000
+    last = math.floor((high - clock_low) / QUARTER_HOUR_S) if high < math.inf else 10_000
+    return [number * QUARTER_HOUR_S for number in range(first, min(last, first + _MAX_ZONE_CANDIDATES) + 1)]
 
 
 def _intersect_profiles(first: OffsetProfile, other: OffsetProfile) -> OffsetProfile:

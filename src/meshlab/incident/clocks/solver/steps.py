@@ -136,19 +136,19 @@ def _list_candidate_offsets(constraints: Sequence[ClockAgreement]) -> set[float]
     return {constraint.estimate for constraint in strongest}
 
 
-def _merge_groups(group: dict[Era, dict[Era, float]], first: Era, other: Era, offset: float) -> None:
+def _merge_groups(group_by_era: dict[Era, dict[Era, float]], era: Era, other_era: Era, offset: float) -> None:
     """Merge the groups of two eras so that their offsets differ by `offset`."""
-    era_group = group.setdefault(first, {first: 0.0})
-    other_group = group.setdefault(other, {other: 0.0})
+    era_group = group_by_era.setdefault(era, {era: 0.0})
+    other_group = group_by_era.setdefault(other_era, {other_era: 0.0})
     if era_group is not other_group:
-        shift = era_group[first] + offset - other_group[other]
+        shift = era_group[era] + offset - other_group[other_era]
         for member, member_offset in other_group.items():
             era_group[member] = member_offset + shift
-            group[member] = era_group
+            group_by_era[member] = era_group
 
 
 def _find_corroborated_offsets(
-    group: Mapping[Era, Mapping[Era, float]], heuristics: Iterable[tuple[float, Era, Era, float, str]]
+    group_by_era: Mapping[Era, Mapping[Era, float]], heuristics: Iterable[tuple[float, Era, Era, float, str]]
 ) -> Iterator[tuple[Era, Era, float]]:
     """Yield the offsets that two different heuristics agree on. One alone may be a coincidence.
 
@@ -159,8 +159,8 @@ def _find_corroborated_offsets(
     """
     estimates: dict[tuple[Era, Era], list[tuple[float, str, tuple[Era, Era, float]]]] = defaultdict(list)
     for max_delay_s, era, other_era, offset, new_reason in sorted(heuristics):
-        era_group = group.get(era, {era: 0.0})
-        other_group = group.get(other_era, {other_era: 0.0})
+        era_group = group_by_era.get(era, {era: 0.0})
+        other_group = group_by_era.get(other_era, {other_era: 0.0})
         pair = min(era_group), min(other_group)
         shift = offset + era_group[era] - era_group[pair[0]] - other_group[other_era] + other_group[pair[1]]
         if pair[0] > pair[1]:
@@ -172,9 +172,9 @@ def _find_corroborated_offsets(
         estimates[pair].append((shift, new_reason, (era, other_era, offset)))
 
 
-def _could_be_zone(first: Era, other: Era, offset: float) -> bool:
+def _could_be_zone(era: Era, other_era: Era, offset: float) -> bool:
     """Return whether a time zone could explain an offset. One heuristic suffices for a zone, but not for skew."""
-    return bool(first[0][1] or other[0][1]) and abs(offset - round_to_quarter_hour(offset)) <= SLACK_S
+    return bool(era[0][1] or other_era[0][1]) and abs(offset - round_to_quarter_hour(offset)) <= SLACK_S
 
 
 def find_best_placement(constraints: Sequence[ClockAgreement]) -> ClockPlacement:

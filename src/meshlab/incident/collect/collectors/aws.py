@@ -29,9 +29,9 @@ def _list_artifacts(sources: LiveSources, create_session: Callable[[], AwsSessio
     session.identity()  # a connectivity check that needs no permissions
     since = datetime.fromtimestamp(sources.since, UTC)
     until = datetime.fromtimestamp(sources.until, UTC)
-    changes = partial(_fetch_json_lines, lambda: trail.changes(session, since, until))
+    changes = partial(_fetch_json_lines, lambda: trail.iter_write_events(session, since, until))
     yield Artifact("changes in the account", "aws/cloudtrail.json", changes)
-    activities = partial(_fetch_json_lines, lambda: trail.activities(session, since))
+    activities = partial(_fetch_json_lines, lambda: trail.iter_scaling_activities(session, since))
     yield Artifact("Auto Scaling activities", "aws/scaling-activities.json", activities)
 
     addresses = [machine.address for machine in topology.machines]

@@ -20,7 +20,7 @@ class StreamedResponse(Generic[T]):
     """
 
     def __init__(self, max_bytes: float = inf) -> None:
-        self.parts: deque[T] = deque()
+        self.chunks: deque[T] = deque()
         self.truncated = False
         self._max_bytes = max_bytes
         self._length = 0
@@ -46,12 +46,12 @@ class StreamedResponse(Generic[T]):
                 self.error = error
                 self._done.set()
 
-    def _append(self, part: T) -> None:
-        self.parts.append(part)
-        if self._max_bytes < inf and isinstance(part, Sized):
-            self._length += len(part)
-            while self._length > self._max_bytes and len(self.parts) > 1:
-                self._length -= len(self.parts.popleft())  # type: ignore[arg-type]
+    def _append(self, chunk: T) -> None:
+        self.chunks.append(chunk)
+        if self._max_bytes < inf and isinstance(chunk, Sized):
+            self._length += len(chunk)
+            while self._length > self._max_bytes and len(self.chunks) > 1:
+                self._length -= len(self.chunks.popleft())  # type: ignore[arg-type]
                 self.truncated = True
 
     def wait(self, timeout_s: float) -> None:
@@ -70,7 +70,7 @@ class BackgroundCall:
 
     def __init__(self) -> None:
         self.stopped = False
-        self._waiting: set[StreamedResponse[Any]] = set()
+        self._pending_responses: set[StreamedResponse[Any]] = set()
         self._lock = threading.Lock()
 
     def run(
@@ -81,17 +81,17 @@ class BackgroundCall:
         with self._lock:
             if self.stopped:
                 return response
-            self._waiting.add(response)
+            self._pending_responses.add(response)
         with suppress(RuntimeError):  # if no thread can be started, the response stays empty
             threading.Thread(target=response.receive, args=(request,), name="evidence", daemon=True).start()
             response.wait(timeout_s)
         with self._lock:
-            self._waiting.discard(response)
+            self._pending_responses.discard(response)
         return response
 
     def stop(self) -> None:
         """Stop waiting for all pending requests."""
         with self._lock:
             self.stopped = True
-            for response in self._waiting:
+            for response in self._pending_responses:
                 response.stop()

@@ -18,7 +18,7 @@ def find_etcd_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
         return
     get_ca, dial = sources.etcd
     for machine in sources.topology.control_plane:
-        if machine.name not in sources.quiet:
+        if machine.name not in sources.unresponsive_machines:
             fetch = partial(_fetch_metrics, get_ca, dial, machine.address)
             artifact = Artifact(
                 f"etcd's metrics on {machine.name}", f"metrics/etcd-{machine.name}.txt", fetch

@@ -85,15 +85,15 @@ class LiveSources:
     topology: Topology
     since: float = 0.0
     until: float = field(default_factory=time.time)
-    quiet: frozenset[str] = frozenset()
+    unresponsive_machines: frozenset[str] = frozenset()
     talos: Callable[[str], TalosClient] | None = None
-    door: Callable[[], ApiProbeClient] | None = None
+    api_client: Callable[[], ApiProbeClient] | None = None
     etcd: tuple[Callable[[], CertificateAndKey], Callable[[str], str]] | None = None
     vault: Callable[[], Callable[[str, str], dict[str, Any]] | None] = lambda: None
     aws: Callable[[], AwsSession] | None = None
     omni: Callable[[], OmniClient] | None = None
     prometheus: str | Prometheus = ""
-    given: tuple[Path, ...] = ()
+    local_files: tuple[Path, ...] = ()
     journal: Path | None = None
     maintenance: Callable[[str], TalosClient] | None = None
 

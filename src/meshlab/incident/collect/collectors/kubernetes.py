@@ -30,13 +30,13 @@ PAGE_SIZE = 500
 
 def find_kubernetes_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield the Kubernetes API as a source, if a client is configured."""
-    if sources.door is not None:
+    if sources.api_client is not None:
         yield ArtifactSource("Kubernetes", partial(_list_artifacts, sources))
 
 
 def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
-    assert sources.door is not None
-    api_client = sources.door()
+    assert sources.api_client is not None
+    api_client = sources.api_client()
     api_client.request("GET", "/version")  # finds a responsive endpoint, which later requests try first
     for name, path in LIST_PATHS.items():
         yield Artifact(

@@ -15,8 +15,8 @@ _CHUNK_BYTES = 1 << 20
 
 def find_local_file_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield one source for all user-supplied files."""
-    if sources.given:
-        yield ArtifactSource("this machine", partial(_list_artifacts, sources.given))
+    if sources.local_files:
+        yield ArtifactSource("this machine", partial(_list_artifacts, sources.local_files))
 
 
 def _list_artifacts(files: tuple[Path, ...]) -> Iterator[Artifact]:

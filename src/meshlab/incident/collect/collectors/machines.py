@@ -47,7 +47,7 @@ def find_machine_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield a source for each machine that is not known to be unresponsive."""
     if sources.talos is not None:
         for machine in sources.topology.machines:
-            if machine.name not in sources.quiet:
+            if machine.name not in sources.unresponsive_machines:
                 clients = TalosClientPool(sources.talos, machine.name)
                 yield ArtifactSource(
                     machine.name, partial(_list_artifacts, clients, machine, sources), clients.close
@@ -60,25 +60,25 @@ class TalosClientPool:
     def __init__(self, create_client: Callable[[str], TalosClient], machine: str) -> None:
         self._create_client = create_client
         self._machine = machine
-        self._idle: SimpleQueue[TalosClient] = SimpleQueue()
+        self._idle_clients: SimpleQueue[TalosClient] = SimpleQueue()
 
     def stream(self, request: Callable[[TalosClient], Iterable[T]]) -> Iterator[T]:
         """Run a request on a pooled client and yield its results as they arrive."""
         try:
-            client = self._idle.get_nowait()
+            client = self._idle_clients.get_nowait()
         except Empty:
             client = self._create_client(self._machine).set_timeout(CALL_TIMEOUT_S)
         with ExitStack() as cleanup:
             cleanup.callback(client.close)
             yield from request(client)
             cleanup.pop_all()
-        self._idle.put(client)
+        self._idle_clients.put(client)
 
     def close(self) -> None:
         """Close the idle clients."""
         with suppress(Empty):
             while True:
-                self._idle.get_nowait().close()
+                self._idle_clients.get_nowait().close()
 
 
 def get_machine_folder(machine: Machine) -> str:
@@ -101,7 +101,7 @@ def _list_artifacts(clients: TalosClientPool, machine: Machine, sources: LiveSou
         logs = _list_log_names(clients)
     except TalosError as error:
         # A machine that lost its configuration has a self-signed certificate, and reports its stage to anyone.
-        if error.distrust and sources.maintenance:
+        if error.certificate_rejected and sources.maintenance:
             with suppress(MeshlabError), sources.maintenance(name) as client:
                 status = list(_fetch_resources(client, name, "MachineStatuses.runtime.talos.dev", "runtime"))
                 yield Artifact(

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 CLUSTER_LABEL = "omni.sidero.dev/cluster"
 # Masking cannot find the end of an unquoted YAML password inside a JSON string, so the whole patch is omitted.
-_PATCH_TEXT = re.compile(rb'"data":\s*"(?>[^"\\]|\\.)*+"')
+_CONFIG_PATCH_PATTERN = re.compile(rb'"data":\s*"(?>[^"\\]|\\.)*+"')
 _CLUSTER_STATUS_TYPE = "ClusterStatuses.omni.sidero.dev"
 
 
@@ -74,7 +74,7 @@ def _fetch_audit_log(create_client: Callable[[], OmniClient], since: float) -> I
     """Yield the audit log. Omni selects whole days in its own time zone, so start one day early."""
     with create_client() as client:
         for line in client.audit_log((datetime.fromtimestamp(since, UTC) - timedelta(days=1)).date()):
-            yield _PATCH_TEXT.sub(b'"data":"<redacted>"', line) if b"password:" in line else line
+            yield _CONFIG_PATCH_PATTERN.sub(b'"data":"<redacted>"', line) if b"password:" in line else line
 
 
 def _fetch_machine_log(create_client: Callable[[], OmniClient], machine: str) -> Iterator[bytes]:

@@ -32,10 +32,10 @@ NAMESPACES = ("kube-system", vault.NAMESPACE, chains.NAMESPACE)
 
 def find_pod_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     """Yield a source of pod logs for each machine that is not known to be unresponsive."""
-    if sources.talos is None and sources.door is None:
+    if sources.talos is None and sources.api_client is None:
         return
     for machine in sources.topology.machines:
-        if machine.name not in sources.quiet:
+        if machine.name not in sources.unresponsive_machines:
             clients = TalosClientPool(sources.talos, machine.name) if sources.talos else None
             close = clients.close if clients else lambda: None
             yield ArtifactSource(
@@ -50,13 +50,13 @@ def _list_artifacts(
         try:
             containers = list(clients.stream(lambda client: client.pod_containers()))
         except Exception:  # fall back to the Kubernetes API on any error
-            if sources.door is None:
+            if sources.api_client is None:
                 raise
         else:
             yield from _list_via_talos(clients, machine, containers)
             return
-    assert sources.door is not None
-    yield from _list_via_kubernetes(sources.door(), machine, sources.since)
+    assert sources.api_client is not None
+    yield from _list_via_kubernetes(sources.api_client(), machine, sources.since)
 
 
 def _build_log_artifact(

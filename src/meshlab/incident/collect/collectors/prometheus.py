@@ -14,7 +14,7 @@ from meshlab.incident.collect.collectors.interface import (
 )
 from meshlab.live import permission
 from meshlab.prometheus.client import Prometheus, QueryResult
-from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, mixed_clusters
+from meshlab.prometheus.clusters import BY_CLUSTER, SampledSeries, detect_mixed_clusters
 from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.transport import PrometheusError
 
@@ -28,31 +28,31 @@ _CLUSTER_COUNT_QUERY = (
     'node_memory_MemAvailable_bytes|kubelet_running_pods|kube_pod_container_status_restarts_total"})'
 )
 _CLUSTER_POINTS = 50
-_P99 = "histogram_quantile(0.99, sum by ({}, le) (rate({}_bucket{{}}[5m])))"
+_P99_QUERY_TEMPLATE = "histogram_quantile(0.99, sum by ({}, le) (rate({}_bucket{{}}[5m])))"
 _CPU_LIMIT_RATIO_QUERY = (
     'sum by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{container!=""}[2m]))'
     ' / sum by (namespace, pod, container) (kube_pod_container_resource_limits{resource="cpu"})'
 )
-_MEAN = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2m]))"
+_MEAN_QUERY_TEMPLATE = "sum by ({0}) (rate({1}_sum{2}[2m])) / sum by ({0}) (rate({1}_count{2}[2m]))"
 
 
 def _build_transit_time_query(labels: str, client_metric: str, server_metric: str, *selectors: str) -> str:
     """Build a query for network transit time: mean client latency minus mean server latency."""
     client_selector, server_selector = selectors or ("{}", "{}")
     return (
-        f"{_MEAN.format(labels, client_metric, client_selector)} "
-        f"- {_MEAN.format(labels, server_metric, server_selector)}"
+        f"{_MEAN_QUERY_TEMPLATE.format(labels, client_metric, client_selector)} "
+        f"- {_MEAN_QUERY_TEMPLATE.format(labels, server_metric, server_selector)}"
     )
 
 
 _DERIVED_QUERIES = {
-    "etcd_disk_wal_fsync_duration_seconds:p99": _P99.format(
+    "etcd_disk_wal_fsync_duration_seconds:p99": _P99_QUERY_TEMPLATE.format(
         "instance", "etcd_disk_wal_fsync_duration_seconds"
     ),
-    "etcd_disk_backend_commit_duration_seconds:p99": _P99.format(
+    "etcd_disk_backend_commit_duration_seconds:p99": _P99_QUERY_TEMPLATE.format(
         "instance", "etcd_disk_backend_commit_duration_seconds"
     ),
-    "etcd_network_peer_round_trip_time_seconds:p99": _P99.format(
+    "etcd_network_peer_round_trip_time_seconds:p99": _P99_QUERY_TEMPLATE.format(
         "instance, To", "etcd_network_peer_round_trip_time_seconds"
     ),
     "container_cpu_of_limit": _CPU_LIMIT_RATIO_QUERY,
@@ -114,7 +114,7 @@ def _list_artifacts(sources: LiveSources) -> Iterator[Artifact]:
         )
         for series in counts
     ]
-    if mixed := mixed_clusters(sampled):
+    if mixed := detect_mixed_clusters(sampled):
         raise mixed.error(client.address)
     for name, query in QUERIES.items():
         fetch = partial(_fetch_series, client, sources, query)

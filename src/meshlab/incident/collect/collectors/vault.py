@@ -31,15 +31,15 @@ def find_vault_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     workload = next(
         (candidate for candidate in sources.topology.workloads if candidate.role == "vault"), None
     )
-    if workload is not None and sources.door is not None:
+    if workload is not None and sources.api_client is not None:
         for pod in manifests.list_pod_names(workload.replicas):
             yield ArtifactSource(pod, partial(_list_artifacts, sources, pod))
 
 
 def _list_artifacts(sources: LiveSources, pod: str) -> Iterator[Artifact]:
-    assert sources.door is not None
+    assert sources.api_client is not None
     proxy = PodProxyClient(
-        sources.door(), manifests.NAMESPACE, pod, manifests.PORT, "https", timeout_s=REQUEST_TIMEOUT_S
+        sources.api_client(), manifests.NAMESPACE, pod, manifests.PORT, "https", timeout_s=REQUEST_TIMEOUT_S
     )
     for label, path in PUBLIC_PATHS.items():
         yield Artifact(

@@ -14,18 +14,18 @@ HEAD_BYTES = 4096
 INCIDENT_METADATA_PATTERN = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-|snapshot-)')
 """Matches the start of meshlab's own incident files. Samples and snapshots are excluded because they are evidence."""
 
-_ENCRYPTED = (
+_ENCRYPTED_REASON = (
     "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "
     "or create it again with --no-encryption"
 )
-_JOURNAL = "is a binary systemd journal: convert it with journalctl --file FILE -o json"
-_CAPTURE = "is a packet capture: convert it with tcpdump -tttt -n -r FILE"
+_BINARY_JOURNAL_REASON = "is a binary systemd journal: convert it with journalctl --file FILE -o json"
+_PACKET_CAPTURE_REASON = "is a packet capture: convert it with tcpdump -tttt -n -r FILE"
 _UNSUPPORTED_SIGNATURES: tuple[tuple[int, bytes, str], ...] = (
-    (0, b"age-encryption.org/", _ENCRYPTED),
-    (0, b"-----BEGIN AGE ENCRYPTED", _ENCRYPTED),
-    (0, b"LPKSHHRH", _JOURNAL),
-    (0, b"\xd4\xc3\xb2\xa1", _CAPTURE),
-    (0, b"\x0a\x0d\x0d\x0a", _CAPTURE),
+    (0, b"age-encryption.org/", _ENCRYPTED_REASON),
+    (0, b"-----BEGIN AGE ENCRYPTED", _ENCRYPTED_REASON),
+    (0, b"LPKSHHRH", _BINARY_JOURNAL_REASON),
+    (0, b"\xd4\xc3\xb2\xa1", _PACKET_CAPTURE_REASON),
+    (0, b"\x0a\x0d\x0d\x0a", _PACKET_CAPTURE_REASON),
     (0, b"ElfFile\0", "is a Windows event log: convert it with wevtutil qe FILE /lf /f:text"),
     (0, b"PAR1", "is a Parquet file, not a log"),
     (0, b"SQLite format 3\0", "is a database (SQLite)"),
@@ -100,19 +100,19 @@ def detect_wide_encoding(head: bytes) -> str:
     return ""
 
 
-def convert_to_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
+def convert_to_utf8(chunks: Iterable[bytes], head: bytes) -> Iterator[bytes]:
     """Convert a stream that starts with `head` to UTF-8, decoding invalid bytes as Windows-1252.
 
     Valid UTF-8 passes through unchanged, including any byte order mark.
     """
     if _JOURNAL_EXPORT_PATTERN.match(head):
-        yield from parts
+        yield from chunks
         return
     wide_encoding = detect_wide_encoding(head)
     decoder = codecs.getincrementaldecoder(wide_encoding or "utf-8")(
         "replace" if wide_encoding else _CP1252_ERROR_HANDLER
     )
-    for chunk in parts:
+    for chunk in chunks:
         if not wide_encoding and chunk.isascii() and not decoder.getstate()[0]:
             yield chunk
         else:
@@ -120,10 +120,10 @@ def convert_to_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
     yield decoder.decode(b"", final=True).encode("utf-8", "replace")
 
 
-def normalize_line_endings(parts: Iterable[bytes]) -> Iterator[bytes]:
+def normalize_line_endings(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Convert CR-only line endings to LF. Text with LF endings keeps its CRs, which progress bars write."""
     convert: bool | None = None
-    for chunk in parts:
+    for chunk in chunks:
         if convert is None and (b"\n" in chunk or b"\r" in chunk[:-1]):
             convert = b"\n" not in chunk[:-1] and b"\r" in chunk.rstrip(b"\r\n")
         yield re.sub(rb"\r(?!\n)", b"\n", chunk) if convert else chunk

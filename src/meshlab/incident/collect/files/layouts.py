@@ -26,12 +26,14 @@ class BundleLayout(NamedTuple):
     command: str = ""
 
 
-TALOS = "siderolabs/go-talos-support support/collectors/collectors.go (talosctl support, omnictl support)"
-OMNI = "siderolabs/omni internal/backend/grpc/support.go (omnictl support)"
-DUMP = "kubernetes/kubectl pkg/cmd/clusterinfo/clusterinfo_dump.go (kubectl cluster-info dump)"
-INSPECT = "openshift/oc pkg/cli/admin/inspect (oc adm inspect, oc adm must-gather)"
-GATHER = "openshift/must-gather collection-scripts"
-CRUST = "crust-gather/crust-gather src/gather/representation.rs"
+TALOS_SUPPORT = (
+    "siderolabs/go-talos-support support/collectors/collectors.go (talosctl support, omnictl support)"
+)
+OMNI_SUPPORT = "siderolabs/omni internal/backend/grpc/support.go (omnictl support)"
+CLUSTER_INFO_DUMP = "kubernetes/kubectl pkg/cmd/clusterinfo/clusterinfo_dump.go (kubectl cluster-info dump)"
+OC_INSPECT = "openshift/oc pkg/cli/admin/inspect (oc adm inspect, oc adm must-gather)"
+MUST_GATHER = "openshift/must-gather collection-scripts"
+CRUST_GATHER = "crust-gather/crust-gather src/gather/representation.rs"
 KUBELET = (
     "kubernetes/kubernetes pkg/kubelet/kuberuntime/helpers.go, legacy.go (/var/log/pods, /var/log/containers)"
 )
@@ -50,77 +52,85 @@ _PROGRAMS = (
     "apid|trustd|controller-runtime|solana|agave|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
 )
 _STATEFUL_SETS = "vault|openbao|solana|agave|ethereum|geth|erigon|reth|lighthouse|prysm|tron|java-tron"
-_NO_HOST = r"v\d|member|endpoint|status|health|alarm|snapshot|log"
-_HOST = rf"\d{{1,3}}(?:\.\d{{1,3}}){{3}}|(?!{_NO_HOST})(?=[a-z\d.-]*\d)[a-z][a-z\d]*(?:[.-][a-z\d]+)*?"
+_NON_HOST_WORDS = r"v\d|member|endpoint|status|health|alarm|snapshot|log"
+_HOST = rf"\d{{1,3}}(?:\.\d{{1,3}}){{3}}|(?!{_NON_HOST_WORDS})(?=[a-z\d.-]*\d)[a-z][a-z\d]*(?:[.-][a-z\d]+)*?"
 """An IP address, or a name that contains a digit. This excludes words such as ``members``."""
 _QUALIFIER = r"json|text|full|tail|old|new|before|after|current|previous|prev|\(\d+\)|\d{4}-?\d\d-?\d\d.*"
 _QUALIFIERS = rf"(?:[-_. ](?:{_QUALIFIER}))*"
 _EXTENSION = r"(?:\.(?:log|txt|json|jsonl|yaml|yml|out|md|export))?(?:\.\d+)?"
 
 LAYOUTS = (
-    BundleLayout(TALOS, rf"{_NODE}/dmesg\.log", "talosctl dmesg"),
+    BundleLayout(TALOS_SUPPORT, rf"{_NODE}/dmesg\.log", "talosctl dmesg"),
     BundleLayout(
-        TALOS, rf"{_NODE}/(?P<program>controller-runtime|dns-resolve-cache)\.log", "talosctl logs {program}"
+        TALOS_SUPPORT,
+        rf"{_NODE}/(?P<program>controller-runtime|dns-resolve-cache)\.log",
+        "talosctl logs {program}",
     ),
-    BundleLayout(TALOS, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.log", "talosctl logs {program}"),
-    BundleLayout(TALOS, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.state", "talosctl service {program}"),
     BundleLayout(
-        TALOS,
+        TALOS_SUPPORT, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.log", "talosctl logs {program}"
+    ),
+    BundleLayout(
+        TALOS_SUPPORT, rf"{_MACHINE}/service-logs/(?P<program>[^/]+)\.state", "talosctl service {program}"
+    ),
+    BundleLayout(
+        TALOS_SUPPORT,
         rf"{_MACHINE}/kubernetes-logs/(?P<namespace>[^/]+)/(?P<container>[^/]+?)(?:-exited)?\.log",
         "talosctl logs --kubernetes",
     ),
     # Older releases of talosctl write the logs directly into the folder of the node.
-    BundleLayout(TALOS, rf"{_ADDRESS}/{_SERVICE}\.log", "talosctl logs {program}"),
-    BundleLayout(TALOS, rf"{_NODE}/{_SERVICE}\.state", "talosctl service {program}"),
+    BundleLayout(TALOS_SUPPORT, rf"{_ADDRESS}/{_SERVICE}\.log", "talosctl logs {program}"),
+    BundleLayout(TALOS_SUPPORT, rf"{_NODE}/{_SERVICE}\.state", "talosctl service {program}"),
     BundleLayout(
-        TALOS,
+        TALOS_SUPPORT,
         rf"{_ADDRESS}/(?P<namespace>kube-system)/(?P<container>[^/]+?)(?:-exited)?\.log",
         "talosctl logs --kubernetes",
     ),
     BundleLayout(
-        TALOS, rf"{_NODE}/(?:r|talosR)esources/(?P<kind>[^/]+)\.yaml", "talosctl get {kind} -o yaml"
+        TALOS_SUPPORT, rf"{_NODE}/(?:r|talosR)esources/(?P<kind>[^/]+)\.yaml", "talosctl get {kind} -o yaml"
     ),
-    BundleLayout(TALOS, rf"{_NODE}/(?P<kind>mounts|processes)", "talosctl {kind}"),
-    BundleLayout(TALOS, rf"{_NODE}/summary", "talosctl version"),
-    BundleLayout(TALOS, rf"{_NODE}/(?:io|devices|dependencies\.dot)", "talosctl support"),
-    BundleLayout(TALOS, r"kubernetesResources/nodes\.yaml", "kubectl get nodes -o yaml"),
-    BundleLayout(TALOS, r"kubernetesResources/systemPods\.yaml", "kubectl get pods -n kube-system -o yaml"),
-    BundleLayout(OMNI, rf"omni/machine-logs/{_MACHINE}\.log", "omnictl machine-logs {machine}"),
-    BundleLayout(OMNI, r"omni/resources/(?P<kind>\w+)\.[^/]+\.yaml", "omnictl get {kind} -o yaml"),
+    BundleLayout(TALOS_SUPPORT, rf"{_NODE}/(?P<kind>mounts|processes)", "talosctl {kind}"),
+    BundleLayout(TALOS_SUPPORT, rf"{_NODE}/summary", "talosctl version"),
+    BundleLayout(TALOS_SUPPORT, rf"{_NODE}/(?:io|devices|dependencies\.dot)", "talosctl support"),
+    BundleLayout(TALOS_SUPPORT, r"kubernetesResources/nodes\.yaml", "kubectl get nodes -o yaml"),
     BundleLayout(
-        INSPECT,
+        TALOS_SUPPORT, r"kubernetesResources/systemPods\.yaml", "kubectl get pods -n kube-system -o yaml"
+    ),
+    BundleLayout(OMNI_SUPPORT, rf"omni/machine-logs/{_MACHINE}\.log", "omnictl machine-logs {machine}"),
+    BundleLayout(OMNI_SUPPORT, r"omni/resources/(?P<kind>\w+)\.[^/]+\.yaml", "omnictl get {kind} -o yaml"),
+    BundleLayout(
+        OC_INSPECT,
         r"namespaces/(?P<namespace>[^/]+)/pods/(?P<pod>[^/]+)/(?P<container>[^/]+)/(?P=container)/logs/.+",
         "oc logs",
     ),
     BundleLayout(
-        INSPECT, r"namespaces/(?P<namespace>[^/]+)/core/(?P<kind>\w+)\.yaml", "oc get {kind} -o yaml"
+        OC_INSPECT, r"namespaces/(?P<namespace>[^/]+)/core/(?P<kind>\w+)\.yaml", "oc get {kind} -o yaml"
     ),
     BundleLayout(
-        INSPECT, rf"cluster-scoped-resources/core/nodes/{_MACHINE}\.yaml", "oc get node {machine} -o yaml"
+        OC_INSPECT, rf"cluster-scoped-resources/core/nodes/{_MACHINE}\.yaml", "oc get node {machine} -o yaml"
     ),
     BundleLayout(
-        GATHER, r"host_service_logs/.+/(?P<program>[^/]+)_service\.log", "oc adm node-logs -u {program}"
+        MUST_GATHER, r"host_service_logs/.+/(?P<program>[^/]+)_service\.log", "oc adm node-logs -u {program}"
     ),
     BundleLayout(
-        GATHER, rf"audit_logs/(?P<program>[^/]+)/{_MACHINE}-audit(?:-\d[^/]*)?\.log", "oc adm node-logs"
+        MUST_GATHER, rf"audit_logs/(?P<program>[^/]+)/{_MACHINE}-audit(?:-\d[^/]*)?\.log", "oc adm node-logs"
     ),
     BundleLayout(
-        GATHER,
+        MUST_GATHER,
         rf"static-pods/(?P<program>[^/]+)/{_MACHINE}-(?:startup|termination)[^/]*\.log",
         "oc adm node-logs",
     ),
     BundleLayout(
-        GATHER,
+        MUST_GATHER,
         r"etcd_info/(?P<thing>[a-z]+)_(?P<verb>list|status|health)\.json",
         "etcdctl {thing} {verb} -w json",
     ),
     BundleLayout(
-        CRUST,
+        CRUST_GATHER,
         r"namespaces/(?P<namespace>[^/]+)/v1/pod/(?P<pod>[^/]+)/(?P<container>[^/]+)/(?:current|previous)\.log",
         "kubectl logs",
     ),
     BundleLayout(
-        CRUST,
+        CRUST_GATHER,
         r"namespaces/(?P<namespace>[^/]+)/[^/]+/(?P<kind>[a-z]+)/[^/]+\.yaml",
         "kubectl get {kind} -o yaml",
     ),
@@ -131,9 +141,9 @@ LAYOUTS = (
     BundleLayout(
         KUBELET, r"(?P<pod>[a-z\d.-]+)_(?P<namespace>[a-z\d-]+)_(?P<container>[a-z\d-]+)-[\da-f]{64}\.log"
     ),
-    BundleLayout(DUMP, rf"{_POD}/logs\.txt", "kubectl logs"),
+    BundleLayout(CLUSTER_INFO_DUMP, rf"{_POD}/logs\.txt", "kubectl logs"),
     BundleLayout(
-        DUMP,
+        CLUSTER_INFO_DUMP,
         r"(?P<namespace>[a-z\d-]+)/(?P<kind>events|pods|services|daemonsets|deployments|replicasets)\.(?:json|yaml)",
         "kubectl get {kind} -o json",
     ),
@@ -157,7 +167,9 @@ LAYOUTS = (
         "talosctl get {kind}",
     ),
 )
-TOOL_GENERATED = frozenset({TALOS, OMNI, DUMP, INSPECT, GATHER, CRUST, KUBELET})
+TOOL_GENERATED = frozenset(
+    {TALOS_SUPPORT, OMNI_SUPPORT, CLUSTER_INFO_DUMP, OC_INSPECT, MUST_GATHER, CRUST_GATHER, KUBELET}
+)
 """Layouts written by tools. Their paths are more reliable than names chosen by users."""
 ORIGIN_KEYS = ("machine", "namespace", "pod", "container", "program")
 
@@ -180,11 +192,15 @@ def infer_origin(name: str) -> tuple[Mapping[str, str], bool]:
     return {}, False
 
 
-_MARKERS = ("service-logs", "talosResources", "machined.state")
+_NODE_FOLDER_MARKERS = ("service-logs", "talosResources", "machined.state")
 """Entries that identify a node's folder in a Talos support bundle, whatever the node is called."""
-_SUBFOLDER = re.compile(r"\.|service-logs|resources|talosResources|kubernetes-logs(?:/[^/]+)?|kube-system")
-_MACHINE_FOLDER = re.compile(rf"{_ADDRESS}|(?:[a-z]+-)*(?:master|worker|control-?plane|cp|node|talos)-?\d+")
-NOT_EVIDENCE = re.compile(
+_NODE_SUBFOLDER_PATTERN = re.compile(
+    r"\.|service-logs|resources|talosResources|kubernetes-logs(?:/[^/]+)?|kube-system"
+)
+_MACHINE_FOLDER_PATTERN = re.compile(
+    rf"{_ADDRESS}|(?:[a-z]+-)*(?:master|worker|control-?plane|cp|node|talos)-?\d+"
+)
+EXCLUDED_FILE_PATTERN = re.compile(
     r"/(?:r|talosR)esources/(?:(?:manifests\.kubernetes|etcfilespecs\.files|\w+\.secrets)\.talos"
     r"|\w+\.meta\.cosi)\.dev\.yaml$|/dependencies\.dot$"
 )
@@ -198,7 +214,7 @@ def find_node_folders(names: Iterable[str]) -> set[str]:
         "/".join(segments[:depth])
         for segments in paths
         for depth in range(1, len(segments))
-        if segments[depth] in _MARKERS and segments[depth - 1] not in _MARKERS
+        if segments[depth] in _NODE_FOLDER_MARKERS and segments[depth - 1] not in _NODE_FOLDER_MARKERS
     }
 
 
@@ -221,11 +237,11 @@ def find_node_prefix(folder: Path, *, by_name: bool) -> str:
     """
     for node in (folder, *folder.parents[:2]):
         if (
-            node.name not in _MARKERS
-            and _SUBFOLDER.fullmatch(folder.relative_to(node).as_posix())
+            node.name not in _NODE_FOLDER_MARKERS
+            and _NODE_SUBFOLDER_PATTERN.fullmatch(folder.relative_to(node).as_posix())
             and (
-                any(os.path.exists(node / marker) for marker in _MARKERS)  # noqa: PTH110  # ignores permission errors
-                or (by_name and _MACHINE_FOLDER.fullmatch(node.name))
+                any(os.path.exists(node / marker) for marker in _NODE_FOLDER_MARKERS)  # noqa: PTH110  # ignores permission errors
+                or (by_name and _MACHINE_FOLDER_PATTERN.fullmatch(node.name))
             )
         ):
             return f"{folder.relative_to(node.parent).as_posix()}/"

@@ -19,10 +19,10 @@ MAX_MANIFEST_BYTES = 16 << 20
 _FAILURE_PHRASES = {"silent": "did not respond", "refused": "refused", "cut short": "was cut short"}
 
 
-def list_missing_evidence(name: str, parts: Iterable[bytes]) -> list[UnreadFile]:
+def list_missing_evidence(name: str, chunks: Iterable[bytes]) -> list[UnreadFile]:
     """Return the failures in a manifest, grouped by source and reason."""
     text = bytearray()
-    for chunk in parts:
+    for chunk in chunks:
         text += chunk
         if len(text) > MAX_MANIFEST_BYTES:
             return [UnreadFile(name, "is too large for the manifest of a collection")]

@@ -67,10 +67,10 @@ def _fold_case(name: str) -> str:
     return unicodedata.normalize("NFC", name).casefold()
 
 
-def _shorten(part: str, max_bytes: int) -> str:
-    if len(part.encode()) <= max_bytes:
-        return part
-    return f"{part.encode()[: max_bytes - 20].decode(errors='ignore')}~{_hash_name(part)}"
+def _shorten(segment: str, max_bytes: int) -> str:
+    if len(segment.encode()) <= max_bytes:
+        return segment
+    return f"{segment.encode()[: max_bytes - 20].decode(errors='ignore')}~{_hash_name(segment)}"
 
 
 def _hash_name(text: str) -> str:

@@ -14,7 +14,7 @@ from meshlab.incident.collect.files.content_types import (
     find_rejection_reason,
     normalize_line_endings,
 )
-from meshlab.incident.collect.files.layouts import NOT_EVIDENCE, infer_origin
+from meshlab.incident.collect.files.layouts import EXCLUDED_FILE_PATTERN, infer_origin
 from meshlab.incident.collect.files.manifest import MANIFEST_PATTERN, list_missing_evidence
 from meshlab.incident.collect.files.masking.stream import mask_secrets
 from meshlab.incident.collect.files.names import make_printable, sanitize_path
@@ -72,8 +72,8 @@ class EvidenceImporter:
         self._store = EvidenceFileStore(folder, self._limits)
         self.copied: list[EvidenceFile] = []
         self._sources_by_digest: dict[str, list[tuple[EvidenceFile, bool]]] = {}
-        self._count = 0
-        self._skipped: list[str] = []
+        self._file_count = 0
+        self._skipped_names: list[str] = []
         self.not_read: list[UnreadFile] = []
         self._store.begin(paths, self._measure_inputs())
         self._sources = self._import_all()
@@ -94,10 +94,10 @@ class EvidenceImporter:
     def _import_all(self) -> Iterator[EvidenceFile]:
         for path in self._paths:
             yield from self._import_path(path)
-        if self._skipped:
-            others = f"and {len(self._skipped) - 1} more were" if self._skipped[1:] else "was"
+        if self._skipped_names:
+            others = f"and {len(self._skipped_names) - 1} more were" if self._skipped_names[1:] else "was"
             self._record_unread(
-                self._skipped[0], f"{others} skipped: secrets, manifests and schemas are not read"
+                self._skipped_names[0], f"{others} skipped: secrets, manifests and schemas are not read"
             )
         self._store.finish(self.copied, self.not_read)
 
@@ -106,15 +106,15 @@ class EvidenceImporter:
         for file in walk_input(path, self._store.folder):
             try:
                 for entry in self._unpack(file):
-                    if self._count == max_files:
+                    if self._file_count == max_files:
                         hint = f"--limits values={10 * max_files}"
                         self._record_unread(str(path), f"exceeds the limit of {max_files:,} files: {hint}")
                         return
-                    self._count += 1
+                    self._file_count += 1
                     if isinstance(entry, UnreadFile):
                         self._record_unread(*entry)
-                    elif NOT_EVIDENCE.search(entry.names[0]):
-                        self._skipped.append(entry.names[0])
+                    elif EXCLUDED_FILE_PATTERN.search(entry.names[0]):
+                        self._skipped_names.append(entry.names[0])
                     elif (source := self._copy_file(entry)) is not None:
                         yield source
             except LimitExceeded as error:

@@ -114,12 +114,12 @@ class EvidenceFileStore:
         return ""
 
     @contextmanager
-    def spool(self, parts: Iterable[bytes]) -> Iterator[BinaryIO]:
+    def spool(self, chunks: Iterable[bytes]) -> Iterator[BinaryIO]:
         """Yield the data as a seekable temporary file. It is private because secrets are not yet masked."""
         remaining_bytes = self._remaining_bytes
         with _translate_disk_full(), TemporaryFile(dir=self.folder) as file:
             try:
-                for chunk in parts:
+                for chunk in chunks:
                     self._reserve_space(len(chunk))
                     file.write(chunk)
             finally:
@@ -127,7 +127,7 @@ class EvidenceFileStore:
             file.seek(0)
             yield file
 
-    def write_copy(self, name: str, parts: Iterable[bytes]) -> tuple[Path, str, int]:
+    def write_copy(self, name: str, chunks: Iterable[bytes]) -> tuple[Path, str, int]:
         """Write a copy atomically and return its path, digest and size.
 
         Raises
@@ -146,7 +146,7 @@ class EvidenceFileStore:
                 _translate_disk_full(),
                 temp_path.open("xb") as file,
             ):  # exclusive creation does not follow symlinks
-                for chunk in parts:
+                for chunk in chunks:
                     self._reserve_space(len(chunk))
                     file.write(chunk)
                     digest.update(chunk)

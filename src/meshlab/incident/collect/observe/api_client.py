@@ -26,7 +26,7 @@ from meshlab.model import InputError
 if TYPE_CHECKING:
     from urllib3 import PoolManager
 
-HEDGE_S = 0.6
+HEDGE_DELAY_S = 0.6
 HEDGE_LATENCY_FACTOR = 4.0
 """Hedge a request only after this multiple of the mean latency."""
 LATENCY_SMOOTHING = 0.2
@@ -40,7 +40,7 @@ OMNI_PROXY_ERROR = (502, b"proxy error")
 
 def compute_hedge_delay(mean_latency_s: float, timeout_s: float) -> float:
     """Return the seconds before trying the next endpoint, leaving it half the timeout if possible."""
-    return max(HEDGE_S, min(HEDGE_LATENCY_FACTOR * mean_latency_s, timeout_s / 2))
+    return max(HEDGE_DELAY_S, min(HEDGE_LATENCY_FACTOR * mean_latency_s, timeout_s / 2))
 
 
 @dataclass(frozen=True)
@@ -180,7 +180,7 @@ class ApiProbeClient:
         self.timeout_s = timeout_s
         self.servers = () if relay else tuple(endpoints)
         """The machines whose API servers can be addressed individually."""
-        self._names = list(endpoints)
+        self._endpoint_order = list(endpoints)
         timeout = urllib3.Timeout(connect=timeout_s / 2, read=timeout_s)
         self._endpoints = {
             name: _Endpoint(
@@ -195,11 +195,11 @@ class ApiProbeClient:
             raise NoRouteError("; ".join(dict.fromkeys(route_errors.values())))
         self._lock = threading.Lock()
         self._mean_latency_s = 0.0
-        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
+        self._executor = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
 
     def close(self) -> None:
         """Close the connections. Requests in flight run until they time out."""
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._executor.shutdown(wait=False, cancel_futures=True)
         for endpoint in self._endpoints.values():
             endpoint.close()
 
@@ -226,7 +226,7 @@ class ApiProbeClient:
         """
         deadline = monotonic() + (timeout_s or self.timeout_s)
         with self._lock:
-            untried_endpoints = list(self._names)
+            untried_endpoints = list(self._endpoint_order)
         hedge_s = compute_hedge_delay(self._mean_latency_s, timeout_s or self.timeout_s)
         pending: dict[Future[ApiProbeResponse], str] = {}
         sent_at: dict[str, float] = {}
@@ -238,7 +238,7 @@ class ApiProbeClient:
                 name = untried_endpoints.pop(0)
                 sent_at[name] = monotonic()
                 pending[
-                    self._threads.submit(
+                    self._executor.submit(
                         self._send_to_endpoint, name, method, path, body, content_type, headers
                     )
                 ] = name
@@ -283,7 +283,7 @@ class ApiProbeClient:
                 f"{', '.join(self._endpoints)} routes to any API server and cannot target {endpoint}"
             )
         with self._lock:
-            names = [endpoint] if endpoint else list(self._names)
+            names = [endpoint] if endpoint else list(self._endpoint_order)
         error_responses: dict[str, ApiProbeResponse] = {}
         errors: list[NoResponseError | ProbePathError] = []
         for name in chain(names, error_responses):
@@ -309,9 +309,9 @@ class ApiProbeClient:
     def _prefer(self, name: str) -> None:
         """Try this endpoint first on the next request."""
         with self._lock:
-            if self._names[0] != name:
-                self._names.remove(name)
-                self._names.insert(0, name)
+            if self._endpoint_order[0] != name:
+                self._endpoint_order.remove(name)
+                self._endpoint_order.insert(0, name)
 
     def _send_to_endpoint(
         self,

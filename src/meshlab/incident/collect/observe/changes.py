@@ -88,8 +88,8 @@ class SampleChangeDetector:
         lines = (self._samples.cite(sample),) if sample.line else ()
         if previous is None:
             return Event(0.0, component, text, kind, lines)
-        time = min(sample.got, self._end)
-        return Event(time, component, text, kind, lines, earlier=max(0.0, time - previous.sent))
+        time = min(sample.received_at, self._end)
+        return Event(time, component, text, kind, lines, earlier=max(0.0, time - previous.sent_at))
 
     def _detect_transitions(
         self, component: str, conditions: Iterable[tuple[ProbeSample, bool]], labels: TransitionLabels
@@ -166,12 +166,12 @@ class SampleChangeDetector:
             )
 
     def _adjust_initial_event(
-        self, event: Event, samples: Sequence[ProbeSample], answered: Sequence[ProbeSample]
+        self, event: Event, samples: Sequence[ProbeSample], answered_samples: Sequence[ProbeSample]
     ) -> Event:
         """Redate a time-zero event if the first probes failed, since it may have happened during that gap."""
-        if event.time or answered[0] is samples[0]:
+        if event.time or answered_samples[0] is samples[0]:
             return event
-        return self._build_event(samples[0], answered[0], event.component, event.kind, event.text)
+        return self._build_event(samples[0], answered_samples[0], event.component, event.kind, event.text)
 
     def _detect_reboots(self) -> Iterator[Event]:
         for name, samples in self._samples.group_by_component("machine").items():

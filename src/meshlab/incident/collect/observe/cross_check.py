@@ -9,7 +9,7 @@ from itertools import groupby
 from statistics import median
 
 from meshlab.incident.collect.observe.parts import TIMEOUT_THRESHOLD_S
-from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW
+from meshlab.incident.collect.observe.readings import SLOW_WRITE_S, TOO_SLOW_KEY
 from meshlab.incident.collect.observe.samples import ProbeSample, WatchSamples
 from meshlab.model import Topology
 
@@ -68,16 +68,16 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
     omni = _OmniLatencyHistory(samples)
     liveness_times = _collect_liveness_times(samples, topology, (*TALOS_PROBES, "vault"))
     response_times = [
-        sorted(sample.got for sample in history if sample.answered)
+        sorted(sample.received_at for sample in history if sample.answered)
         for history in samples.group_by_component("machine").values()
     ]
     hosts = _map_workload_hosts(topology)
 
-    def is_isolated_failure(one: ProbeSample) -> bool:
-        history = liveness_times.get(hosts.get(one.component, one.component))
+    def is_isolated_failure(sample: ProbeSample) -> bool:
+        history = liveness_times.get(hosts.get(sample.component, sample.component))
         if history is None:
             return False
-        index = bisect_left(history, one.sent)
+        index = bisect_left(history, sample.sent_at)
         start = history[index - 1] if index else 0.0
         end = history[index] if index < len(history) else samples.horizon
         responsive_count = sum(
@@ -86,31 +86,33 @@ def _reclassify_omni_failures(samples: WatchSamples, topology: Topology) -> Watc
         )
         return 2 * responsive_count > len(response_times)
 
-    def is_explained_by_omni(one: ProbeSample) -> bool:
-        if one.answered:
-            return one.probe == "kubernetes-api" and one.latency > SLOW_WRITE_S and omni.was_slow(one)
-        if one.outcome == "no-path" or one.probe == "management":
+    def is_explained_by_omni(sample: ProbeSample) -> bool:
+        if sample.answered:
+            return (
+                sample.probe == "kubernetes-api" and sample.latency > SLOW_WRITE_S and omni.was_slow(sample)
+            )
+        if sample.outcome == "no-path" or sample.probe == "management":
             return False
-        return omni.was_down(one) or (
-            one.outcome == "silent" and one.latency > TIMEOUT_THRESHOLD_S and omni.was_slow(one)
+        return omni.was_down(sample) or (
+            sample.outcome == "silent" and sample.latency > TIMEOUT_THRESHOLD_S and omni.was_slow(sample)
         )
 
     affected_samples = [
         sample for sample in samples.items if is_explained_by_omni(sample) and not is_isolated_failure(sample)
     ]
     affected_ids = set(map(id, affected_samples))
-    failure_times = sorted(sample.got for sample in affected_samples if not sample.answered)
+    failure_times = sorted(sample.received_at for sample in affected_samples if not sample.answered)
 
-    def reclassify(one: ProbeSample) -> ProbeSample:
-        if id(one) in affected_ids:
-            return replace(one, outcome="no-path", answer={}, error="Omni was unreachable or too slow")
+    def reclassify(sample: ProbeSample) -> ProbeSample:
+        if id(sample) in affected_ids:
+            return replace(sample, outcome="no-path", answer={}, error="Omni was unreachable or too slow")
         if (
-            one.probe == "management"
-            and one.answered
-            and len(_find_nearby_indices(failure_times, one)) >= len(response_times)
+            sample.probe == "management"
+            and sample.answered
+            and len(_find_nearby_indices(failure_times, sample)) >= len(response_times)
         ):
-            return replace(one, answer={**one.answer, TOO_SLOW: True})
-        return one
+            return replace(sample, answer={**sample.answer, TOO_SLOW_KEY: True})
+        return sample
 
     return replace(samples, items=tuple(map(reclassify, samples.items))) if affected_samples else samples
 
@@ -120,26 +122,26 @@ class _OmniLatencyHistory:
 
     def __init__(self, samples: WatchSamples) -> None:
         answers = (sample for sample in samples.items if sample.probe == "machine" and sample.answered)
-        proxied = sorted((sample.sent, sample.latency) for sample in answers)
+        proxied = sorted((sample.sent_at, sample.latency) for sample in answers)
         self._times = [time for time, _ in proxied]
         self._latencies = [latency for _, latency in proxied]
         omni_samples = samples.group_by_component("management").get("management", ())
         self._failure_times = sorted(
-            sample.got
+            sample.received_at
             for sample in omni_samples
             if not sample.answered or sample.latency > TIMEOUT_THRESHOLD_S
         )
 
     def was_down(self, sample: ProbeSample) -> bool:
         """Return whether neither Omni nor any machine responded in time. An error may come from a proxy before Omni."""
-        first = bisect_left(self._times, sample.sent)
-        last = bisect_left(self._times, max(sample.got, sample.sent + TIMEOUT_THRESHOLD_S))
+        first = bisect_left(self._times, sample.sent_at)
+        last = bisect_left(self._times, max(sample.received_at, sample.sent_at + TIMEOUT_THRESHOLD_S))
         return first == last and bool(_find_nearby_indices(self._failure_times, sample))
 
     def was_slow(self, sample: ProbeSample) -> bool:
         """Return whether machines responded slowly just before or after the sample."""
         nearby_indices = _find_nearby_indices(self._times, sample)
-        sample_index = bisect_left(self._times, sample.sent)
+        sample_index = bisect_left(self._times, sample.sent_at)
         sides = (
             self._latencies[nearby_indices.start : sample_index],
             self._latencies[sample_index : nearby_indices.stop],
@@ -150,7 +152,8 @@ class _OmniLatencyHistory:
 def _find_nearby_indices(times: Sequence[float], sample: ProbeSample) -> range:
     """Return the indices of the sorted times within `OMNI_WINDOW_S` of a sample."""
     return range(
-        bisect_left(times, sample.sent - OMNI_WINDOW_S), bisect_left(times, sample.got + OMNI_WINDOW_S)
+        bisect_left(times, sample.sent_at - OMNI_WINDOW_S),
+        bisect_left(times, sample.received_at + OMNI_WINDOW_S),
     )
 
 
@@ -170,7 +173,7 @@ def _collect_liveness_times(
     for sample in samples.items:
         name = hosts.get(sample.component, sample.component)
         if sample.answered and sample.probe in (*probes, "chain") and name in times_by_machine:
-            times_by_machine[name].append(sample.sent)
+            times_by_machine[name].append(sample.sent_at)
     return {name: sorted(times) for name, times in times_by_machine.items()}
 
 
@@ -190,7 +193,7 @@ def _reclassify_talos_only_outages(samples: WatchSamples, topology: Topology) ->
             affected_ids |= {
                 id(sample)
                 for sample in talos_samples
-                if sample.outcome == "silent" and start < sample.got and sample.sent < end
+                if sample.outcome == "silent" and start < sample.received_at and sample.sent_at < end
             }
     if not affected_ids:
         return samples
@@ -213,20 +216,25 @@ def _find_talos_only_outages(
         return bisect_left(liveness_times, start) < bisect_left(liveness_times, end)
 
     def is_talos_only_failure(sample: ProbeSample) -> bool:
-        responded_before = sample.sent < window_s or has_response_between(sample.sent - window_s, sample.sent)
-        responded_after = sample.got + window_s > samples.horizon or has_response_between(
-            sample.got, sample.got + window_s
+        responded_before = sample.sent_at < window_s or has_response_between(
+            sample.sent_at - window_s, sample.sent_at
+        )
+        responded_after = sample.received_at + window_s > samples.horizon or has_response_between(
+            sample.received_at, sample.received_at + window_s
         )
         return (
             sample.outcome == "silent"
             and responded_before
             and responded_after
-            and has_response_between(sample.sent - window_s, sample.got + window_s)
+            and has_response_between(sample.sent_at - window_s, sample.received_at + window_s)
         )
 
     for is_outage, group in groupby(machine_samples, key=is_talos_only_failure):
         if is_outage and len(failed_samples := list(group)) >= MIN_CONSECUTIVE_SAMPLES:
-            yield failed_samples[0].sent - samples.interval, failed_samples[-1].got + samples.interval
+            yield (
+                failed_samples[0].sent_at - samples.interval,
+                failed_samples[-1].received_at + samples.interval,
+            )
 
 
 def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
@@ -263,15 +271,15 @@ def _reclassify_foreign_etcd(samples: WatchSamples) -> WatchSamples:
         (answers for _, answers in clusters),
         key=lambda cluster_samples: (
             -len({sample.component for sample in cluster_samples}),
-            min(sample.got for sample in cluster_samples),
+            min(sample.received_at for sample in cluster_samples),
         ),
     )
-    begin = min(sample.sent for sample in main_cluster)
-    end = max(sample.got for sample in main_cluster)
+    begin = min(sample.sent_at for sample in main_cluster)
+    end = max(sample.received_at for sample in main_cluster)
     concurrent_clusters = (
         cluster_samples
         for cluster_samples in other_clusters
-        if sum(begin < sample.sent and sample.got < end for sample in cluster_samples)
+        if sum(begin < sample.sent_at and sample.received_at < end for sample in cluster_samples)
         >= MIN_CONSECUTIVE_SAMPLES
     )
     foreign_sample_ids = {id(sample) for cluster_samples in concurrent_clusters for sample in cluster_samples}

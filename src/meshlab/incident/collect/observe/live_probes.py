@@ -20,15 +20,15 @@ if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
 TIMEOUTS_BEFORE_RECONNECT = 3
-MEMBERS_EVERY = 5
+PROBES_PER_MEMBER_LIST = 5
 """Every Nth etcd probe also fetches the member list."""
-HEIGHT_EVERY = 4
+PROBES_PER_HEIGHT_CHECK = 4
 """Every Nth blockchain probe also fetches the block height."""
 PADDING_HEADER = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
 """Fills a packet at any common MTU. Servers accept at least 8 KB of headers."""
-NO_ADDRESS = (400, "address not allowed")
+NO_POD_IP_RESPONSE = (400, "address not allowed")
 """The API proxy's response for a pod without an IP (Kubernetes ``pkg/registry/core/pod/strategy.go``)."""
-BOOT_EVERY = 4
+PROBES_PER_BOOT_ID_CHECK = 4
 """Every Nth machine probe also reads the boot ID, as does the first probe after a failure."""
 
 
@@ -114,7 +114,7 @@ class MachineProbe:
                     for condition in (status.get("status") or {}).get("unmetConditions") or ()
                 ],
             }
-            if self._probe_count % BOOT_EVERY == 0:
+            if self._probe_count % PROBES_PER_BOOT_ID_CHECK == 0:
                 answer["boot_id"] = self._connection.call(lambda client: client.boot_id())
             self._probe_count += 1
             return answer
@@ -154,7 +154,7 @@ class EtcdProbe:
     def _fetch_members_if_due(self) -> dict[str, list[str]]:
         """Return the voter and learner IDs. A failure here does not fail the probe."""
         self._probe_count += 1
-        if self._probe_count % MEMBERS_EVERY != 1:
+        if self._probe_count % PROBES_PER_MEMBER_LIST != 1:
             return {}
         try:
             members = self._connection.call(lambda client: client.etcd_member_list(query_local=True))
@@ -249,7 +249,7 @@ class PodProxyClient:
     ) -> None:
         name = f"https:{pod}:{port}" if scheme == "https" else f"{pod}:{port}"
         self._api_client = api_client
-        self._base = f"/api/v1/namespaces/{namespace}/pods/{name}/proxy"
+        self._base_path = f"/api/v1/namespaces/{namespace}/pods/{name}/proxy"
         self._timeout_s = timeout_s
 
     def request(
@@ -268,7 +268,7 @@ class PodProxyClient:
         """
         try:
             reply = self._api_client.request(
-                method, self._base + path, body, headers=headers, timeout_s=self._timeout_s
+                method, self._base_path + path, body, headers=headers, timeout_s=self._timeout_s
             )
         except NoResponseError as error:
             if self._is_api_live():
@@ -279,7 +279,7 @@ class PodProxyClient:
         text = reply.message
         if reply.status == 404:
             raise ProbeRefusedError(f"there is no such pod: {text}")
-        if (reply.status, text) == NO_ADDRESS:
+        if (reply.status, text) == NO_POD_IP_RESPONSE:
             raise ProbeRefusedError("the pod has no address: it has not started")
         if "refused" in text or "reset by peer" in text:
             raise ProbeRefusedError(f"nothing listens in the pod: {text}")
@@ -354,10 +354,10 @@ class ChainProbe:
         answer = {
             **self._check_health(),
             "waited_s": round(time.monotonic() - started_at, 4),
-            "block_s": BLOCK_S[self._role],
+            "block_s": BLOCK_INTERVALS_S[self._role],
         }
         self._probe_count += 1
-        if self._role in _HEIGHT_METHODS and self._probe_count % HEIGHT_EVERY == 1:
+        if self._role in _HEIGHT_METHODS and self._probe_count % PROBES_PER_HEIGHT_CHECK == 1:
             with suppress(NoResponseError, ProbeRefusedError, ProbePathError, KeyError, ValueError):
                 answer["height"] = int(str(self._call(_HEIGHT_METHODS[self._role])["result"]), 0)
         return answer
@@ -398,7 +398,7 @@ class ChainProbe:
         block_header = (reply.data.get("block_header") or {}).get("raw_data") or {}
         if "timestamp" not in block_header:
             raise ProbeRefusedError(f"HTTP {reply.status} without a block")
-        lag = max(0.0, (time.time() - float(block_header["timestamp"]) / 1000) / BLOCK_S["tron"])
+        lag = max(0.0, (time.time() - float(block_header["timestamp"]) / 1000) / BLOCK_INTERVALS_S["tron"])
         is_behind = lag > TRON_MAX_LAG_BLOCKS
         return {
             "healthy": not is_behind,
@@ -408,7 +408,9 @@ class ChainProbe:
         }
 
 
-BLOCK_S = {name: profile.block_interval for name, profile in PROFILES.items() if profile.block_interval}
+BLOCK_INTERVALS_S = {
+    name: profile.block_interval for name, profile in PROFILES.items() if profile.block_interval
+}
 _HEIGHT_METHODS = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
 TRON_MAX_LAG_BLOCKS = 20
 """A Tron node further behind counts as syncing. This is about the distance to the solidified block."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
-from meshlab.incident.collect.observe.timeline_builder import SPARE
+from meshlab.incident.collect.observe.timeline_builder import SPARE_VOTERS_SERIES
 from meshlab.model import RaftGroup, State, Timeline, Topology
 
 _UNAVAILABLE_STATES = frozenset({State.DOWN, State.UNREACHABLE, State.BOOTING})
@@ -19,7 +19,7 @@ class QuorumMargin:
     group: str
     spare: int
     seconds: float
-    stretches: tuple[tuple[float, float], ...]
+    periods: tuple[tuple[float, float], ...]
 
 
 def compute_quorum_margins(topology: Topology, timeline: Timeline) -> tuple[QuorumMargin, ...]:
@@ -52,7 +52,7 @@ def compute_quorum_margins(topology: Topology, timeline: Timeline) -> tuple[Quor
 
 def _count_spare_from_members(group: RaftGroup, timeline: Timeline) -> list[tuple[float, float, int]]:
     for series in timeline.series:
-        if (series.component, series.quantity) == (group.name, SPARE):
+        if (series.component, series.quantity) == (group.name, SPARE_VOTERS_SERIES):
             return list(
                 zip(series.times, (*series.times[1:], timeline.horizon), map(int, series.values), strict=True)
             )

@@ -72,14 +72,14 @@ def build_part_marks(
 def _clear_if_unresponsive(
     mark: ProbeMark[State], part: ClusterPart, is_unresponsive: Callable[[str, float], bool]
 ) -> ProbeMark[State]:
-    times = (mark.sample.sent, mark.sample.got)
+    times = (mark.sample.sent_at, mark.sample.received_at)
     unresponsive = any(is_unresponsive(name, time) for name in part.machines for time in times)
     return replace(mark, value=None) if unresponsive else mark
 
 
 def _build_marks(reports: Iterable[tuple[ProbeSample, State, str]]) -> list[ProbeMark[State]]:
     return [
-        ProbeMark(sample.sent, sample.got, state, sample, "" if state is State.UP else reason)
+        ProbeMark(sample.sent_at, sample.received_at, state, sample, "" if state is State.UP else reason)
         for sample, state, reason in reports
     ]
 
@@ -217,7 +217,9 @@ def _evaluate_network_paths(samples: WatchSamples, topology: Topology) -> PartMa
         reports = []
         for window, latency_s in zip(windows, min_latencies, strict=True):
             concurrent_latencies = api_latencies[
-                bisect_left(api_latencies, (window[0].sent,)) : bisect_left(api_latencies, (window[-1].got,))
+                bisect_left(api_latencies, (window[0].sent_at,)) : bisect_left(
+                    api_latencies, (window[-1].received_at,)
+                )
             ]
             api_delay_s = (
                 3 * median(latency for _, latency in concurrent_latencies) if concurrent_latencies else 0.0
@@ -236,7 +238,9 @@ def _collect_control_plane_latencies(samples: WatchSamples, topology: Topology) 
     Individual API servers cannot be probed through Omni. In that case, use the latency of Vault pods on
     control-plane nodes, less its minimum.
     """
-    if latencies := sorted((sample.got, sample.latency) for sample in samples.select_answered("api-server")):
+    if latencies := sorted(
+        (sample.received_at, sample.latency) for sample in samples.select_answered("api-server")
+    ):
         return latencies
     vaults = samples.group_by_component("vault")
     pods = [
@@ -246,7 +250,7 @@ def _collect_control_plane_latencies(samples: WatchSamples, topology: Topology) 
         if sample.answered
     ]
     min_latency = min((sample.latency for sample in pods), default=0.0)
-    return sorted((sample.got, sample.latency - min_latency) for sample in pods)
+    return sorted((sample.received_at, sample.latency - min_latency) for sample in pods)
 
 
 def evaluate_mtu(samples: WatchSamples) -> PartMarks:
@@ -263,7 +267,10 @@ def evaluate_mtu(samples: WatchSamples) -> PartMarks:
                     for sample in consecutive_samples
                 )
             else:
-                marks += (ProbeMark(sample.sent, sample.got, None, sample) for sample in consecutive_samples)
+                marks += (
+                    ProbeMark(sample.sent_at, sample.received_at, None, sample)
+                    for sample in consecutive_samples
+                )
         yield ClusterPart.create("width", name), marks
 
 
@@ -310,7 +317,7 @@ def collect_tunnel_reports(
         for peer, state in sample.answer.get("peers", {}).items():
             if peer in topology and peer != machine:
                 is_down_by_direction[machine, peer] = state == "down" and peer not in unresponsive_at(
-                    sample.got
+                    sample.received_at
                 )
                 is_down_at_either_end = is_down_by_direction[machine, peer] or is_down_by_direction.get(
                     (peer, machine), False

@@ -97,7 +97,9 @@ def has_nospace_alarm(sample: ProbeSample) -> bool:
 
 def find_log_growth_times(samples: Sequence[ProbeSample]) -> list[float]:
     """Return the times, in seconds, at which a member reported a higher Raft index than before."""
-    indices = [(sample.got, int(sample.answer.get("index", 0))) for sample in samples if sample.answered]
+    indices = [
+        (sample.received_at, int(sample.answer.get("index", 0))) for sample in samples if sample.answered
+    ]
     return [time for (_, previous), (time, current) in pairwise(indices) if current > previous]
 
 
@@ -109,9 +111,9 @@ def detect_stalls(samples: Sequence[ProbeSample], peer_growth_times: Sequence[fl
     growth_times = [0.0, *find_log_growth_times(samples)]
     stalled = []
     for sample in samples:
-        since = growth_times[bisect_right(growth_times, sample.got) - 1]
+        since = growth_times[bisect_right(growth_times, sample.received_at) - 1]
         first = bisect_right(peer_growth_times, since)
-        last = bisect_right(peer_growth_times, sample.got) - 1
+        last = bisect_right(peer_growth_times, sample.received_at) - 1
         stalled.append(
             sample.answered
             and first <= last
@@ -164,11 +166,11 @@ def build_etcd_marks(
             )
         )
         raft_index = int(answer.get("index", 0))
-        leader_responded = bisect_right(leader_times, sample.got) > bisect_left(
+        leader_responded = bisect_right(leader_times, sample.received_at) > bisect_left(
             leader_times, second_last_sent
         )
         progress.append((previous_index is not None and raft_index > previous_index, leader_responded))
-        previous_index, second_last_sent, last_sent = raft_index, last_sent, sample.sent
+        previous_index, second_last_sent, last_sent = raft_index, last_sent, sample.sent_at
     stalled = detect_stalls(samples, peer_growth_times)
     next_report: EtcdMemberReport | None = None
     for number in range(len(reports) - 1, -1, -1):
@@ -206,10 +208,16 @@ def build_write_marks(
             marks += build_marks([sample], _classify_failed_write)
         elif sample.latency > slow_write_s + _sum_observer_delays(sample, overload_samples):
             reason = f"a write waited {sample.latency:.2g} s for its answer"
-            marks.append(ProbeMark(sample.sent, sample.got, State.DEGRADED, sample, reason))
-            marks.append(ProbeMark(sample.got, sample.got, State.UP, sample, "writes are answered again"))
+            marks.append(ProbeMark(sample.sent_at, sample.received_at, State.DEGRADED, sample, reason))
+            marks.append(
+                ProbeMark(
+                    sample.received_at, sample.received_at, State.UP, sample, "writes are answered again"
+                )
+            )
         else:
-            marks.append(ProbeMark(sample.sent, sample.got, State.UP, sample, "writes are answered"))
+            marks.append(
+                ProbeMark(sample.sent_at, sample.received_at, State.UP, sample, "writes are answered")
+            )
     return marks
 
 
@@ -222,7 +230,7 @@ def _sum_observer_delays(sample: ProbeSample, overload_samples: Sequence[ProbeSa
     return sum(
         get_observer_delay(overload)
         for overload in overload_samples
-        if overload.sent < sample.got and sample.sent < overload.got
+        if overload.sent_at < sample.received_at and sample.sent_at < overload.received_at
     )
 
 
@@ -269,9 +277,9 @@ def build_chain_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[State]]:
             stalled_s = 0.0
         elif "height" in answer:
             if answer["height"] != height:
-                height_changed_at = mark.sample.got
+                height_changed_at = mark.sample.received_at
             height = answer["height"]
-            stalled_s = mark.sample.sent - height_changed_at
+            stalled_s = mark.sample.sent_at - height_changed_at
         if stalled_s > compute_stall_threshold(float(answer.get("block_s", 0.0))):
             mark = replace(mark, value=State.DEGRADED, reason="it reports healthy but has no new block")
         marks.append(mark)
@@ -296,7 +304,7 @@ def _classify_chain(sample: ProbeSample) -> tuple[State | None, str]:
     return State.DEGRADED, "it reports unhealthy"
 
 
-TOO_SLOW = "too_slow"
+TOO_SLOW_KEY = "too_slow"
 """Marks an Omni sample taken while requests proxied by Omni were timing out."""
 
 
@@ -304,7 +312,7 @@ def build_management_marks(samples: Sequence[ProbeSample]) -> list[ProbeMark[Sta
     """Derive Omni's states as its clients see them."""
 
     def classify(sample: ProbeSample) -> tuple[State | None, str]:
-        if TOO_SLOW in sample.answer:
+        if TOO_SLOW_KEY in sample.answer:
             return State.DEGRADED, "Omni is so slow that machines cannot answer in time"
         if sample.answered and sample.answer.get("reachable", True):
             return State.UP, "Omni answers"

@@ -39,8 +39,8 @@ class ProbeSample:
 
     probe: str
     component: str
-    sent: float
-    got: float
+    sent_at: float
+    received_at: float
     outcome: ProbeOutcome
     answer: Mapping[str, Any] = field(default_factory=dict, hash=False)
     error: str = ""
@@ -49,7 +49,7 @@ class ProbeSample:
     @property
     def latency(self) -> float:
         """Seconds from the request to its response or timeout."""
-        return self.got - self.sent
+        return self.received_at - self.sent_at
 
     @property
     def answered(self) -> bool:
@@ -84,7 +84,7 @@ class WatchSamples:
         """The duration of the watch in seconds."""
         if self.ended is not None:
             return self.ended
-        return max((sample.got for sample in self.items), default=0.0)
+        return max((sample.received_at for sample in self.items), default=0.0)
 
     def group_by_component(self, probe: str) -> dict[str, list[ProbeSample]]:
         """Return the samples of one probe kind by component, in request order."""
@@ -93,7 +93,7 @@ class WatchSamples:
             if sample.probe == probe:
                 by_component.setdefault(sample.component, []).append(sample)
         return {
-            name: sorted(by_component[name], key=lambda sample: (sample.sent, sample.got))
+            name: sorted(by_component[name], key=lambda sample: (sample.sent_at, sample.received_at))
             for name in sorted(by_component)
         }
 
@@ -105,7 +105,7 @@ class WatchSamples:
             for sample in history
             if sample.answered
         )
-        return sorted(answered, key=lambda sample: sample.got)
+        return sorted(answered, key=lambda sample: sample.received_at)
 
     def select_etcd_leaders(self) -> list[ProbeSample]:
         """Return the answers of etcd members that reported themselves as the leader, in order of arrival."""
@@ -130,7 +130,7 @@ class SampleLog:
         path.parent.mkdir(parents=True, exist_ok=True)
         self._lock = threading.Lock()
         self._file: IO[str] = path.open("w", encoding="utf-8")
-        self._lines = 0
+        self._line_count = 0
         header = {"format": FORMAT, "epoch": epoch, "interval_s": interval, "topology": topology}
         self._write({**header, "through_omni": through_omni})
 
@@ -139,8 +139,8 @@ class SampleLog:
         row = {
             "probe": sample.probe,
             "component": sample.component,
-            "sent_s": round(sample.sent, 6),
-            "got_s": round(sample.got, 6),
+            "sent_s": round(sample.sent_at, 6),
+            "got_s": round(sample.received_at, 6),
             "outcome": sample.outcome,
             "answer": dict(sample.answer),
             "error": sample.error,
@@ -162,8 +162,8 @@ class SampleLog:
         with self._lock:
             self._file.write(text)
             self._file.flush()
-            self._lines += 1
-            return self._lines
+            self._line_count += 1
+            return self._line_count
 
     def __enter__(self) -> SampleLog:
         return self

@@ -48,8 +48,12 @@ def build_marks(
     marks: list[ProbeMark[V]] = []
     for sample in samples:
         state, reason = (None, "") if sample.outcome == "no-path" else classify(sample)
-        last = max(sample.sent, sample.got - 1.0) if sample.outcome == "silent" else sample.got
-        marks.append(ProbeMark(sample.sent, last, state, sample, reason))
+        last = (
+            max(sample.sent_at, sample.received_at - 1.0)
+            if sample.outcome == "silent"
+            else sample.received_at
+        )
+        marks.append(ProbeMark(sample.sent_at, last, state, sample, reason))
     return marks
 
 

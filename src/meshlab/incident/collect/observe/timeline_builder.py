@@ -42,7 +42,7 @@ from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
 V = TypeVar("V")
 UNRESPONSIVE_SYMPTOM_S = 20.0
 """Seconds without a reply after which a running control-plane node counts as a symptom."""
-LAG, SPARE = "lag", "spare voters"
+LAG_SERIES, SPARE_VOTERS_SERIES = "lag", "spare voters"
 """Series names used by other modules: a blockchain node's lag, and the voters a Raft group can still lose."""
 
 
@@ -135,11 +135,11 @@ class _ObservedTimelineBuilder:
         self.topology = topology
         self.end = end
         self.max_gap_s = max_gap_s
-        self.machines = {
+        self.machine_segments = {
             name: self._build_segments(readings.build_machine_marks(history))
             for name, history in samples.group_by_component("machine").items()
         }
-        leader_times = [sample.got for sample in samples.select_etcd_leaders()]
+        leader_times = [sample.received_at for sample in samples.select_etcd_leaders()]
         self.member_names = {
             str(sample.answer["member_id"]): name
             for name, history in samples.group_by_component("etcd").items()
@@ -157,8 +157,8 @@ class _ObservedTimelineBuilder:
             )
             for name, history in samples.group_by_component("etcd").items()
         }
-        self.members = {name: self._build_segments(marks) for name, marks in self.etcd_marks.items()}
-        self.pods = {
+        self.etcd_segments = {name: self._build_segments(marks) for name, marks in self.etcd_marks.items()}
+        self.vault_segments = {
             name: self._build_segments(readings.build_vault_marks(history))
             for name, history in samples.group_by_component("vault").items()
         }
@@ -170,7 +170,7 @@ class _ObservedTimelineBuilder:
         """Yield the intervals of components whose state comes from a single probe."""
         slow_write_s = min(readings.SLOW_WRITE_S, self.samples.interval)
         overload_samples = self.samples.group_by_component("observer").get("observer", [])
-        for name, segments in self.machines.items():
+        for name, segments in self.machine_segments.items():
             yield from self._build_intervals(name, segments)
         readers = (
             (
@@ -189,16 +189,18 @@ class _ObservedTimelineBuilder:
     def build_group_intervals(self) -> Iterator[Interval]:
         """Yield the intervals of etcd, Vault and the mesh, which combine several probes."""
         group = self._find_group("etcd")
-        if self.members and group:
+        if self.etcd_segments and group:
             segments = combine_segments(
-                self.members, lambda _, reports: evaluate_etcd(group, reports, self.member_names)
+                self.etcd_segments, lambda _, reports: evaluate_etcd(group, reports, self.member_names)
             )
             yield from self._build_intervals(
                 "etcd", merge_short_segments(segments, self.samples.interval / 2)
             )
         vault = self._find_group("vault")
-        if self.pods and vault:
-            segments = combine_segments(self.pods, lambda _, reports: evaluate_vault(vault, reports))
+        if self.vault_segments and vault:
+            segments = combine_segments(
+                self.vault_segments, lambda _, reports: evaluate_vault(vault, reports)
+            )
             yield from self._build_intervals(
                 "vault", merge_short_segments(segments, self.samples.interval / 2)
             )
@@ -222,7 +224,7 @@ class _ObservedTimelineBuilder:
         """Yield the intervals of individual members, servers and tunnels."""
         outages = {
             name: [(segment.start, segment.end) for segment in segments if segment.value is State.UNREACHABLE]
-            for name, segments in self.machines.items()
+            for name, segments in self.machine_segments.items()
         }
 
         def unresponsive(name: str, time: float) -> bool:
@@ -240,7 +242,7 @@ class _ObservedTimelineBuilder:
         return next((group for group in self.topology.raft_groups if group.name == name), None)
 
     def find_unresponsive_at(self, time: float) -> Iterator[str]:
-        for name, segments in self.machines.items():
+        for name, segments in self.machine_segments.items():
             segment = find_segment_at(segments, time)
             if segment is None or segment.value in (State.UNREACHABLE, State.BOOTING, State.DOWN):
                 yield name
@@ -272,9 +274,10 @@ class _ObservedTimelineBuilder:
         """Yield a series of the voters that each Raft group can still lose."""
         etcd = self._find_group("etcd")
         vault = self._find_group("vault")
-        if etcd and self.members:
+        if etcd and self.etcd_segments:
             voter_lists = [
-                (sample.got, names) for sample, names in iter_voter_changes(self.samples, self.member_names)
+                (sample.received_at, names)
+                for sample, names in iter_voter_changes(self.samples, self.member_names)
             ]
 
             def get_voters(time: float) -> Collection[str]:
@@ -288,11 +291,11 @@ class _ObservedTimelineBuilder:
                 unknown_count = count_unknown_voters(unrecognized, self.member_names, self.topology)
                 return count_spare_etcd_voters(get_voters(time), reports, unresponsive) - unknown_count
 
-            yield from self._build_group_spare_series("etcd", self.members, count_spare, voter_lists)
-        if vault and self.pods:
+            yield from self._build_group_spare_series("etcd", self.etcd_segments, count_spare, voter_lists)
+        if vault and self.vault_segments:
             yield from self._build_group_spare_series(
                 "vault",
-                self.pods,
+                self.vault_segments,
                 lambda _, reports, unresponsive: count_spare_vault_voters(
                     vault.voters, reports, unresponsive
                 ),
@@ -305,7 +308,10 @@ class _ObservedTimelineBuilder:
         count: Callable[[float, Mapping[str, ObservedSegment[V] | None], Collection[str]], int],
         voter_lists: Iterable[tuple[float, object]] = (),
     ) -> Iterator[Series]:
-        histories: tuple[Sequence[ObservedSegment[Any]], ...] = (*members.values(), *self.machines.values())
+        histories: tuple[Sequence[ObservedSegment[Any]], ...] = (
+            *members.values(),
+            *self.machine_segments.values(),
+        )
         boundaries = {
             0.0,
             self.end,
@@ -323,7 +329,7 @@ class _ObservedTimelineBuilder:
             unresponsive = [
                 name
                 for name in self.find_unresponsive_at(middle)
-                if find_segment_at(self.machines[name], middle)
+                if find_segment_at(self.machine_segments[name], middle)
             ]
             spare = count(middle, reports, unresponsive)
             if segments and segments[-1].value == spare:
@@ -337,22 +343,24 @@ class _ObservedTimelineBuilder:
             (segment.start, segment.value, segment.samples)
             for segment in merge_short_segments(segments, self.samples.interval)
         ]
-        yield from self._build_series(group, SPARE, "", points)
+        yield from self._build_series(group, SPARE_VOTERS_SERIES, "", points)
 
     def build_measured_series(self) -> Iterator[Series]:
         for name, history in self.samples.group_by_component("kubernetes-api").items():
-            waits = [(sample.sent, sample.latency, (sample,)) for sample in history if sample.answered]
+            waits = [(sample.sent_at, sample.latency, (sample,)) for sample in history if sample.answered]
             yield from self._build_series(name, "write latency", "s", waits)
         for name, history in self.samples.group_by_component("chain").items():
             lags = [
-                (sample.got, sample.answer["lag"], (sample,))
+                (sample.received_at, sample.answer["lag"], (sample,))
                 for sample in history
                 if sample.answered and sample.answer.get("lag") is not None
             ]
-            yield from self._build_series(name, LAG, "blocks", lags)
+            yield from self._build_series(name, LAG_SERIES, "blocks", lags)
         for name, history in self.samples.group_by_component("etcd").items():
             terms = [
-                (sample.got, sample.answer.get("term", 0), (sample,)) for sample in history if sample.answered
+                (sample.received_at, sample.answer.get("term", 0), (sample,))
+                for sample in history
+                if sample.answered
             ]
             yield from self._build_series(name, "raft term", "", terms)
 

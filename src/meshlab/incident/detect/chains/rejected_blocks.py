@@ -195,8 +195,8 @@ def _describe_stall(rejection: _BlockRejection, rows: Sequence[EvidenceRow]) -> 
     )
 
 
-def _describe_lag(behind: Sequence[EvidenceRow]) -> str:
-    slots = max((get_int(row, "behind") for row in behind), default=0)
+def _describe_lag(lag_rows: Sequence[EvidenceRow]) -> str:
+    slots = max((get_int(row, "behind") for row in lag_rows), default=0)
     return "is out of sync" + (
         f", {slots:,} slots ({format_long_duration(slots * ETHEREUM_SLOT_S)}) behind" if slots else ""
     )

@@ -36,28 +36,28 @@ _EXIT_KINDS = ("oom-kill", "killed", "crash", "booted", "stopped")
 class _Rewind:
     """The rows that a node logged before, during and after one rewind."""
 
-    before: Sequence[EvidenceRow]
-    during: Sequence[EvidenceRow]
-    after: Sequence[EvidenceRow]
+    rows_before: Sequence[EvidenceRow]
+    rows_during: Sequence[EvidenceRow]
+    rows_after: Sequence[EvidenceRow]
 
     @property
     def from_block(self) -> int:
         """The height before the rewind, or 0 if unknown."""
-        reported_heights = [get_int(row, "from_block") for row in self.during]
-        earlier_heights = [get_int(row, "block") for row in reversed(self.before) if row.kind == "state"]
+        reported_heights = [get_int(row, "from_block") for row in self.rows_during]
+        earlier_heights = [get_int(row, "block") for row in reversed(self.rows_before) if row.kind == "state"]
         return next((block for block in (*reported_heights, *earlier_heights) if block), 0)
 
     @property
     def to_block(self) -> int:
         """The height after the rewind, or 0 if unknown."""
-        reported_heights = [get_int(row, "to_block") for row in self.during]
-        loaded_height = next((block for row in self.after if (block := get_int(row, "block"))), 0)
+        reported_heights = [get_int(row, "to_block") for row in self.rows_during]
+        loaded_height = next((block for row in self.rows_after if (block := get_int(row, "block"))), 0)
         return min((block for block in (*reported_heights, loaded_height) if block), default=0)
 
     @property
     def lost_state(self) -> bool:
         """Whether go-ethereum reported its head state as missing."""
-        return any(get_int(row, "from_block") and not get_int(row, "to_block") for row in self.during)
+        return any(get_int(row, "from_block") and not get_int(row, "to_block") for row in self.rows_during)
 
 
 def detect_rewinds(evidence: Evidence) -> Iterator[IncidentFinding]:
@@ -74,7 +74,7 @@ def detect_rewinds(evidence: Evidence) -> Iterator[IncidentFinding]:
             if not rewind.from_block or (rewind.to_block and blocks < MAX_REORG_BLOCKS):
                 continue
             exit_row = _find_preceding_exit(evidence, node, rewind)
-            text = f"{describe_node(rewind.during[0], node)} "
+            text = f"{describe_node(rewind.rows_during[0], node)} "
             text += (
                 f"{_describe_exit(exit_row)}{_describe_stop_timeout(rows, exit_row)} and " if exit_row else ""
             )
@@ -83,25 +83,25 @@ def detect_rewinds(evidence: Evidence) -> Iterator[IncidentFinding]:
                 text += f"; it rewound {blocks:,} blocks, to {rewind.to_block:,}" if rewind.to_block else ""
             else:
                 text += f"rewound {blocks:,} blocks, from {rewind.from_block:,} to {rewind.to_block:,}"
-            replay_s = next((age for row in rewind.after if (age := get_float(row, "behind_s"))), 0.0)
+            replay_s = next((age for row in rewind.rows_after if (age := get_float(row, "behind_s"))), 0.0)
             text += f", and replays {format_long_duration(replay_s)} of the chain" if replay_s else ""
-            caught_up = _find_caught_up_row(rewind.after)
+            caught_up = _find_caught_up_row(rewind.rows_after)
             text += (
                 f"; it had caught up{format_time_suffix(caught_up, 'by')}"
                 if caught_up
-                else _describe_catch_up_time(rewind.after)
+                else _describe_catch_up_time(rewind.rows_after)
             )
-            unclean_rows = [row for row in rewind.before if row.kind == "unclean-stop"]
+            unclean_rows = [row for row in rewind.rows_before if row.kind == "unclean-stop"]
             is_unclean = exit_row.kind != "stopped" if exit_row else bool(unclean_rows)
             kind = "unclean-shutdown" if is_unclean else "rewind"
-            start = get_time_bounds(exit_row if exit_row and exit_row.dated else rewind.during[0])
+            start = get_time_bounds(exit_row if exit_row and exit_row.dated else rewind.rows_during[0])
             end = get_time_bounds(caught_up) if caught_up else None
             proof = cite_rows(
                 [
                     *([exit_row] if exit_row else []),
-                    rewind.during[0],
-                    *rewind.after[:1],
-                    *rewind.during,
+                    rewind.rows_during[0],
+                    *rewind.rows_after[:1],
+                    *rewind.rows_during,
                     *unclean_rows,
                 ]
             )
@@ -127,13 +127,13 @@ def _find_rewinds(rows: Sequence[EvidenceRow]) -> Iterator[_Rewind]:
 
 def _find_preceding_exit(evidence: Evidence, node: ChainNodeKey, rewind: _Rewind) -> EvidenceRow | None:
     """Return the most informative report of the last exit before a rewind, such as the kill rather than the stop."""
-    rewind_row = rewind.during[0]
+    rewind_row = rewind.rows_during[0]
     boots = [
         row
         for row in evidence.select("booted")
         if row.component == node.machine and row.t_lo < rewind_row.t_hi
     ]
-    exits = [row for row in sort_in_log_order([*rewind.before, *boots]) if row.kind in _EXIT_KINDS]
+    exits = [row for row in sort_in_log_order([*rewind.rows_before, *boots]) if row.kind in _EXIT_KINDS]
     latest_exits = [
         row for row in exits if not (row.dated and exits[-1].dated) or _is_same_exit(row, exits[-1])
     ]
@@ -167,14 +167,14 @@ def _describe_stop_timeout(rows: Sequence[EvidenceRow], exit_row: EvidenceRow) -
     return " after its grace period expired" if timeouts and exit_row.kind == "killed" else ""
 
 
-def _find_caught_up_row(after: Sequence[EvidenceRow]) -> EvidenceRow | None:
-    last = next((row for row in reversed(after) if get_float(row, "behind_s")), None)
+def _find_caught_up_row(rows_after: Sequence[EvidenceRow]) -> EvidenceRow | None:
+    last = next((row for row in reversed(rows_after) if get_float(row, "behind_s")), None)
     return last if last and get_float(last, "behind_s") <= MAX_SYNCED_LAG_S else None
 
 
-def _describe_catch_up_time(after: Sequence[EvidenceRow]) -> str:
+def _describe_catch_up_time(rows_after: Sequence[EvidenceRow]) -> str:
     """Estimate the remaining catch-up time from the logged sync rate."""
-    lag_rows = [row for row in after if get_float(row, "behind_s") and row.dated]
+    lag_rows = [row for row in rows_after if get_float(row, "behind_s") and row.dated]
     if len(lag_rows) < 2 or lag_rows[-1].time - lag_rows[0].time < MIN_RATE_WINDOW_S:
         return ""
     gained_s = get_float(lag_rows[0], "behind_s") - get_float(lag_rows[-1], "behind_s")

@@ -78,19 +78,21 @@ def _build_membership(rows: dict[str, EvidenceRow]) -> EtcdMembership:
     return EtcdMembership(frozenset(rows) - learners, learners, tuple(rows.values()))
 
 
-def describe_quorum(count: int, down: int = 0) -> str:
+def describe_quorum(count: int, down_count: int = 0) -> str:
     """Return a clause with the number of available voters and how many more may fail."""
-    available = count - down
+    available = count - down_count
     needed = count // 2 + 1
-    voters_text = f"{available} of {format_count(count, 'voter')}" if down else format_count(count, "voter")
+    voters_text = (
+        f"{available} of {format_count(count, 'voter')}" if down_count else format_count(count, "voter")
+    )
     if available == needed > 1:
         voters_text += f", and {'both' if available == 2 else 'all of them'} are needed"
-    return f"etcd has {voters_text}: {describe_tolerance(count, down)}"
+    return f"etcd has {voters_text}: {describe_tolerance(count, down_count)}"
 
 
-def describe_tolerance(count: int, down: int = 0) -> str:
+def describe_tolerance(count: int, down_count: int = 0) -> str:
     """Describe how many more voters may fail. Quorum is a majority of all voters, including dead ones."""
-    tolerated = count - down - (count // 2 + 1)
+    tolerated = count - down_count - (count // 2 + 1)
     if tolerated < 0:
         return f"{count // 2 + 1} are needed, so there is no quorum"
     return f"{tolerated} more may fail" if tolerated else "one more failure loses quorum"

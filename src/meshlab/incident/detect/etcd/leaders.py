@@ -106,11 +106,11 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
         yield from _report_elections(evidence, sorted(burst, key=lambda term: term.number))
 
 
-def _report_elections(evidence: Evidence, changed: Sequence[LeaderTerm]) -> Iterator[IncidentFinding]:
-    if len(changed) > MAX_LISTED_ELECTIONS:
-        yield _summarize_elections(changed)
+def _report_elections(evidence: Evidence, new_terms: Sequence[LeaderTerm]) -> Iterator[IncidentFinding]:
+    if len(new_terms) > MAX_LISTED_ELECTIONS:
+        yield _summarize_elections(new_terms)
         return
-    for term in changed:
+    for term in new_terms:
         election_row = term.start_row
         loss = _find_leader_loss(evidence, term)
         text = f"{term.leader} became etcd leader in term {term.number}"
@@ -175,12 +175,12 @@ _LEADERLESS_KINDS = ("leader-lost", "no-leader", "no-quorum")
 _LEADER_KINDS = ("election", "leader-known")
 
 
-def _was_transferred(evidence: Evidence, elected: EvidenceRow) -> bool:
+def _was_transferred(evidence: Evidence, election_row: EvidenceRow) -> bool:
     """Return whether an election was a leadership transfer, such as before a restart."""
-    window_s = TRANSFER_WINDOW_S + elected.uncertainty
+    window_s = TRANSFER_WINDOW_S + election_row.uncertainty
     return any(
         row.actor == "etcd"
-        for row in evidence.select_near(elected.time, window_s, window_s, "leader-transfer")
+        for row in evidence.select_near(election_row.time, window_s, window_s, "leader-transfer")
     )
 
 
@@ -200,12 +200,12 @@ def _find_leader_loss(evidence: Evidence, term: LeaderTerm) -> EvidenceRow | Non
     return min(losses, key=lambda row: (row.source != term.start_row.source, row.time), default=None)
 
 
-def _list_lost_peers(evidence: Evidence, elected: EvidenceRow) -> list[str]:
+def _list_lost_peers(evidence: Evidence, election_row: EvidenceRow) -> list[str]:
     """Return the peers that a new leader lost just before its election."""
     peer_losses = (
         row
-        for row in evidence.select_near(elected.time, LEADER_LOSS_WINDOW_S, 0.0, "peer-lost")
-        if row.source == elected.source
+        for row in evidence.select_near(election_row.time, LEADER_LOSS_WINDOW_S, 0.0, "peer-lost")
+        if row.source == election_row.source
     )
     return sorted(set(map(evidence.resolve_name, collect_values(peer_losses, "peer"))))
 
@@ -215,13 +215,13 @@ def _is_logged_by_leader(row: EvidenceRow) -> bool:
     return row.kind == "election" or row.keys.get("member") == row.keys.get("leader")
 
 
-def _summarize_elections(changed: Sequence[LeaderTerm]) -> IncidentFinding:
-    ((top_winner, wins),) = Counter(sorted(term.leader for term in changed)).most_common(1)
-    first_term = changed[0]
-    last_term = changed[-1]
+def _summarize_elections(new_terms: Sequence[LeaderTerm]) -> IncidentFinding:
+    ((top_winner, wins),) = Counter(sorted(term.leader for term in new_terms)).most_common(1)
+    first_term = new_terms[0]
+    last_term = new_terms[-1]
     text = (
-        f"etcd had {format_count(len(changed), 'election')}, from term {first_term.number} to {last_term.number}: "
+        f"etcd had {format_count(len(new_terms), 'election')}, from term {first_term.number} to {last_term.number}: "
         f"{top_winner} won {wins} of them, {last_term.leader} the last"
     )
-    rows = [term.start_row for term in (first_term, last_term, *changed)]
+    rows = [term.start_row for term in (first_term, last_term, *new_terms)]
     return build_finding("election", "etcd", text, rows, state=State.DEGRADED)

@@ -98,11 +98,11 @@ def _extract_role_changes(evidence: Evidence) -> Iterator[EvidenceRow]:
 
 
 def _measure_learner_duration_s(
-    evidence: Evidence, learners: set[str], rows: Sequence[EvidenceRow], refused: Sequence[EvidenceRow]
+    evidence: Evidence, learners: set[str], rows: Sequence[EvidenceRow], refusals: Sequence[EvidenceRow]
 ) -> float:
     """Return a lower bound on the time as a learner, from timestamps or the ages that talosctl reports."""
     start, _ = get_time_span(rows)
-    _, end = get_time_span(refused)
+    _, end = get_time_span(refusals)
     logged_s = end[0] - start[1] if end and start != UNKNOWN_TIME else 0.0
     checks = (
         row for row in evidence.select("unhealthy") if row.keys.get("learner") and row.component in learners

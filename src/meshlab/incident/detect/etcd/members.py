@@ -251,27 +251,27 @@ def detect_voters_in_maintenance(evidence: Evidence) -> Iterator[IncidentFinding
             yield build_finding("diskless", machine, text, [row], row, memberships[-1].rows[0])
 
 
-def _find_readdition(evidence: Evidence, removed: EvidenceRow) -> EvidenceRow | None:
+def _find_readdition(evidence: Evidence, removal: EvidenceRow) -> EvidenceRow | None:
     """Return the row in the same log that adds the machine again right after its removal, if any."""
-    machine = evidence.resolve_name(removed.keys["member"])
-    for row in evidence.select_near(removed.time, 0.0, _READD_WINDOW_S, "membership"):
-        is_addition = row.source == removed.source and row.keys.get("change") == "added"
+    machine = evidence.resolve_name(removal.keys["member"])
+    for row in evidence.select_near(removal.time, 0.0, _READD_WINDOW_S, "membership"):
+        is_addition = row.source == removal.source and row.keys.get("change") == "added"
         if (
             is_addition
-            and row.line > removed.line
+            and row.line > removal.line
             and evidence.resolve_name(row.keys.get("member")) == machine
         ):
             return row
     return None
 
 
-def _find_loss_before_removal(evidence: Evidence, removed: EvidenceRow) -> EvidenceRow | None:
+def _find_loss_before_removal(evidence: Evidence, removal: EvidenceRow) -> EvidenceRow | None:
     """Return the row since which a removed member had been unreachable, or None if it was reachable."""
     first_loss = None
-    for row in evidence.select_near(removed.time, math.inf, 0.0, "peer-lost", "peer-back"):
-        if row.source == removed.source and row.keys.get("peer") == removed.keys["member"]:
+    for row in evidence.select_near(removal.time, math.inf, 0.0, "peer-lost", "peer-back"):
+        if row.source == removal.source and row.keys.get("peer") == removal.keys["member"]:
             first_loss = (first_loss or row) if row.kind == "peer-lost" else None
-    return first_loss if first_loss and removed.time - first_loss.time >= _MIN_DOWNTIME_S else None
+    return first_loss if first_loss and removal.time - first_loss.time >= _MIN_DOWNTIME_S else None
 
 
 def _select_changes(evidence: Evidence, change: str = "") -> list[EvidenceRow]:

@@ -132,9 +132,9 @@ def detect_lost_peers_in_metrics(evidence: Evidence) -> Iterator[IncidentFinding
         )
 
 
-def _has_logged_since(evidence: Evidence, machine: str, lost: EvidenceRow) -> bool:
+def _has_logged_since(evidence: Evidence, machine: str, peer_loss: EvidenceRow) -> bool:
     """Return whether a member's etcd log continues after its peers lost it."""
     return any(
-        row.actor == "etcd" and row.dated and row.t_lo > lost.t_hi
+        row.actor == "etcd" and row.dated and row.t_lo > peer_loss.t_hi
         for row in evidence.select_component(machine)
     )

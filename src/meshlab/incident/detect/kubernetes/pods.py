@@ -51,9 +51,11 @@ def detect_transient_waits(evidence: Evidence) -> Iterator[IncidentFinding]:
             )
 
 
-def _find_normal_scheduling_delays(evidence: Evidence, pending: Sequence[EvidenceRow]) -> list[EvidenceRow]:
+def _find_normal_scheduling_delays(
+    evidence: Evidence, pending_rows: Sequence[EvidenceRow]
+) -> list[EvidenceRow]:
     """Return the FailedScheduling rows of pods that were scheduled soon after, or once a new node was ready."""
-    waits = (row for row in pending if row.keys.get("reason") == "FailedScheduling" and row.dated)
+    waits = (row for row in pending_rows if row.keys.get("reason") == "FailedScheduling" and row.dated)
     waits_by_pod = group_by((row for row in waits if row.keys.get("name")), _get_pod_key)
     healthy_rows = [row for row in evidence.select("healthy") if row.dated]
     scheduled_by_pod = group_by(
@@ -91,10 +93,10 @@ def get_pod_workload(pod: str, topology: Topology) -> str:
     )
 
 
-def _was_attached_later(row: EvidenceRow, attached: Mapping[str, EvidenceRow]) -> bool:
+def _was_attached_later(row: EvidenceRow, attachments_by_volume: Mapping[str, EvidenceRow]) -> bool:
     """Return whether the volume that a pod waited for was attached later. Table rows have only ages to compare."""
     match = _VOLUME_PATTERN.search(row.text)
-    attachment = attached.get(match[1]) if match else None
+    attachment = attachments_by_volume.get(match[1]) if match else None
     if attachment is None:
         return False
     if row.dated and attachment.dated:

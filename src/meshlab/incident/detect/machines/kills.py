@@ -270,15 +270,15 @@ def _describe_missing_account_cleanup(
     return ""
 
 
-def _describe_uptime(evidence: Evidence, host: str, first: EvidenceRow, last: EvidenceRow) -> str:
+def _describe_uptime(evidence: Evidence, host: str, first_kill: EvidenceRow, last_kill: EvidenceRow) -> str:
     """Describe whether the machine rebooted between the first kill and shortly after the last."""
     rows = [
         row
         for row in evidence.select_component(host)
         if "uptime" in row.keys or row.kind == "booted"
         if row.dated
-        and measure_gap(first, row)[0] >= -SAME_KILL_WINDOW_S
-        and measure_gap(last, row)[1] <= REBOOT_WINDOW_S
+        and measure_gap(first_kill, row)[0] >= -SAME_KILL_WINDOW_S
+        and measure_gap(last_kill, row)[1] <= REBOOT_WINDOW_S
     ]
     uptime_rows = [row for row in rows if "uptime" in row.keys]
     uptime_reset = any(

@@ -83,10 +83,15 @@ def detect_leader_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
         )
 
 
-def _find_heartbeat_timeout(evidence: Evidence, active: EvidenceRow, since: float) -> EvidenceRow | None:
+def _find_heartbeat_timeout(evidence: Evidence, activation: EvidenceRow, since: float) -> EvidenceRow | None:
     """Return the first heartbeat timeout for the previous leader. A killed leader logs nothing itself."""
     nearby_rows = evidence.select_near(
-        active.time, min(FAILOVER_WINDOW_S, active.time - since), 0.0, "leader-lost", "election", by="vault"
+        activation.time,
+        min(FAILOVER_WINDOW_S, activation.time - since),
+        0.0,
+        "leader-lost",
+        "election",
+        by="vault",
     )
     elected_at = max((row.time for row in nearby_rows if row.kind == "election"), default=-math.inf)
     rows = [row for row in nearby_rows if _get_lost_leader(evidence, row) and row.time <= elected_at]
@@ -105,23 +110,33 @@ def _get_lost_leader(evidence: Evidence, row: EvidenceRow) -> str:
 
 
 def _report_leader_change(
-    evidence: Evidence, previous: str, lost: EvidenceRow | None, row: EvidenceRow
+    evidence: Evidence, previous_leader: str, leader_loss: EvidenceRow | None, row: EvidenceRow
 ) -> IncidentFinding:
     """Return the finding for one leader change. It starts when the old leader was lost, if that is known."""
     text = f"{describe_server(evidence, row.component)} became Vault leader"
-    text += " again" if previous == row.component else f", replacing {describe_server(evidence, previous)}"
-    if lost is None:
+    text += (
+        " again"
+        if previous_leader == row.component
+        else f", replacing {describe_server(evidence, previous_leader)}"
+    )
+    if leader_loss is None:
         return IncidentFinding(
             "election", "vault", text, get_time_bounds(row), get_time_bounds(row), None, cite_rows([row])
         )
-    text += f"; Vault was unavailable for {format_duration_range(*measure_gap(lost, row))}"
-    text += " after the heartbeat timeout" if lost.kind == "leader-lost" else ""
+    text += f"; Vault was unavailable for {format_duration_range(*measure_gap(leader_loss, row))}"
+    text += " after the heartbeat timeout" if leader_loss.kind == "leader-lost" else ""
     state = State.NO_LEADER
-    if lost.kind == "no-quorum":
-        text += f": {describe_server(evidence, previous)} lost quorum and stepped down"
+    if leader_loss.kind == "no-quorum":
+        text += f": {describe_server(evidence, previous_leader)} lost quorum and stepped down"
         state = State.NO_QUORUM
     return IncidentFinding(
-        "election", "vault", text, get_time_bounds(lost), get_time_bounds(row), state, cite_rows([lost, row])
+        "election",
+        "vault",
+        text,
+        get_time_bounds(leader_loss),
+        get_time_bounds(row),
+        state,
+        cite_rows([leader_loss, row]),
     )
 
 
@@ -164,17 +179,17 @@ def _collapse_bursts(
 
 
 def _report_rejoin(
-    evidence: Evidence, deposed: EvidenceRow, leader: str, follower: str
+    evidence: Evidence, step_down: EvidenceRow, leader: str, follower: str
 ) -> IncidentFinding | None:
     """Return the finding for a follower's return that deposed a leader, or None if there is another explanation."""
     other_reasons = evidence.select_near(
-        deposed.time, FAILOVER_WINDOW_S, FAILOVER_WINDOW_S, *_STEP_DOWN_KINDS[1:], by="vault"
+        step_down.time, FAILOVER_WINDOW_S, FAILOVER_WINDOW_S, *_STEP_DOWN_KINDS[1:], by="vault"
     )
     if follower in ("", leader) or any(row.component == leader for row in other_reasons):
         return None
-    slack_s = deposed.uncertainty  # with clock skew, an earlier row can appear to be later
+    slack_s = step_down.uncertainty  # with clock skew, an earlier row can appear to be later
     earlier_rows = evidence.select_near(
-        deposed.time, FAILOVER_WINDOW_S, slack_s, "peer-lost", "leader-lost", *_RESTART_KINDS, "campaign"
+        step_down.time, FAILOVER_WINDOW_S, slack_s, "peer-lost", "leader-lost", *_RESTART_KINDS, "campaign"
     )
     earlier_rows = [row for row in earlier_rows if row.actor == "vault"]
     losses = [row for row in earlier_rows if row.kind == "peer-lost" and get_peer(evidence, row) == follower]
@@ -184,7 +199,7 @@ def _report_rejoin(
     if (
         restart is None
         and not losses
-        and not any(deposed.time - row.time > MAX_ELECTION_S for row in campaigns)
+        and not any(step_down.time - row.time > MAX_ELECTION_S for row in campaigns)
     ):
         return None
     text = f"{describe_server(evidence, follower)}, a follower, {'was restarted' if restart else 'was unreachable'}"
@@ -198,11 +213,11 @@ def _report_rejoin(
     text += " and stepped down, although it was healthy"
     recovery = _find_earliest(
         row
-        for row in evidence.select_near(deposed.time, 0.0, FAILOVER_WINDOW_S, "healthy")
+        for row in evidence.select_near(step_down.time, 0.0, FAILOVER_WINDOW_S, "healthy")
         if row.keys.get("active")
     )
-    rows = [deposed, *filter(None, (restart, campaign, recovery)), *losses[:1]]
-    onset = min([*losses, deposed], key=lambda row: row.time)
+    rows = [step_down, *filter(None, (restart, campaign, recovery)), *losses[:1]]
+    onset = min([*losses, step_down], key=lambda row: row.time)
     end = get_time_bounds(recovery) if recovery else None
     return IncidentFinding(
         "disruptive-rejoin", follower, text, get_time_bounds(onset), end, None, cite_rows(rows)

@@ -98,9 +98,11 @@ def detect_stopped_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
         yield build_finding(fault, component, text, rows)
 
 
-def _select_peer_events(evidence: Evidence, failed: Callable[[EvidenceRow], bool]) -> list[EvidenceRow]:
+def _select_peer_events(evidence: Evidence, is_failure: Callable[[EvidenceRow], bool]) -> list[EvidenceRow]:
     rows = deduplicate_rows(select_vault_rows(evidence, "peer-lost", *_RECOVERY_KINDS))
-    return [row for row in rows if get_peer(evidence, row) and (row.kind in _RECOVERY_KINDS or failed(row))]
+    return [
+        row for row in rows if get_peer(evidence, row) and (row.kind in _RECOVERY_KINDS or is_failure(row))
+    ]
 
 
 def _describe_recovery(rows: RowBurst) -> str:

@@ -78,26 +78,26 @@ def detect_removed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 
 def _describe_interrupted_join(
-    evidence: Evidence, machine: str, added: EvidenceRow | None, removal: EvidenceRow
+    evidence: Evidence, machine: str, addition: EvidenceRow | None, removal: EvidenceRow
 ) -> tuple[str, list[EvidenceRow]]:
     """Return a clause and supporting rows if autopilot removed a server that was still joining.
 
     A server with an empty disk first receives a snapshot, and sends nothing meanwhile (hashicorp/vault#16919).
     If the transfer exceeds the threshold, the server is removed and does not rejoin.
     """
-    if added is None:
+    if addition is None:
         return "", []
-    elapsed_s = removal.time - added.time
+    elapsed_s = removal.time - addition.time
     if elapsed_s >= JOIN_WINDOW_S:
-        return "", [added]
+        return "", [addition]
     text = f" {humanize_duration(round(elapsed_s, 1))} after it was added"
     snapshots = [
         row
         for row in select_vault_rows(evidence, "snapshot")
-        if row.component == machine and row.time > added.time
+        if row.component == machine and row.time > addition.time
     ]
     if snapshots:
-        transfer_s = snapshots[-1].time - added.time
+        transfer_s = snapshots[-1].time - addition.time
         size_bytes = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in snapshots)
         text += f", while it received a snapshot{f' of {humanize_bytes(size_bytes)}' * bool(size_bytes)}"
         if transfer_s > elapsed_s:
@@ -105,7 +105,7 @@ def _describe_interrupted_join(
                 f": the transfer took {humanize_duration(round(transfer_s))}, "
                 "longer than autopilot's last-contact threshold"
             )
-    return text, [added, *snapshots[-1:]]
+    return text, [addition, *snapshots[-1:]]
 
 
 def _find_removal_requests(evidence: Evidence, removal: EvidenceRow) -> list[EvidenceRow]:
@@ -114,7 +114,7 @@ def _find_removal_requests(evidence: Evidence, removal: EvidenceRow) -> list[Evi
     return [row for row in nearby_rows if row.keys.get("path") == "sys/storage/raft/remove-peer"]
 
 
-def _resolve_removed_server(evidence: Evidence, server: str, removed: EvidenceRow) -> str:
+def _resolve_removed_server(evidence: Evidence, server: str, removal: EvidenceRow) -> str:
     """Return the machine or pod of a removed server.
 
     An unknown id resolves to the only server that later logs that it is not a member.
@@ -124,7 +124,7 @@ def _resolve_removed_server(evidence: Evidence, server: str, removed: EvidenceRo
     non_members = {
         row.component
         for row in select_vault_rows(evidence, "membership")
-        if row.keys.get("outside") and row.time > removed.time and row.component != removed.component
+        if row.keys.get("outside") and row.time > removal.time and row.component != removal.component
     }
     return non_members.pop() if len(non_members) == 1 else server
 

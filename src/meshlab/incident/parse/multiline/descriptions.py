@@ -8,21 +8,26 @@ from collections.abc import Iterator
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.model.parsing.columns import split_cells
 
-_BEGIN = re.compile(r"Name:(?: {2,}|\t+)\S")
-_KEY = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")
-_EVENTS = re.compile(r"Events:\s*$")
+_NAME_LINE_PATTERN = re.compile(r"Name:(?: {2,}|\t+)\S")
+_KEY_VALUE_PATTERN = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")
+_EVENTS_HEADING_PATTERN = re.compile(r"Events:\s*$")
 
 
 class DescribeBlock(MultilineBlock):
     """The description of one object, from its ``Name:`` up to an empty line."""
 
     def _continues(self, text: str) -> object:
-        return text.strip() and (text[0].isspace() or _KEY.match(text)) and not _BEGIN.match(text)
+        return (
+            text.strip()
+            and (text[0].isspace() or _KEY_VALUE_PATTERN.match(text))
+            and not _NAME_LINE_PATTERN.match(text)
+        )
 
     def iter_records(self) -> Iterator[BlockRecord]:
         """Yield the text of the object, then each of its events with the object's name."""
         events_start = next(
-            (index for index, line in enumerate(self._lines) if _EVENTS.match(line)), len(self._lines)
+            (index for index, line in enumerate(self._lines) if _EVENTS_HEADING_PATTERN.match(line)),
+            len(self._lines),
         )
         yield BlockRecord(0, events_start, item={"description": "\n".join(self._lines[:events_start])})
         if events_start + 1 >= len(self._lines):
@@ -41,7 +46,7 @@ class DescribeBlock(MultilineBlock):
 
 def begin_description(text: str) -> DescribeBlock | None:
     """Start a block if the line opens ``kubectl describe`` output."""
-    return DescribeBlock(text) if _BEGIN.match(text) else None
+    return DescribeBlock(text) if _NAME_LINE_PATTERN.match(text) else None
 
 
 def _infer_kind(lines: list[str]) -> str:

@@ -16,9 +16,9 @@ from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlo
 from meshlab.model.parsing import JSON_LIMITS
 
 _DECODER = json.JSONDecoder()
-_LINE = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
-_SPECIAL = re.compile(r"[][{}\\]")
-_STRING = re.compile(r'"(?>[^"\\]++|\\.)*+"|(").*', re.S)
+_JSON_LINE_START_PATTERN = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
+_BRACKET_OR_ESCAPE_PATTERN = re.compile(r"[][{}\\]")
+_JSON_STRING_PATTERN = re.compile(r'"(?>[^"\\]++|\\.)*+"|(").*', re.S)
 _MAX_WRAPPED_LINES = 20
 """Keeps a truncated object, which looks like a wrapped one, from swallowing the rest of the file."""
 
@@ -37,8 +37,10 @@ class JsonBlock(MultilineBlock):
         if self._size > self._max_size or not self._is_plausible_line(text):
             return False
         self._size += len(text) + 1
-        if self._in_string or _SPECIAL.search(text) or text.count('"') % 2:
-            outside_strings, unclosed, _ = _STRING.sub(r"\1", '"' * self._in_string + text).partition('"')
+        if self._in_string or _BRACKET_OR_ESCAPE_PATTERN.search(text) or text.count('"') % 2:
+            outside_strings, unclosed, _ = _JSON_STRING_PATTERN.sub(
+                r"\1", '"' * self._in_string + text
+            ).partition('"')
             self._in_string = bool(unclosed)
             self._wrapped |= self._in_string
             self._depth += (
@@ -53,7 +55,7 @@ class JsonBlock(MultilineBlock):
     def _is_plausible_line(self, text: str) -> bool:
         if self._wrapped:
             return text[:1] != "{" and len(self._lines) < _MAX_WRAPPED_LINES
-        return _LINE.match(text) is not None
+        return _JSON_LINE_START_PATTERN.match(text) is not None
 
     def iter_records(self) -> Iterator[BlockRecord]:
         try:

@@ -12,7 +12,7 @@ _KEY_VALUE_START = re.compile(r"Key {2,}Value$|NODE(?: {2,}\S+)?$|ID {2,}[a-z][\
 _KEY_VALUE_LINE = re.compile(r"\S+(?: \S+)* {2,}\S| {3,}\S")
 _OUTLINE_START = re.compile(r"Healthy: {3,}(?:true|false)$|(?:Client|Server):$")
 _OUTLINE_LINE = re.compile(r"\s+\S|[A-Z][\w ]*:(?: +\S.*)?$")
-_LABEL = re.compile(r"([^:]+):(?: +(.*))?$")
+_LABEL_PATTERN = re.compile(r"([^:]+):(?: +(.*))?$")
 
 
 class KeyValueBlock(MultilineBlock):
@@ -59,7 +59,7 @@ class OutlineBlock(MultilineBlock):
             indent = len(line) - len(line.lstrip())
             while ancestors[-1][0] >= indent:
                 ancestors.pop()
-            match = _LABEL.match(line.strip())
+            match = _LABEL_PATTERN.match(line.strip())
             name, value = (match[1], match[2]) if match else (line.strip(), None)
             children: dict[str, Any] = {}
             ancestors[-1][1][name] = value if value else children

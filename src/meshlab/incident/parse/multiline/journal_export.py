@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 
-_KEY = re.compile(r"[A-Z_][A-Z0-9_]*(?==|$)")
-_BEGIN = re.compile(r"__?[A-Z][A-Z_]*=|(?:MESSAGE|PRIORITY|SYSLOG_[A-Z]+)=")
+_FIELD_NAME_PATTERN = re.compile(r"[A-Z_][A-Z0-9_]*(?==|$)")
+_ENTRY_START_PATTERN = re.compile(r"__?[A-Z][A-Z_]*=|(?:MESSAGE|PRIORITY|SYSLOG_[A-Z]+)=")
 _MAX_VALUE_BYTES = 1 << 26
 _CONTROL_BYTES = bytes(range(32))
 
@@ -33,7 +33,7 @@ class JournalEntryBlock(MultilineBlock):
         if self._binary_key:
             self._buffer += text.encode("utf-8", "surrogateescape") + b"\n"
             self._end_binary()
-        elif (key := _KEY.match(text)) is None:
+        elif (key := _FIELD_NAME_PATTERN.match(text)) is None:
             return False
         elif key.end() == len(text):
             self._binary_key = text
@@ -59,4 +59,4 @@ class JournalEntryBlock(MultilineBlock):
 
 def begin_journal_entry(text: str) -> JournalEntryBlock | None:
     """Start a block if the line holds a standard journal field."""
-    return JournalEntryBlock(text) if _BEGIN.match(text) else None
+    return JournalEntryBlock(text) if _ENTRY_START_PATTERN.match(text) else None

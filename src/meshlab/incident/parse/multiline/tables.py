@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 from meshlab.model.parsing.columns import ColumnHeader, split_cells
 
-_HEADING = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
+_HEADING_PATTERN = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
 
-_UNDERLINE = re.compile(r"--+(?: +--+)+$")
+_UNDERLINE_PATTERN = re.compile(r"--+(?: +--+)+$")
 """The dashes that vault prints below its headings."""
 
 
@@ -26,7 +26,7 @@ class AlignedTableBlock(MultilineBlock):
         return self._is_heading(text) or (text.strip() and self._split_row(text))
 
     def _is_heading(self, text: str) -> bool:
-        return text.strip() == self._lines[0].strip() or bool(_UNDERLINE.match(text))
+        return text.strip() == self._lines[0].strip() or bool(_UNDERLINE_PATTERN.match(text))
 
     def iter_records(self) -> Iterator[BlockRecord]:
         if not all(map(self._is_heading, self._lines)):
@@ -118,7 +118,7 @@ def begin_aligned_table(text: str) -> AlignedTableBlock | None:
     headings = split_cells(text)
     return (
         AlignedTableBlock(text)
-        if len(headings) > 1 and all(_HEADING.match(heading) for heading in headings)
+        if len(headings) > 1 and all(_HEADING_PATTERN.match(heading) for heading in headings)
         else None
     )
 

@@ -7,17 +7,17 @@ from collections.abc import Iterator
 
 from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlock
 
-_DATE = re.compile(r"\d\d/\d\d/\d{4},? \d\d?:\d\d:\d\d$")
-_HEADINGS = re.compile(r"NODE +ID +EVENT +(?:ACTOR +)?SOURCE +MESSAGE$")
-_EVENT = re.compile(r"(?:(\S+) +)?([0-9a-v]{20}) +(talos/runtime/\S+)(?: +(.*))?$")
-_GAP = re.compile(r" {2,}")
+_DATE_LINE_PATTERN = re.compile(r"\d\d/\d\d/\d{4},? \d\d?:\d\d:\d\d$")
+_EVENT_HEADINGS_PATTERN = re.compile(r"NODE +ID +EVENT +(?:ACTOR +)?SOURCE +MESSAGE$")
+_EVENT_LINE_PATTERN = re.compile(r"(?:(\S+) +)?([0-9a-v]{20}) +(talos/runtime/\S+)(?: +(.*))?$")
+_COLUMN_GAP_PATTERN = re.compile(r" {2,}")
 
 
 class DatedLineBlock(MultilineBlock):
     """A date on a line of its own, and the line below it."""
 
     def _continues(self, text: str) -> object:
-        return len(self._lines) == 1 and text.strip() and not _DATE.match(text)
+        return len(self._lines) == 1 and text.strip() and not _DATE_LINE_PATTERN.match(text)
 
     def iter_records(self) -> Iterator[BlockRecord]:
         date, *text = self._lines
@@ -31,24 +31,24 @@ class TalosEventsBlock(MultilineBlock):
     """
 
     def _continues(self, text: str) -> object:
-        previous_event = _EVENT.match(self._lines[-1])
+        previous_event = _EVENT_LINE_PATTERN.match(self._lines[-1])
         return (
             (previous_event and not previous_event[4] and text.strip())
-            or _EVENT.match(text)
-            or _HEADINGS.match(text)
+            or _EVENT_LINE_PATTERN.match(text)
+            or _EVENT_HEADINGS_PATTERN.match(text)
         )
 
     def iter_records(self) -> Iterator[BlockRecord]:
         for number, line in enumerate(self._lines):
-            event = _EVENT.match(line)
+            event = _EVENT_LINE_PATTERN.match(line)
             if event is None:
-                if _HEADINGS.match(line):
+                if _EVENT_HEADINGS_PATTERN.match(line):
                     yield BlockRecord(number, 1)
                 continue
             next_line = self._lines[number + 1] if number + 1 < len(self._lines) else ""
-            has_second_line = not event[4] and bool(next_line) and not _EVENT.match(next_line)
+            has_second_line = not event[4] and bool(next_line) and not _EVENT_LINE_PATTERN.match(next_line)
             rest = next_line if has_second_line else event[4] or ""
-            columns = [column for column in _GAP.split(rest.strip()) if column]
+            columns = [column for column in _COLUMN_GAP_PATTERN.split(rest.strip()) if column]
             actor = (
                 columns.pop(0) if has_second_line and not rest.startswith(" ") and len(columns) > 1 else ""
             )
@@ -59,6 +59,10 @@ class TalosEventsBlock(MultilineBlock):
 
 def begin_two_lines(text: str) -> DatedLineBlock | TalosEventsBlock | None:
     """Start a block if the line is a date, a Talos event or the header of the events."""
-    if _DATE.match(text):
+    if _DATE_LINE_PATTERN.match(text):
         return DatedLineBlock(text)
-    return TalosEventsBlock(text) if _EVENT.match(text) or _HEADINGS.match(text) else None
+    return (
+        TalosEventsBlock(text)
+        if _EVENT_LINE_PATTERN.match(text) or _EVENT_HEADINGS_PATTERN.match(text)
+        else None
+    )

@@ -12,7 +12,9 @@ from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlo
 from meshlab.model import InputError
 from meshlab.model.parsing import Limits, parse_yaml
 
-_BEGIN = re.compile(r"(?:node|apiVersion|kind|metadata|spec|items|machine|cluster|version): ?[^{]*$")
+_DOCUMENT_START_PATTERN = re.compile(
+    r"(?:node|apiVersion|kind|metadata|spec|items|machine|cluster|version): ?[^{]*$"
+)
 _YAML_LINE = re.compile(r"\s|#|-|[\w./\"'-]+:(?: |$)")
 _MANAGED_FIELDS = re.compile(r"^( +)managedFields:\n(?:\1[ -].*\n)+", re.M)
 """Often half of a Kubernetes object, and irrelevant to diagnosis."""
@@ -43,27 +45,27 @@ class YamlBlock(MultilineBlock):
 
 def begin_yaml(text: str) -> YamlBlock | None:
     """Start a block if the line holds a known, unindented top-level key."""
-    return YamlBlock(text) if _BEGIN.match(text) else None
+    return YamlBlock(text) if _DOCUMENT_START_PATTERN.match(text) else None
 
 
-def _split_document(lines: list[str], first: int) -> Iterator[BlockRecord]:
+def _split_document(lines: list[str], first_line_index: int) -> Iterator[BlockRecord]:
     """Yield a document. The items of a list are parsed one by one, so that each has its own line number."""
     while lines and not lines[-1]:
         lines.pop()
     item_boundaries = _find_item_boundaries(lines)
     if not item_boundaries:
         if isinstance(item := _parse(lines), dict):
-            yield BlockRecord(first, len(lines), item=item)
+            yield BlockRecord(first_line_index, len(lines), item=item)
         return
     parent = _parse(lines[: item_boundaries[0]] + lines[item_boundaries[-1] :])
-    yield BlockRecord(first, item_boundaries[0])
+    yield BlockRecord(first_line_index, item_boundaries[0])
     for begin, end in pairwise(item_boundaries):
         parsed = _parse(lines[begin:end])
         if isinstance(parsed, list) and isinstance(parsed[0], dict):
             item = with_kind(parsed[0], parent if isinstance(parent, dict) else {})
-            yield BlockRecord(first + begin, end - begin, item=item)
+            yield BlockRecord(first_line_index + begin, end - begin, item=item)
     if item_boundaries[-1] < len(lines) and parent is not None:
-        yield BlockRecord(first + item_boundaries[-1], len(lines) - item_boundaries[-1])
+        yield BlockRecord(first_line_index + item_boundaries[-1], len(lines) - item_boundaries[-1])
 
 
 def _find_item_boundaries(lines: list[str]) -> list[int]:

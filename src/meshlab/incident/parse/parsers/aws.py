@@ -13,12 +13,12 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES
+from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, as_object_list
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_iso_timestamp
 
-_INSTANCE = re.compile(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?(?![\w-])")
-_ADDRESS = re.compile(r"(?:\d{1,3}\.){3}\d{1,3}$")
+_INSTANCE_ID_PATTERN = re.compile(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?(?![\w-])")
+_IPV4_PATTERN = re.compile(r"(?:\d{1,3}\.){3}\d{1,3}$")
 _INITIATOR_BY_REASON = {
     "Client.UserInitiatedShutdown": "request",
     "User initiated": "request",
@@ -45,9 +45,9 @@ _LIFECYCLE_EVENT = re.compile(
 _READ_ONLY_EVENT = re.compile(
     r"Describe|Get|List|Head|Lookup|Search|Select|Query|Scan|BatchGet|AssumeRole|Decrypt|Generate"
 )
-_CAPACITY = re.compile(r"(?i:capacity|limit ?exceeded|throttl|too many requests|quota)")
+_CAPACITY_ERROR_PATTERN = re.compile(r"(?i:capacity|limit ?exceeded|throttl|too many requests|quota)")
 _TIMED_DECISION = re.compile(r"At (\d{4}-\d\d-\d\dT[\d:.]+Z),? (.*?)(?=\s+At \d{4}-\d\d-\d\dT|\s*$)", re.S)
-_CAUSE = re.compile(r"\W*Cause\b|\s*At \d{4}-")
+_CAUSE_LINE_PATTERN = re.compile(r"\W*Cause\b|\s*At \d{4}-")
 _SCALING_REASONS = (
     ("rebalance", re.compile(r"to balance instances|to aid in balancing")),
     ("refresh", re.compile(r"instance refresh")),
@@ -73,8 +73,8 @@ _TRANSITIONS = {
     "RebootInstances": "rebooted",
 }
 """The lifecycle transition that an instance state, API call or scaling activity implies."""
-_REASON = re.compile(r"(.*?) \((\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?:GMT|UTC)\)")
-_FLOW = re.compile(
+_TRANSITION_REASON_PATTERN = re.compile(r"(.*?) \((\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?:GMT|UTC)\)")
+_FLOW_LOG_PATTERN = re.compile(
     r"[2-9] (?:\d{12}|unknown) (eni-\w+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\d{9,11}) (\d{9,11}) "
     r"(ACCEPT|REJECT|-) (OK|NODATA|SKIPDATA)(?: |$)"
 )
@@ -107,21 +107,23 @@ class AwsParser(LogParser):
     name = "aws"
 
     def line(self, text: str) -> LogRecord | None:
-        if "Terminating EC2 instance: " in text and (instance_match := _INSTANCE.search(text)):
+        if "Terminating EC2 instance: " in text and (instance_match := _INSTANCE_ID_PATTERN.search(text)):
             return _parse_pasted_activity(text, instance_match[0])
-        if text[1:2] == " " and (match := _FLOW.match(text)):
+        if text[1:2] == " " and (match := _FLOW_LOG_PATTERN.match(text)):
             return _parse_flow_log(*match.groups())
         if "\t" in text and (match := _TEXT_OUTPUT.match(text)):
             return _parse_text_output(match[1], text)
         if text[:2] == "i-" or "\ti-" in text or "  i-" in text:
             cells = re.split(r"\t+| {2,}", text.strip())
-            if len(cells) < 12 and any(_INSTANCE.fullmatch(cell) for cell in cells):
+            if len(cells) < 12 and any(_INSTANCE_ID_PATTERN.fullmatch(cell) for cell in cells):
                 return _parse_instance_row({str(index): cell for index, cell in enumerate(cells)})
         return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return (
-            _parse_instance_row(cells) if any(_INSTANCE.fullmatch(cell) for cell in cells.values()) else None
+            _parse_instance_row(cells)
+            if any(_INSTANCE_ID_PATTERN.fullmatch(cell) for cell in cells.values())
+            else None
         )
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
@@ -161,11 +163,11 @@ def _convert_cloudtrail_event(
     record: Mapping[str, Any],
     user: str = "",
     instance_ids: Iterable[str] = (),
-    default_stamp: ParsedTimestamp | None = None,
+    default_timestamp: ParsedTimestamp | None = None,
 ) -> Iterator[LogRecord]:
     name = str(record.get("eventName", ""))
     actor, service = _identify_actor(record.get("userIdentity"), user)
-    timestamp = _parse_time(record.get("eventTime")) or default_stamp
+    timestamp = _parse_time(record.get("eventTime")) or default_timestamp
     error = str(record.get("errorCode") or "")
     fields = {
         "event": name,
@@ -180,7 +182,7 @@ def _convert_cloudtrail_event(
     level = "notice" if kind else "info"
     if error:
         fields["error"] = " ".join(filter(None, (error, str(record.get("errorMessage") or ""))))
-        kind = "overload" if _CAPACITY.search(fields["error"]) else ""
+        kind = "overload" if _CAPACITY_ERROR_PATTERN.search(fields["error"]) else ""
         level = "warning"
     states = _find_affected_instances(record)
     for instance_id in instance_ids:
@@ -228,7 +230,7 @@ def _find_affected_instances(record: Mapping[str, Any]) -> dict[str, dict[str, s
     for section in (record.get("requestParameters"), record.get("responseElements")):
         if not isinstance(section, dict):
             continue
-        if _INSTANCE.fullmatch(str(section.get("instanceId", ""))):
+        if _INSTANCE_ID_PATTERN.fullmatch(str(section.get("instanceId", ""))):
             instances.setdefault(section["instanceId"], {})
         for entry in as_object_list(as_mapping(section.get("instancesSet")).get("items")):
             if "instanceId" not in entry:
@@ -254,7 +256,7 @@ def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
     cause = str(item.get("Cause", ""))
     common_fields = {"actor": "AutoScaling", "service": True, "group": group}
     for timestamp, decision in _TIMED_DECISION.findall(cause):
-        instance_match = _INSTANCE.search(decision)
+        instance_match = _INSTANCE_ID_PATTERN.search(decision)
         subject = instance_match[0] if instance_match else group
         text = f"AutoScaling, {group}: {' '.join(decision.split()).rstrip('.')}"
         fields = {**common_fields, "reason": decision, **_classify_scaling_cause(decision)}
@@ -264,7 +266,7 @@ def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
     start = _parse_time(item["StartTime"])
     end = _parse_time(item.get("EndTime"))
     description = str(item.get("Description", ""))
-    instance_match = _INSTANCE.search(description)
+    instance_match = _INSTANCE_ID_PATTERN.search(description)
     status = str(item.get("StatusCode", ""))
     if instance_match:
         common_fields["instance"] = instance_match[0]
@@ -273,7 +275,9 @@ def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
     failed = status in ("Failed", "Cancelled")
     kind = "instance"
     if failed:
-        kind = "overload" if _CAPACITY.search(str(item.get("StatusMessage", ""))) else "unhealthy"
+        kind = (
+            "overload" if _CAPACITY_ERROR_PATTERN.search(str(item.get("StatusMessage", ""))) else "unhealthy"
+        )
     text = f"AutoScaling, {group}: {description} ({status}). {item.get('StatusMessage') or cause}".strip()
     duration_s = end.seconds - start.seconds if start and end else 0.0
     yield LogRecord(
@@ -288,7 +292,7 @@ def _parse_scaling_activity(item: Item) -> Iterator[LogRecord]:
             "status": status,
             "reason": cause,
             **_classify_scaling_cause(cause),
-            **FAILURES.classify(text).fields,
+            **GENERIC_ERROR_CLASSIFIER.classify(text).fields,
         },
         max(duration_s, 0.0),
     )
@@ -307,7 +311,14 @@ def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
     fields |= _classify_scaling_cause(text)
     timestamp = parse_iso_timestamp(decision[1]) if decision else None
     return LogRecord(
-        " ".join(text.split()), timestamp, "notice", "autoscaling", instance, "instance", fields, more=_CAUSE
+        " ".join(text.split()),
+        timestamp,
+        "notice",
+        "autoscaling",
+        instance,
+        "instance",
+        fields,
+        more=_CAUSE_LINE_PATTERN,
     )
 
 
@@ -329,7 +340,7 @@ def _parse_eventbridge_event(item: Item) -> Iterator[LogRecord]:
     source = str(item.get("source", "aws"))
     resources = str(item.get("resources", ""))
     instance = str(detail.get("instance-id") or detail.get("EC2InstanceId") or "")
-    if not instance and (instance_match := _INSTANCE.search(resources)):
+    if not instance and (instance_match := _INSTANCE_ID_PATTERN.search(resources)):
         instance = instance_match[0]
     state = str(detail.get("state") or detail.get("instance-action") or "")
     fields = {"event": detail_type, "instance": instance, "state": state, "region": item.get("region", "")}
@@ -367,7 +378,7 @@ def _parse_instance(item: Item) -> Iterator[LogRecord]:
         yield LogRecord(
             f"{instance} was launched", launched_at, "notice", "ec2", instance, "instance", fields
         )
-    reason = _REASON.match(str(item.get("StateTransitionReason") or ""))
+    reason = _TRANSITION_REASON_PATTERN.match(str(item.get("StateTransitionReason") or ""))
     if reason:
         state_reason = item.get("StateReason")
         message = str(state_reason.get("Message") or "") if isinstance(state_reason, dict) else ""
@@ -457,9 +468,9 @@ def _parse_instance_row(cells: Mapping[str, str]) -> LogRecord:
     """Parse a row of an instance table, identifying the cells by their format."""
     instance = address = name = state = ""
     for heading, cell in cells.items():
-        if _INSTANCE.fullmatch(cell):
+        if _INSTANCE_ID_PATTERN.fullmatch(cell):
             instance = instance or cell
-        elif _ADDRESS.match(cell):
+        elif _IPV4_PATTERN.match(cell):
             address = address or cell
         elif cell in _INSTANCE_STATES:
             state = cell
@@ -492,9 +503,9 @@ def _parse_text_output(object_type: str, text: str) -> LogRecord | None:
         )
         activity["StatusCode"] = next((cell for cell in cells if cell in _ACTIVITY_STATUSES), "")
         records = list(_parse_scaling_activity(activity))
-    elif any(_INSTANCE.fullmatch(cell) for cell in cells):
-        instance = next(cell for cell in cells if _INSTANCE.fullmatch(cell))
-        address = next((cell for cell in cells if _ADDRESS.match(cell)), "")
+    elif any(_INSTANCE_ID_PATTERN.fullmatch(cell) for cell in cells):
+        instance = next(cell for cell in cells if _INSTANCE_ID_PATTERN.fullmatch(cell))
+        address = next((cell for cell in cells if _IPV4_PATTERN.match(cell)), "")
         name = re.search(r"\nTAGS\tName\t([^\t\n]+)", text)
         state = re.search(r"\n(?:INSTANCE)?STATE\t\d+\t([a-z-]+)", text)
         records = [

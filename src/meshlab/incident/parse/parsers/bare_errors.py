@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.parse.parsers.classifier import FAILURES
+from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
+from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGE_CLASSIFIER
 
-_ERROR = re.compile(
+_ERROR_START_PATTERN = re.compile(
     r"(?:(?P<last>panic|fatal error|[Ff]atal|FATAL|CRIT(?:ICAL)?)|(?P<warns>WARN(?:ING)?)|ERRO?R?|[Ee]rror)"
     r"(?::|(?: [^\s:]+){1,8}:) \S"
     r"|(?:Problem|Message|Reason|Cause): (?=\S+ \S+ )|(?:Mount|Attach)Volume\."
@@ -23,11 +23,11 @@ def parse_bare_error(text: str) -> LogRecord | None:
 
     It is classified with the Kubernetes and Go message tables.
     """
-    match = _ERROR.match(text)
+    match = _ERROR_START_PATTERN.match(text)
     if match is None:
         return None
-    classification = MESSAGES.classify(text)
-    classification = classification if classification.kind else FAILURES.classify(text)
+    classification = MESSAGE_CLASSIFIER.classify(text)
+    classification = classification if classification.kind else GENERIC_ERROR_CLASSIFIER.classify(text)
     level = "warning" if match["warns"] else "error"
     if match["last"]:
         level = "critical"

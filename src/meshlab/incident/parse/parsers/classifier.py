@@ -10,8 +10,10 @@ from typing import Any, NamedTuple
 from meshlab.model.parsing import parse_yaml
 from meshlab.model.spec.bundled import data_file
 
-_NON_LITERAL = re.compile(r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]")
-_GROUP = re.compile(r"\((?:\\.|\[(?:\\.|[^\]])*\]|[^()\[\\])*\)")
+_REGEX_SYNTAX_PATTERN = re.compile(
+    r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]"
+)
+_INNERMOST_GROUP_PATTERN = re.compile(r"\((?:\\.|\[(?:\\.|[^\]])*\]|[^()\[\\])*\)")
 
 
 class MessageClassification(NamedTuple):
@@ -82,8 +84,12 @@ class MessageClassifier:
             return self._table
         file, section = self._table.split(".")
         return [
-            (re.sub(r"%\{(\w+)\}", lambda name: _load("fragments")[name[1]], "".join(parts)), kind, level)
-            for kind, level, *parts in _load(file)[section]
+            (
+                re.sub(r"%\{(\w+)\}", lambda name: _load_message_table("fragments")[name[1]], "".join(parts)),
+                kind,
+                level,
+            )
+            for kind, level, *parts in _load_message_table(file)[section]
         ]
 
     @cached_property
@@ -115,7 +121,7 @@ class MessageClassifier:
 
 
 @cache
-def _load(name: str) -> Any:
+def _load_message_table(name: str) -> Any:
     return parse_yaml(data_file(f"messages/{name}.yaml").read_text(encoding="utf-8"), name)
 
 
@@ -123,7 +129,7 @@ def _strip_hex_digits(text: str) -> str:
     return text.encode("utf-8", "replace").translate(None, b"0123456789abcdef").decode()
 
 
-FAILURES = MessageClassifier("go.errors")
+GENERIC_ERROR_CLASSIFIER = MessageClassifier("go.errors")
 """Network, TLS and system errors, whichever program reports them."""
 
 
@@ -137,7 +143,7 @@ def find_required_literals(pattern: str) -> list[str]:
     """
     literals = []
     for alternative in _strip_groups(pattern).split("|"):
-        fragments = re.sub(r"\\(.)", r"\1", _NON_LITERAL.sub("\0", alternative))
+        fragments = re.sub(r"\\(.)", r"\1", _REGEX_SYNTAX_PATTERN.sub("\0", alternative))
         literals.append(max(fragments.split("\0"), key=len))
     return literals
 
@@ -147,5 +153,5 @@ def _strip_groups(pattern: str) -> str:
     previous_pattern = ""
     pattern = re.sub(r"\\[\\|]", "\0", pattern)
     while previous_pattern != pattern:
-        previous_pattern, pattern = pattern, _GROUP.sub("\0", pattern)
+        previous_pattern, pattern = pattern, _INNERMOST_GROUP_PATTERN.sub("\0", pattern)
     return pattern

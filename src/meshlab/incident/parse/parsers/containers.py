@@ -13,7 +13,11 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.classifier import (
+    GENERIC_ERROR_CLASSIFIER,
+    MessageClassifier,
+    normalize_level,
+)
 from meshlab.incident.parse.parsers.interface import (
     IDENTITY_FIELDS,
     NO_FIELDS,
@@ -54,8 +58,8 @@ _VIEWER_PREFIX = re.compile(
     r"[ \u202f](?P<half>[AaPp])\.?[Mm]\.?:?\s*(?P<text>.*)",
     re.S,
 )
-_POD = re.compile(r"\[(?P<of>pod/[\w.-]+)/(?P<container>[\w.-]+)\] ?(?P<text>.*)", re.S)
-_COMPOSE = re.compile(
+_POD_PREFIX_PATTERN = re.compile(r"\[(?P<of>pod/[\w.-]+)/(?P<container>[\w.-]+)\] ?(?P<text>.*)", re.S)
+_COMPOSE_PREFIX_PATTERN = re.compile(
     r"(?:\[(?P<podman>[\w.-]+)\] *\||(?P<name>[A-Za-z0-9][\w.-]*)"
     rf"(?: {{2,}}\|(?: |$)|(?<=[_-]\d) \| | \| {_LOG_LINE_START}))(?P<text>.*)",
     re.S,
@@ -63,18 +67,20 @@ _COMPOSE = re.compile(
 _COMPOSE_EXIT = re.compile(
     r"(?P<name>[a-z0-9][\w.-]*) exited with code (?P<code>\d{1,9})(?: \(restarting\))?$"
 )
-_STERN = re.compile(
+_STERN_LINE_PATTERN = re.compile(
     r"(?:(?P<namespace>[a-z0-9][a-z0-9-]*) )?(?P<pod>[a-z0-9.]+-[a-z0-9.-]+) (?P<container>[a-z0-9][a-z0-9-]*) "
     rf"{_LOG_LINE_START}(?P<text>.*)|(?P<sign>[+-]) (?:[\w.-]+ )?(?P<seen>[\w.-]+) › (?P<within>[\w.-]+)$",
     re.S,
 )
-_LOGFMT = re.compile(r"(?:time|ts|t|level|lvl)=\S")
-_TIME = re.compile(r'(?:(?:level=\w+ )?(?:time|ts)="?|\{.*"time":")([\d-]{10}T[\d:.]+(?:Z|[+-][\d:]{5}))')
+_LOGFMT_START_PATTERN = re.compile(r"(?:time|ts|t|level|lvl)=\S")
+_TIME_FIELD_PATTERN = re.compile(
+    r'(?:(?:level=\w+ )?(?:time|ts)="?|\{.*"time":")([\d-]{10}T[\d:.]+(?:Z|[+-][\d:]{5}))'
+)
 _OTHER_PARSER_KEYS = frozenset(
     ("ts", "lvl", "prefix", "component", "caller", "type", "log", "talos-time", "step")
 )
 """Keys by which other parsers claim a JSON line."""
-_PAIR = re.compile(
+_KEY_VALUE_PATTERN = re.compile(
     r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]++|\\.|\"(?! +[\w./-]+=|\s*$|\n))*\"?|[^\s\"]*)"
 )
 """A quote ends a value only before the next key: copied lines often lose their backslashes."""
@@ -112,7 +118,7 @@ class ContainerParser(LogParser):
 
     def detect_shape(self, text: str) -> LineShape | None:
         """Recognize routine logfmt lines, and the JSON lines of logrus with only string values."""
-        time = _TIME.match(text)
+        time = _TIME_FIELD_PATTERN.match(text)
         if time is None or "\\u" in text or text.count(time[1]) > 1:
             return None
         record = _parse_logfmt(text)
@@ -182,12 +188,12 @@ def _parse_viewer_prefix(text: str) -> LogRecord | None:
 
 
 def _parse_pod_prefix(text: str) -> LogRecord | None:
-    match = _POD.match(text)
+    match = _POD_PREFIX_PATTERN.match(text)
     return match and LogRecord(match["text"], program=match["container"], of=match["of"], inner=match["text"])
 
 
 def _parse_compose_prefix(text: str) -> LogRecord | None:
-    match = _COMPOSE.match(text)
+    match = _COMPOSE_PREFIX_PATTERN.match(text)
     if match is None:
         return None
     name = match["podman"] or match["name"]
@@ -208,7 +214,7 @@ def _parse_compose_exit(text: str) -> LogRecord | None:
 
 
 def _parse_stern(text: str) -> LogRecord | None:
-    match = _STERN.match(text)
+    match = _STERN_LINE_PATTERN.match(text)
     if match is None:
         return None
     if match["sign"]:
@@ -249,9 +255,9 @@ def _parse_json_file_entry(item: Item) -> LogRecord:
 
 def _parse_logfmt(text: str) -> LogRecord | None:
     """Parse a ``key=value`` line that starts with its time or level."""
-    if _LOGFMT.match(text) is None:
+    if _LOGFMT_START_PATTERN.match(text) is None:
         return None
-    pairs = {key: _unquote(value) for key, value in _PAIR.findall(text)}
+    pairs = {key: _unquote(value) for key, value in _KEY_VALUE_PATTERN.findall(text)}
     record = _make_record(pairs)
     return record if record.text and (record.stamp or record.level) else None
 
@@ -265,7 +271,7 @@ def _make_record(pairs: dict[str, str]) -> LogRecord:
     full_text = message if error in message else f"{message}: {error}".removeprefix(": ")
     classification = _CLASSIFIER.classify(full_text)
     if not classification.kind and (error or level in ("warn", "warning", "error", "fatal")):
-        classification = FAILURES.classify(full_text)
+        classification = GENERIC_ERROR_CLASSIFIER.classify(full_text)
     fields: Mapping[str, Any] = (
         {**pairs, **classification.fields} if pairs or classification.fields else NO_FIELDS
     )

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import (
-    FAILURES,
+    GENERIC_ERROR_CLASSIFIER,
     UNCLASSIFIED,
     MessageClassification,
     MessageClassifier,
@@ -39,10 +39,10 @@ from meshlab.model.snapshot import Health, system_record
 _CLASSIFIER = MessageClassifier("etcd.server")
 _CRASH = MessageClassification("crash", "critical")
 """etcd exits after logging at ``panic`` or ``fatal`` level."""
-_TEXT = re.compile(
+_TEXT_LOG_PATTERN = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{1,9}) (?P<level>[CEWNID]) \| (?P<text>.*)", re.S
 )
-_RAFT = re.compile(
+_RAFT_LOG_PATTERN = re.compile(
     r"raft(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) (?P<level>DEBUG|INFO|WARN|ERROR|FATAL|PANIC): (?P<text>.*)",
     re.S,
 )
@@ -66,8 +66,8 @@ _MEMBER_LINE = re.compile(
     r"(?P<id>[0-9a-f]{1,16}), (?P<status>started|unstarted), (?P<name>[^,]*), (?P<peers>[^,]*(?:,http[^,]*)*), "
     r"(?P<clients>[^,]*(?:,http[^,]*)*), (?P<learner>true|false)$"
 )
-_ALARM = re.compile(r"memberID:(?P<id>\d+) alarm:(?P<alarm>\w+)")
-_MEMBER = re.compile(
+_ALARM_PATTERN = re.compile(r"memberID:(?P<id>\d+) alarm:(?P<alarm>\w+)")
+_MEMBER_STRUCT_PATTERN = re.compile(
     r"\{ID:(?P<whom>[0-9a-f]+) RaftAttributes:\{PeerURLs:\[(?P<urls>[^\]]*)\] IsLearner:(?P<learner>\w+)\} "
     r"Attributes:\{Name:(?P<name>\S*) "
 )
@@ -97,7 +97,7 @@ _FULL_PARSE_KEYS = IDENTITY_FIELDS.union(
     ("lvl", "time", "timestamp"),
 )
 """Keys that rule out the fast path. The last three indicate a different program."""
-_NUMBER = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+.\w]+)')
+_STRING_OR_NUMBER_PATTERN = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+.\w]+)')
 _PLAIN_NUMBER = re.compile(r"-?\d{1,15}(?:\.\d{1,15})?")
 _ZAP_KEYS = ("level", "ts", "caller", "logger", "msg", "stacktrace")
 _PACKAGES = frozenset(
@@ -151,11 +151,11 @@ class EtcdParser(LogParser):
     name = "etcd"
 
     def line(self, text: str) -> LogRecord | None:
-        match = _TEXT.match(text)
+        match = _TEXT_LOG_PATTERN.match(text)
         if match:
             timestamp = parse_iso_timestamp(match["stamp"])
             return _make_record(match["text"], timestamp, normalize_level(match["level"]), "", {})
-        raft = _RAFT.match(text) if text[:5] == "raft2" else None
+        raft = _RAFT_LOG_PATTERN.match(text) if text[:5] == "raft2" else None
         if raft:
             level = normalize_level(raft["level"].lower())
             return _make_record(raft["text"], parse_slashed_timestamp(raft["stamp"]), level, "", {})
@@ -166,7 +166,7 @@ class EtcdParser(LogParser):
             return _make_member_record(
                 member["id"], member["name"], member["peers"], member["learner"] == "true", member["status"]
             )
-        alarm = _ALARM.match(text)
+        alarm = _ALARM_PATTERN.match(text)
         if alarm:
             return _make_alarm_record(alarm["id"], alarm["alarm"])
         return None
@@ -259,7 +259,9 @@ def _parse_other_zap(item: Item) -> LogRecord:
     """Parse a zap line of another program. The file name or a wrapper identifies the program."""
     record = _parse_zap(item)
     classification = (
-        FAILURES.classify(record.text) if record.level in ("warning", "error", "critical") else UNCLASSIFIED
+        GENERIC_ERROR_CLASSIFIER.classify(record.text)
+        if record.level in ("warning", "error", "critical")
+        else UNCLASSIFIED
     )
     return record._replace(
         kind=classification.kind,
@@ -283,7 +285,7 @@ def _locate_value(text: str, item: Item, key: str) -> slice | None:
 def _find_number_starts(text: str) -> tuple[int, ...] | None:
     """Return the positions of multi-digit numbers in JSON text, or None if any is not a plain decimal."""
     starts = []
-    for match in _NUMBER.finditer(text):
+    for match in _STRING_OR_NUMBER_PATTERN.finditer(text):
         if number := match["number"]:
             if not _PLAIN_NUMBER.fullmatch(number):
                 return None
@@ -333,7 +335,7 @@ def _parse_etcd_zap(item: Item) -> LogRecord:
 
 
 def _make_record(
-    text: str, stamp: ParsedTimestamp | None, level: str, error: str, extra_fields: Mapping[str, Any]
+    text: str, timestamp: ParsedTimestamp | None, level: str, error: str, extra_fields: Mapping[str, Any]
 ) -> LogRecord:
     alarm = str(extra_fields.get("alarm", ""))
     with_alarm = (
@@ -350,7 +352,7 @@ def _make_record(
         identity = {"self": name_match[1] or name_match[2]} if name_match else {}
         return LogRecord(
             text + _format_fields(extra_fields),
-            stamp,
+            timestamp,
             level,
             "etcd",
             fields={**extra_fields, **identity} if identity else extra_fields,
@@ -378,7 +380,7 @@ def _make_record(
     duration_s = _get_duration_s(fields)
     return LogRecord(
         text + _format_fields(extra_fields),
-        stamp,
+        timestamp,
         classification.severity or level,
         "etcd",
         "",
@@ -401,7 +403,7 @@ def _parse_membership_change(text: str, fields: Mapping[str, Any]) -> dict[str, 
     change = _MEMBERSHIP_CHANGES.get(message.partition(" ")[0], "")
     if message.endswith("from store"):
         change = "found"
-    member = _MEMBER.search(str(fields.get("member", "")))
+    member = _MEMBER_STRUCT_PATTERN.search(str(fields.get("member", "")))
     attributes: Mapping[str, Any] = member.groupdict() if member else fields
     member_id = next((attributes[key] for key in ("whom", *_MEMBER_ID_KEYS) if attributes.get(key)), None)
     if not change or member_id is None:
@@ -450,7 +452,7 @@ def _parse_status_row(cells: Mapping[str, str]) -> LogRecord:
     """Parse a row of ``etcdctl endpoint status`` or ``talosctl etcd status``."""
     member = normalize_member_id(cells.get("member") or cells.get("id", ""))
     errors = cells.get("errors", "")
-    alarm = _ALARM.search(errors)
+    alarm = _ALARM_PATTERN.search(errors)
     fields = {**cells, "member": member, **({"alarm": alarm["alarm"]} if alarm else {})}
     learner = "true" in (cells.get("learner"), cells.get("is learner"))
     cell_texts = [

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, normalize_level
+from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER, normalize_level
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import parse_iso_timestamp
 
-MAX_TEXT = 8_000
+MAX_TEXT_LENGTH = 8_000
 """Characters of a line that are stored. The copy of the file has the rest."""
-_TIME = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-)')
-_LEVEL = re.compile(
+_TIMESTAMP_PREFIX_PATTERN = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-)')
+_LOG_LEVEL_PATTERN = re.compile(
     r"\b(TRACE|DEBUG|INFO|NOTICE|WARN|ERR|FATAL|CRIT|PANIC)(?:ING|OR?|ICAL)?\b"
     r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|panic)'
 )
-_ERROR = re.compile(
+_ERROR_WORD_PATTERN = re.compile(
     r"(?<![\w/.-])(?<!no )(?<!\b0 )(?<!without )(?:error|fail(?:ed|ure)|fatal|panic(?:ked)?|cannot|can't"
     r"|could(?: not|n't)|unable to|denied|refused|timed out|no such|no space left|out of memory|unreachable"
     r"|corrupt(?:ed|ion)?|segfault|exception|x509|deadline exceeded|i/o timeout|too many open)"
@@ -31,19 +31,19 @@ def guess_level(text: str) -> str:
     >>> guess_level("exec /app: no such file or directory"), guess_level("12 passed, 0 failed")
     ('error', '')
     """
-    if level_match := _LEVEL.search(text, 0, 120):
+    if level_match := _LOG_LEVEL_PATTERN.search(text, 0, 120):
         return normalize_level(level_match[1] or level_match[2])
-    return "error" if _ERROR.search(text.lower()) else ""
+    return "error" if _ERROR_WORD_PATTERN.search(text.lower()) else ""
 
 
 def make_unparsed_record(text: str) -> LogRecord:
     """Return a record for a line of an unknown format."""
-    if len(text) > MAX_TEXT:
-        text = f"{text[: MAX_TEXT // 2]} … {text[-MAX_TEXT // 2 :]}"
-    prefix_match = _TIME.match(text)
+    if len(text) > MAX_TEXT_LENGTH:
+        text = f"{text[: MAX_TEXT_LENGTH // 2]} … {text[-MAX_TEXT_LENGTH // 2 :]}"
+    prefix_match = _TIMESTAMP_PREFIX_PATTERN.match(text)
     level = guess_level(text)
     timestamp = parse_iso_timestamp(text, prefix_match.end()) if prefix_match else None
     if level not in ("warning", "error", "critical"):
         return LogRecord(text, timestamp, level)
-    failure = FAILURES.classify(text)
+    failure = GENERIC_ERROR_CLASSIFIER.classify(text)
     return LogRecord(text, timestamp, failure.severity or level, kind=failure.kind, fields=failure.fields)

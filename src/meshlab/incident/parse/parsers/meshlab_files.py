@@ -47,7 +47,7 @@ class MeshlabFileParser(LogParser):
 
     def __init__(self) -> None:
         self._epoch: float | None = None
-        self._last: dict[tuple[str, str], object] = {}
+        self._previous_results: dict[tuple[str, str], object] = {}
 
     def for_new_file(self) -> Reader:
         return MeshlabFileParser()
@@ -125,13 +125,16 @@ class MeshlabFileParser(LogParser):
     def _track_change(self, probe: str, component: str, outcome: str, answer: Item) -> bool:
         """Store a sample and return whether it differs from the previous one. Only some samples have a boot ID."""
         stable_fields = {name: value for name, value in answer.items() if name not in _VOLATILE_FIELDS}
-        boot_id = stable_fields.pop("boot_id", None) or self._last.get(("boot", component))
-        changed = (self._last.get((probe, component)), self._last.get(("boot", component))) != (
+        boot_id = stable_fields.pop("boot_id", None) or self._previous_results.get(("boot", component))
+        changed = (
+            self._previous_results.get((probe, component)),
+            self._previous_results.get(("boot", component)),
+        ) != (
             (outcome, stable_fields),
             boot_id,
         )
-        self._last[probe, component] = (outcome, stable_fields)
-        self._last["boot", component] = boot_id
+        self._previous_results[probe, component] = (outcome, stable_fields)
+        self._previous_results["boot", component] = boot_id
         return changed
 
 

@@ -14,7 +14,11 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.classifier import (
+    GENERIC_ERROR_CLASSIFIER,
+    MessageClassifier,
+    normalize_level,
+)
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, as_mapping, parse_json_object
 from meshlab.incident.parse.parsers.sidero.machine import MUTATING_API_METHOD, format_plain
 from meshlab.incident.parse.parsers.sidero.resources import parse_resource, parse_resource_row
@@ -29,18 +33,18 @@ _CLASSIFIER = MessageClassifier("omni.server")
 _EMBEDDED_ETCD_CLASSIFIER = MessageClassifier("omni.embedded-etcd")
 _CALLERS = ("omni/", "cmd/", "app/", "siderolink/", "device/")
 _ZAP_KEYS = ("level", "ts", "caller", "msg", "component", "stacktrace")
-_COMPOSE = re.compile(r"([\w.-]*omni[\w.-]*) *\| (.*)", re.S)
-_CONSOLE = re.compile(
+_COMPOSE_PREFIX_PATTERN = re.compile(r"([\w.-]*omni[\w.-]*) *\| (.*)", re.S)
+_UI_LINE_PATTERN = re.compile(
     r"(?:(\d{4}-\d\d-\d\dT\S+) )?\[(debug|info|warn|warning|error|fatal|panic)\] (.*)", re.S
 )
-_CONTEXT = re.compile(r" (?:caller=\S+\.go:\d+|controller=[\w.]+|time=\d{4}-)")
-_VALUE = re.compile(r" ([\w.-]+)=")
-_TEXT = re.compile(
+_CONTEXT_FIELD_PATTERN = re.compile(r" (?:caller=\S+\.go:\d+|controller=[\w.]+|time=\d{4}-)")
+_FIELD_KEY_PATTERN = re.compile(r" ([\w.-]+)=")
+_TEXT_LOG_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4}))\t(\w+)\t([\w./@-]+\.go:\d+)\t(.*?)\t(\{.*\})$",
     re.S,
 )
-_DATED = re.compile(r"(\d\d)/(\d\d)/(\d{4}),? (\d\d):(\d\d):(\d\d)(?: (.*))?$", re.S)
-_TREE = re.compile(
+_DATED_LINE_PATTERN = re.compile(r"(\d\d)/(\d\d)/(\d{4}),? (\d\d):(\d\d):(\d\d)(?: (.*))?$", re.S)
+_STATUS_TREE_PATTERN = re.compile(
     r"Cluster \"([^\"]+)\" (\w+) (.*\(healthy/total\))$"
     r"|[│ ]*[├└]── (?:(?:Kubernetes Upgrade|Talos Upgrade|Load Balancer|Status Checks) |[A-Z][\w ]* \")"
 )
@@ -59,17 +63,17 @@ class OmniParser(LogParser):
             return _parse_ui_line(text)
         if first_character.isdigit():
             if text[2:3] == "/":
-                match = _DATED.match(text)
+                match = _DATED_LINE_PATTERN.match(text)
                 return _parse_dated_line(match) if match and match[7] else None
             if text[4:5] == "-":
                 return _parse_ui_line(text) if "] " in text[20:50] else _parse_text_log(text)
             return None
-        if first_character in "│├└ C" and (match := _TREE.match(text)):
+        if first_character in "│├└ C" and (match := _STATUS_TREE_PATTERN.match(text)):
             unhealthy = "Not Ready" in text or "Failed" in text or "disconnected" in text.lower()
             fields = {"cluster": match[1], "phase": match[2]} if match[1] else {}
             level = "warning" if unhealthy else "info"
             return LogRecord(text.strip("│├└─ "), None, level, "omni", "", "state", fields)
-        if " | " in text[:64] and (match := _COMPOSE.match(text)):
+        if " | " in text[:64] and (match := _COMPOSE_PREFIX_PATTERN.match(text)):
             return LogRecord(match[2], None, "", match[1], inner=match[2])
         return None
 
@@ -84,7 +88,7 @@ class OmniParser(LogParser):
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "dated" in cells:
-            match = _DATED.match(f"{cells['date']} {cells['dated']}")
+            match = _DATED_LINE_PATTERN.match(f"{cells['date']} {cells['dated']}")
             return _parse_dated_line(match) if match else None
         if cells.keys() >= {"namespace", "type", "id", "version"}:
             return parse_resource_row(cells, "omni")
@@ -106,7 +110,7 @@ def _parse_json_log(item: Item) -> LogRecord:
     classification = (_EMBEDDED_ETCD_CLASSIFIER if "etcd" in component else _CLASSIFIER).classify(
         f"{text}: {error}" if error else text
     )
-    kind = classification.kind or (FAILURES.classify(error).kind if error else "")
+    kind = classification.kind or (GENERIC_ERROR_CLASSIFIER.classify(error).kind if error else "")
     if text.startswith("etcd audit: removed") and "id" in extra_fields:
         extra_fields |= {"member": str(extra_fields["id"]).lstrip("0"), "change": "removed"}
     level = str(item["level"])
@@ -125,7 +129,7 @@ def _parse_json_log(item: Item) -> LogRecord:
 
 def _parse_text_log(text: str) -> LogRecord | None:
     """Parse a line of Omni's tab-separated text log."""
-    match = _TEXT.match(text)
+    match = _TEXT_LOG_PATTERN.match(text)
     if match is None or '"component"' not in match[5] or not (extra_fields := parse_json_object(match[5])):
         return None
     return _parse_json_log(
@@ -135,10 +139,10 @@ def _parse_text_log(text: str) -> LogRecord | None:
 
 def _parse_ui_line(text: str) -> LogRecord | None:
     """Reconstruct a service's original log line from the form that Omni's web UI shows."""
-    match = _CONSOLE.match(text)
-    if match is None or not _CONTEXT.search(match[3]):
+    match = _UI_LINE_PATTERN.match(text)
+    if match is None or not _CONTEXT_FIELD_PATTERN.search(match[3]):
         return None
-    tokens = _VALUE.split(match[3])
+    tokens = _FIELD_KEY_PATTERN.split(match[3])
     message = tokens[0]
     pairs: dict[str, Any] = dict(zip(tokens[1::2], tokens[2::2], strict=True))
     raw_time = match[1] or pairs.get("time", "")

@@ -92,13 +92,13 @@ CPU_SATURATION_RATIO = 0.75
 SLOW_PATH_FACTOR, SLOW_PATH_MARGIN_S = 3.0, 0.05
 """A path is slow if its latency exceeds the baseline by both this factor and this margin (half an etcd heartbeat)."""
 
-_SAMPLE = re.compile(
+_SAMPLE_LINE_PATTERN = re.compile(
     r"([A-Za-z_:][\w:]*)(\{[^}]*(?:\}[^}]*)*\})? +(?:=> )?([-+]?(?:\d[\d.]*(?:[eE][-+]?\d+)?|Inf|NaN))"
     r"(?: +(?:@\[)?(\d{9,13}(?:\.\d+)?)\]?)?(?: # \{.*)?$"
 )
-_LABEL = re.compile(r'([A-Za-z_]\w*)="((?:[^"\\]|\\.)*)"')
+_LABEL_PATTERN = re.compile(r'([A-Za-z_]\w*)="((?:[^"\\]|\\.)*)"')
 _METADATA_COMMENT = re.compile(r"# (?:(HELP|TYPE|UNIT) ([A-Za-z_:][\w:]*) ?(.*)|EOF$)")
-_ALERT = "ALERTS"
+_ALERTS_METRIC = "ALERTS"
 _SUBJECT_LABELS = ("instance", "node", "pod", "server", "destination_workload")
 
 
@@ -108,8 +108,8 @@ class _SeriesSegment:
 
     begin: float
     end: float
-    first: float
-    last: float
+    first_value: float
+    last_value: float
     low: float
     high: float
     trend: str = ""
@@ -118,7 +118,7 @@ class _SeriesSegment:
 
     def add(self, time: float, value: float, trend: str) -> None:
         self.end = time
-        self.last = value
+        self.last_value = value
         self.trend = trend
         self.count += 1
         self.low = min(self.low, value)
@@ -127,7 +127,7 @@ class _SeriesSegment:
     @property
     def rise(self) -> float:
         """The increase since the value that preceded this segment."""
-        return self.last - (self.first if self.before is None else self.before)
+        return self.last_value - (self.first_value if self.before is None else self.before)
 
 
 class PrometheusParser(LogParser):
@@ -140,10 +140,10 @@ class PrometheusParser(LogParser):
             comment = _METADATA_COMMENT.match(text)
             summary = f"{comment[2] or 'the end of'} {comment[3] or 'metrics'}" if comment else ""
             return LogRecord(summary, level="debug", program="prometheus") if comment else None
-        match = _SAMPLE.match(text)
+        match = _SAMPLE_LINE_PATTERN.match(text)
         if match is None or not ("_" in match[1] or match[2] or match[1] == "up"):
             return None
-        labels = {"__name__": match[1], **dict(_LABEL.findall(match[2] or ""))}
+        labels = {"__name__": match[1], **dict(_LABEL_PATTERN.findall(match[2] or ""))}
         time = float(match[4]) if match[4] else None
         if time is not None and time > 1e11:
             time /= 1000
@@ -182,21 +182,21 @@ def split_segments(
     for time, value in samples:
         if segment is None:
             segment = _SeriesSegment(time, time, value, value, value, value)
-        elif (value > threshold) == (segment.last > threshold) and (
+        elif (value > threshold) == (segment.last_value > threshold) and (
             trend := _find_next_trend(segment, value)
         ):
             segment.add(time, value, trend)
         else:
             yield segment
-            begin = segment.end if value == segment.last else time
-            segment = _SeriesSegment(begin, time, value, value, value, value, before=segment.last)
+            begin = segment.end if value == segment.last_value else time
+            segment = _SeriesSegment(begin, time, value, value, value, value, before=segment.last_value)
     if segment is not None:
         yield segment
 
 
 def _find_next_trend(segment: _SeriesSegment, value: float) -> str:
     """Return the segment's trend after adding `value`, or an empty string if the value starts a new segment."""
-    last_value = segment.last
+    last_value = segment.last_value
     if value == last_value or (math.isnan(value) and math.isnan(last_value)):
         trend = "same"
     elif math.isnan(value) or math.isnan(last_value):
@@ -237,7 +237,7 @@ def _parse_series(entry: Mapping[str, Any]) -> Iterator[LogRecord]:
                 segment.before = previous_value
             yield _make_segment_record(labels, segment, threshold)
         if sample is not None:
-            if labels.get("__name__") != _ALERT:  # no sample of an alert means that it did not fire
+            if labels.get("__name__") != _ALERTS_METRIC:  # no sample of an alert means that it did not fire
                 yield _make_gap_record(labels, contiguous_samples[-1][0], sample[0], step)
             previous_value = contiguous_samples[-1][1]
             contiguous_samples = [sample]
@@ -288,32 +288,39 @@ def _make_segment_record(
     name = _get_metric_name(labels)
     timestamp = ParsedTimestamp(segment.end, 1e-3) if segment.end else None
     duration_s = segment.end - segment.begin
-    if name == _ALERT:
+    if name == _ALERTS_METRIC:
         return _make_alert_record(labels, segment.end, labels.get("alertstate", ""))._replace(
             stamp=timestamp, took=duration_s
         )
     fields: dict[str, Any] = _make_series_fields(labels)
-    if math.isnan(segment.last):
+    if math.isnan(segment.last_value):
         text = f"{_format_series(labels)} has no value (NaN)"
         return LogRecord(
             text, timestamp, "info", "prometheus", _get_subject(labels), "gap", fields, duration_s
         )
-    fields |= {"value": segment.last, "first": segment.first if segment.before is None else segment.before}
+    fields |= {
+        "value": segment.last_value,
+        "first": segment.first_value if segment.before is None else segment.before,
+    }
     fields |= {"low": segment.low, "high": segment.high}
     if segment.trend in ("rises", "falls"):
-        value = f"{segment.trend} from {segment.first:.12g} to {segment.last:.12g}"
+        value = f"{segment.trend} from {segment.first_value:.12g} to {segment.last_value:.12g}"
     elif segment.trend == "varies":
         value = f"is between {segment.low:.12g} and {segment.high:.12g}"
     else:
-        value = f"is {segment.last:.12g}"
-        if segment.before is not None and math.isfinite(segment.before) and segment.before != segment.last:
+        value = f"is {segment.last_value:.12g}"
+        if (
+            segment.before is not None
+            and math.isfinite(segment.before)
+            and segment.before != segment.last_value
+        ):
             value += f" (it was {segment.before:.12g})"
     text = f"{_format_series(labels)} {value}"
     condition, kind, level, description = _get_rule(name)
-    if condition == "time" and segment.last > 0:
+    if condition == "time" and segment.last_value > 0:
         return LogRecord(
             f"{description}: {text}",
-            ParsedTimestamp(segment.last, 1.0),
+            ParsedTimestamp(segment.last_value, 1.0),
             level,
             "prometheus",
             _get_subject(labels),

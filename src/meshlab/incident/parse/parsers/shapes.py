@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.parse.blocks import LineBlock, SourceLine, clean_line
 from meshlab.incident.parse.timestamps import (
-    EARLIEST,
-    LATEST,
     MAX_DURATION_S,
+    MAX_PLAUSIBLE_TIME,
+    MIN_PLAUSIBLE_TIME,
     ParsedTimestamp,
     parse_iso_timestamp,
     parse_unix_timestamp,
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 SIGNIFICANT_DIGIT_TOKENS = (b"x509", b"v3store", b":53: i/o timeout", b"controllerv2")
 """Tokens whose digits affect classification and must not be masked."""
 _DIGITS_TO_ZERO = bytes(ord("0") if byte in b"0123456789" else byte for byte in range(256))
-_TIME = re.compile(r"\d\d:\d\d:\d\d(?:\.\d{1,9})?(?![\d.,])", re.ASCII)
+_TIME_OF_DAY_PATTERN = re.compile(r"\d\d:\d\d:\d\d(?:\.\d{1,9})?(?![\d.,])", re.ASCII)
 CRI_PREFIX = re.compile(r"([\d-]{10}T[\d:.]{8,18}(?:Z|[+-]\d\d:\d\d)) (stdout|stderr) F ", re.ASCII)
 """The prefix of a complete line in a container runtime's log."""
 _ID_MASK = 0xFF
@@ -159,7 +159,9 @@ class ShapeCache:
         )
         for code, shape in enumerate(code_by_shape):
             _fill_columns(matches, block, shape, np.flatnonzero(codes == code))
-        plausible = (np.minimum(seconds, outer) > EARLIEST) & (np.maximum(seconds, outer) < LATEST)
+        plausible = (np.minimum(seconds, outer) > MIN_PLAUSIBLE_TIME) & (
+            np.maximum(seconds, outer) < MAX_PLAUSIBLE_TIME
+        )
         codes[~(plausible & (durations_s < MAX_DURATION_S))] = -1
         return matches
 
@@ -195,7 +197,7 @@ class ShapeCache:
         ]
         head = text[: max(*(stop for _, stop in spans), *(position + 1 for position in shape.number_starts))]
         timestamp = shape.parse_timestamp(text[shape.stamp])
-        time = _TIME.search(text, *spans[0])
+        time = _TIME_OF_DAY_PATTERN.search(text, *spans[0])
         if not (
             timestamp
             and (time or shape.parse_timestamp is parse_unix_timestamp)

@@ -32,7 +32,7 @@ def _is_healthy(record: Record) -> bool | None:
     return {"up": True, "degraded": False, "down": False}.get(record.health.state)
 
 
-def with_state(message: LogRecord, record: Record | None, **more: Any) -> LogRecord:
+def with_state(message: LogRecord, record: Record | None, **extra_fields: Any) -> LogRecord:
     """Return a log record that carries `record`, and repeats its identity and health in searchable fields.
 
     The parser need not know the file, line or machine of `record`; `store.snapshot` adds them.
@@ -45,6 +45,6 @@ def with_state(message: LogRecord, record: Record | None, **more: Any) -> LogRec
         "name": record.name,
         "healthy": _is_healthy(record),
         "status": record.health.reason,
-        **{key: value for key, value in more.items() if value not in (None, "")},
+        **{key: value for key, value in extra_fields.items() if value not in (None, "")},
     }
     return message._replace(fields=fields, state=record)

@@ -14,7 +14,11 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, MessageClassifier, normalize_level
+from meshlab.incident.parse.parsers.classifier import (
+    GENERIC_ERROR_CLASSIFIER,
+    MessageClassifier,
+    normalize_level,
+)
 from meshlab.incident.parse.parsers.host.reader import make_host_record
 from meshlab.incident.parse.parsers.interface import IDENTITY_FIELDS, NO_FIELDS, Item, LogParser, LogRecord
 from meshlab.incident.parse.parsers.shapes import LineShape
@@ -42,42 +46,42 @@ from meshlab.model.snapshot.files.talos import PEER_DOWN_S
 from meshlab.model.units import GO_UNITS
 
 _CLASSIFIER = MessageClassifier("talos.machined")
-_KMSG = re.compile(
+_KERNEL_MESSAGE_PATTERN = re.compile(
     r"\s*(?:(\S+): )?(kern|user|mail|daemon|auth|syslog|lpr|news|uucp|cron|authpriv|local\d): +"
     r"(emerg|alert|crit|err|warning|notice|info|debug): \[([^\]]+)\]: ?(.*)",
     re.S,
 )
-_NODE = re.compile(
+_NODE_PREFIX_PATTERN = re.compile(
     r"(\d{1,3}(?:\.\d{1,3}){3}|(?=[0-9a-f:]*::|(?:[0-9a-f]+:){7})[0-9a-f:]+"
     r"|[a-z][\w.-]*(?=: (?:\{\"(?:level|ts|time|msg|@level|caller)\"|[IWEF]\d{4} \d\d:|time=\"|\d{4}-\d\d-\d\dT)))"
     r": +(.*)",
     re.S,
 )
-_MACHINED = re.compile(
+_MACHINED_LINE_PATTERN = re.compile(
     r"(?:\[ *(\d+\.\d+)\] (?:(?:kern|user): )?)?\[[Tt]alos\] (?:\[initramfs\] )?"
     r"(?:(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) )?(.*)",
     re.S,
 )
-_RUNTIME = re.compile(
+_CONTROLLER_LOG_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4})) (DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL) (.*)",
     re.S,
 )
-_GO_STAMP = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})? ")
-_CALL = re.compile(r"(?:\S+ )?(\w+) \[/[\w.]+/(\w+)\] (\S+) (?:unary|stream) (.*)", re.S)
-_ROUTINE = re.compile(
+_GO_TIMESTAMP_PATTERN = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})? ")
+_API_CALL_PATTERN = re.compile(r"(?:\S+ )?(\w+) \[/[\w.]+/(\w+)\] (\S+) (?:unary|stream) (.*)", re.S)
+_ROUTINE_LINE_PATTERN = re.compile(
     r"type=\S+ msg=audit\((?P<unix>\d+\.\d+):|(?P<time>[\d/-]{10}[T ][\d:.]+Z?) "
     r"(?:DEBUG |(?:\S+ )?(?:\w+/authz/|OK \[\S+\] (?P<took>\d+(?:\.\d+)?)(?P<unit>[mµ]?s) ))",
     re.ASCII,
 )
-_AUDIT = re.compile(r"type=\S+ msg=audit\((\d{10}\.\d{3}):\d+\):")
-_SERVICE = re.compile(r"service\[([^\]]+)\]\((\w+)\): (.*)", re.S)
-_SEQUENCE = re.compile(r"(\w+) sequence: (?:(\d+) phase|(done): (\S+)|(failed))")
-_DONE = re.compile(r"(?:phase|task) (\S+) \((\d+/\d+)\): done, (\S+)")
-_ESCAPED = re.compile(r"(?:\\x[0-9a-f]{2})+")
-_PAIRS = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*)')
+_AUDIT_RECORD_PATTERN = re.compile(r"type=\S+ msg=audit\((\d{10}\.\d{3}):\d+\):")
+_SERVICE_STATE_PATTERN = re.compile(r"service\[([^\]]+)\]\((\w+)\): (.*)", re.S)
+_SEQUENCE_STATUS_PATTERN = re.compile(r"(\w+) sequence: (?:(\d+) phase|(done): (\S+)|(failed))")
+_TASK_DONE_PATTERN = re.compile(r"(?:phase|task) (\S+) \((\d+/\d+)\): done, (\S+)")
+_HEX_ESCAPE_PATTERN = re.compile(r"(?:\\x[0-9a-f]{2})+")
+_JSON_STRING_FIELD_PATTERN = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*)')
 _NODE_API_PATH = re.compile(r"/api/v1/nodes/([\w.-]+)")
 """A Talos machine may only read its own Node object, so this path reveals its name."""
-_CHECK = re.compile(
+_HEALTH_CHECK_PATTERN = re.compile(
     r"waiting for ((?:all |etcd|apid|kubelet|kube-proxy|coredns|bootkube|no diagnostics)[^:]*): (.*)",
     re.S,
 )
@@ -86,10 +90,10 @@ _RPC_ERROR = re.compile(
     r"(rpc error: code = (\w+) desc = .*)",
     re.S,
 )
-_WIREGUARD = re.compile(
+_WG_SHOW_HEADER_PATTERN = re.compile(
     r"interface: ((?:kubespan|siderolink|\w*wg)[\w-]*)(?=\n|$)|peer: ([A-Za-z0-9+/]{43}=)(?=\n|$)"
 )
-_RULES = re.compile(r"table (?:inet|ip6?) (talos\w*) \{")
+_NFT_TABLE_PATTERN = re.compile(r"table (?:inet|ip6?) (talos\w*) \{")
 _NFT_ADDRESS_SET = re.compile(r"(?:daddr|elements =) (!= )?\{([^}]*)\}")
 _UNIT_SHIFTS = {"B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
 
@@ -101,16 +105,16 @@ class TalosParser(LogParser):
 
     def line(self, text: str) -> LogRecord | None:
         start = text[:1]
-        if ": [" in text[:90] and (match := _KMSG.match(text)):
+        if ": [" in text[:90] and (match := _KERNEL_MESSAGE_PATTERN.match(text)):
             return _parse_kernel_message(
                 match[2], match[3], match[1] or "", _parse_kernel_timestamp(match[4]), match[5]
             )
         if start == "[":
-            match = _MACHINED.match(text)
+            match = _MACHINED_LINE_PATTERN.match(text)
             return _parse_machined_line(match) if match else None
         if start.isdigit():
             if text[4:5] == "-":
-                match = _RUNTIME.match(text)
+                match = _CONTROLLER_LOG_PATTERN.match(text)
                 return (
                     _parse_message(
                         match[3], parse_iso_timestamp(match[1]), normalize_level(match[2], "critical")
@@ -120,20 +124,20 @@ class TalosParser(LogParser):
                 )
             if text[4:5] == "/":
                 return _parse_service_line(text)
-        if start == "t" and (match := _AUDIT.match(text)):
+        if start == "t" and (match := _AUDIT_RECORD_PATTERN.match(text)):
             denied = " denied " in text and "permissive=1" not in text
             return LogRecord(
                 text, ParsedTimestamp(float(match[1]), 1e-3), "warning" if denied else "debug", "auditd"
             )
         first_space = text.find(" ")
-        if first_space > 0 and text[first_space - 1] == ":" and (match := _NODE.match(text)):
+        if first_space > 0 and text[first_space - 1] == ":" and (match := _NODE_PREFIX_PATTERN.match(text)):
             timestamp = parse_slashed_timestamp(match[2][:19]) if match[2][4:5] == "/" else None
             return LogRecord(match[2], timestamp, "", "", match[1], inner=match[2])
         return _parse_command_output(text)
 
     def detect_shape(self, text: str) -> LineShape | None:
         """Recognize debug lines, audit records and successful calls, which are most of a support bundle."""
-        routine_match = _ROUTINE.match(text)
+        routine_match = _ROUTINE_LINE_PATTERN.match(text)
         record = self.line(text) if routine_match and "\\x" not in text and "\\u" not in text else None
         if (
             not (routine_match and record and record.stamp)
@@ -187,22 +191,22 @@ def _parse_kernel_timestamp(text: str) -> ParsedTimestamp | None:
 
 
 def _parse_kernel_message(
-    facility: str, priority: str, node: str, stamp: ParsedTimestamp | None, text: str
+    facility: str, priority: str, node: str, timestamp: ParsedTimestamp | None, text: str
 ) -> LogRecord:
-    match = _MACHINED.match(text)
+    match = _MACHINED_LINE_PATTERN.match(text)
     if match:  # Talos logs all its messages at `warning` priority
-        record = _parse_message(match[3], stamp, "info")
+        record = _parse_message(match[3], timestamp, "info")
         return record._replace(of=node)
     # Errors of retried operations follow on tab-indented lines (siderolabs/go-retry).
     if (
         _unescape(text).startswith("\t")
-        and (record := _parse_message(_unescape(text)[1:], stamp, "info")).kind
+        and (record := _parse_message(_unescape(text)[1:], timestamp, "info")).kind
     ):
         return record._replace(of=node)
     level = normalize_level(priority)
     if facility != "kern":
-        return LogRecord(_unescape(text), stamp, level, "", node, inner=_unescape(text))
-    return make_host_record("kernel", _unescape(text), stamp, level, node)
+        return LogRecord(_unescape(text), timestamp, level, "", node, inner=_unescape(text))
+    return make_host_record("kernel", _unescape(text), timestamp, level, node)
 
 
 def _parse_machined_line(match: re.Match[str]) -> LogRecord:
@@ -213,7 +217,7 @@ def _parse_machined_line(match: re.Match[str]) -> LogRecord:
 
 
 def _parse_message(
-    text: str, stamp: ParsedTimestamp | None, level: str, extra_fields: Mapping[str, Any] = NO_FIELDS
+    text: str, timestamp: ParsedTimestamp | None, level: str, extra_fields: Mapping[str, Any] = NO_FIELDS
 ) -> LogRecord:
     """Parse a message of machined or a controller, followed by optional JSON fields."""
     text = _unescape(text)
@@ -223,24 +227,24 @@ def _parse_message(
     fields = {
         key: value for key, value in (*fields.items(), *extra_fields.items()) if not isinstance(value, dict)
     }
-    service_match = _SERVICE.match(message)
+    service_match = _SERVICE_STATE_PATTERN.match(message)
     if service_match:
         classification = classify_service_state(service_match[1], service_match[2], service_match[3])
         summary = f"{service_match[1]} is {service_match[2]}: {service_match[3]}"
         return LogRecord(
             summary,
-            stamp,
+            timestamp,
             classification.severity,
             "talos",
             "",
             classification.kind,
             {**fields, **classification.fields},
         )
-    done_match = _DONE.match(message)
+    done_match = _TASK_DONE_PATTERN.match(message)
     if done_match:
         return LogRecord(
             message,
-            stamp,
+            timestamp,
             "info",
             "talos",
             "",
@@ -248,7 +252,7 @@ def _parse_message(
             {"step": done_match[1]},
             parse_log_duration(done_match[3]) or 0.0,
         )
-    sequence_match = _SEQUENCE.match(message)
+    sequence_match = _SEQUENCE_STATUS_PATTERN.match(message)
     if sequence_match:
         if sequence_match[2]:
             action = "START"
@@ -258,7 +262,7 @@ def _parse_message(
         duration_s = parse_log_duration(sequence_match[4]) if sequence_match[4] else None
         return LogRecord(
             message,
-            stamp,
+            timestamp,
             classification.severity,
             "talos",
             "",
@@ -269,7 +273,7 @@ def _parse_message(
     error = str(fields.get("error", ""))
     message_classification = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
     if not message_classification.kind and (error or level in ("error", "warning")):
-        message_classification = FAILURES.classify(error or message)
+        message_classification = GENERIC_ERROR_CLASSIFIER.classify(error or message)
     kind = message_classification.kind
     fields |= message_classification.fields
     if message.startswith("machine is running and ready"):
@@ -287,7 +291,7 @@ def _parse_message(
     full_text = message if error in message else f"{message}: {error}"
     if details:
         full_text += f", {format_plain(details)}"
-    return LogRecord(full_text, stamp, severity, "talos", "", kind, fields)
+    return LogRecord(full_text, timestamp, severity, "talos", "", kind, fields)
 
 
 def _split_fields(text: str) -> tuple[str, dict[str, Any]]:
@@ -298,7 +302,7 @@ def _split_fields(text: str) -> tuple[str, dict[str, Any]]:
     try:
         fields = orjson.loads(text[start + 1 :])
     except ValueError:
-        fields = dict(_PAIRS.findall(text, start))
+        fields = dict(_JSON_STRING_FIELD_PATTERN.findall(text, start))
         if not fields or re.search(r'": "(?:[^"\\]|\\.)*"[^,}]', text):  # malformed, not just truncated
             return text, fields | ({"error": text.partition('"error": "')[2]} if "error" in fields else {})
     return (text[:start], fields) if isinstance(fields, dict) else (text, {})
@@ -308,7 +312,9 @@ def _unescape(text: str) -> str:
     """Decode the kernel's hexadecimal byte escapes."""
     if "\\x" not in text:
         return text
-    return _ESCAPED.sub(lambda m: bytes.fromhex(m[0].replace("\\x", "")).decode("utf-8", "replace"), text)
+    return _HEX_ESCAPE_PATTERN.sub(
+        lambda m: bytes.fromhex(m[0].replace("\\x", "")).decode("utf-8", "replace"), text
+    )
 
 
 def _parse_forwarded_line(item: Item) -> LogRecord:
@@ -339,18 +345,18 @@ def _parse_forwarded_line(item: Item) -> LogRecord:
 
 def _parse_service_line(text: str) -> LogRecord | None:
     """Parse a line of machined, apid or trustd."""
-    time = _GO_STAMP.match(text)
+    time = _GO_TIMESTAMP_PATTERN.match(text)
     if time is None or not SERVICE_LOG.match(message := text[time.end() :]):
         return None
     timestamp = parse_slashed_timestamp(time[0])
     if message.startswith("[talos] "):
         return _parse_message(message.removeprefix("[talos] "), timestamp, "info")
-    if call := _CALL.match(message):
+    if call := _API_CALL_PATTERN.match(message):
         return _parse_api_call(call, timestamp)
     return LogRecord(message, timestamp, "warning" if "not authorized" in message else "debug", "talos")
 
 
-def _parse_api_call(match: re.Match[str], stamp: ParsedTimestamp | None) -> LogRecord:
+def _parse_api_call(match: re.Match[str], timestamp: ParsedTimestamp | None) -> LogRecord:
     """Parse the log line of a Talos API call."""
     code = match[1]
     method = match[2]
@@ -364,13 +370,13 @@ def _parse_api_call(match: re.Match[str], stamp: ParsedTimestamp | None) -> LogR
     text = f"{method} was called" + (f" from {caller}" if caller else "") + f": {code}, {response}"
     failed = code != "OK"
     if failed:
-        kind = FAILURES.classify(response).kind
+        kind = GENERIC_ERROR_CLASSIFIER.classify(response).kind
     else:
         kind = "change" if MUTATING_API_METHOD.fullmatch(method) else ""
     level = "info" if code in ("OK", "Canceled", "NotFound") else "warning"
     # A stream that fails after hours was healthy until then.
     duration_s = 0.0 if failed else parse_log_duration(match[3]) or 0.0
-    return LogRecord(text, stamp, level, "talos", "", kind, fields, duration_s)
+    return LogRecord(text, timestamp, level, "talos", "", kind, fields, duration_s)
 
 
 def _parse_command_output(text: str) -> LogRecord | None:
@@ -378,7 +384,7 @@ def _parse_command_output(text: str) -> LogRecord | None:
     start = text[:1]
     if start in "◰◳◲◱":
         text = text.lstrip("◰◳◲◱ ")
-    if text.startswith("waiting for ") and (match := _CHECK.match(text)):
+    if text.startswith("waiting for ") and (match := _HEALTH_CHECK_PATTERN.match(text)):
         check = match[1]
         result = match[2]
         kind = {"OK": "healthy", "...": "", "SKIP": ""}.get(result, "unhealthy")
@@ -389,13 +395,13 @@ def _parse_command_output(text: str) -> LogRecord | None:
     if text.startswith(("discovered nodes: [", "watching nodes: [", "console logs for nodes [")):
         return LogRecord(text, None, "info", "talosctl")
     if start in ("e", "r") and (match := _RPC_ERROR.match(text)):
-        classification = FAILURES.classify(match[2])
+        classification = GENERIC_ERROR_CLASSIFIER.classify(match[2])
         kind = classification.kind or ("refused" if match[3] == "Unavailable" else "")
         fields = {"code": match[3], **classification.fields}
         return LogRecord(match[2], None, "error", "talosctl", match[1] or "", kind, fields)
-    if start in ("i", "p") and (match := _WIREGUARD.match(text)):
+    if start in ("i", "p") and (match := _WG_SHOW_HEADER_PATTERN.match(text)):
         return _parse_wireguard(text, match)
-    if start == "t" and (match := _RULES.match(text)):
+    if start == "t" and (match := _NFT_TABLE_PATTERN.match(text)):
         return _parse_ruleset(text, match[1])
     return None
 

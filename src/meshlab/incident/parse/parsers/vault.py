@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.classifier import (
-    FAILURES,
+    GENERIC_ERROR_CLASSIFIER,
     UNCLASSIFIED,
     MessageClassification,
     MessageClassifier,
@@ -40,7 +40,7 @@ from meshlab.incident.parse.timestamps import (
 from meshlab.model.snapshot import Health, Record, system_record
 
 _CLASSIFIER = MessageClassifier("vault.server")
-_LINE = re.compile(
+_LOG_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:?\d\d)) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
     r"(?!plugin/|CoreDNS-|linux/)(.*)",
     re.S,
@@ -61,11 +61,11 @@ _SIMPLE_LINE = re.compile(
     r"([a-z][\w./()-]*): (?:raft: )?([^:=\"\n]+)(?:: ([^\s=\"]+=[^\"\n]*))?$"
 )
 """A line with a single message and only unquoted pairs."""
-_MODULE = re.compile(r"(?:[\w.-]+\.go:\d+: )?([\w./()-]+): ")
-_FIELDS = re.compile(
+_MODULE_PREFIX_PATTERN = re.compile(r"(?:[\w.-]+\.go:\d+: )?([\w./()-]+): ")
+_FIELDS_START_PATTERN = re.compile(
     r":(?= (?:backoff time|vault version|upgrade time|commit date|[^\s=\"]+)=|\n\s*[^\s=]+=(?:\n|$))"
 )
-_PAIR = re.compile(
+_KEY_VALUE_PATTERN = re.compile(
     r" (backoff time|vault version|upgrade time|commit date|[^\s=\"]+)="
     # Older releases do not escape quotes inside a value, so a quote ends it only before the next key.
     r"(\"(?:[^\"\\]++|\\.|\"(?! (?:\w+ )?[^\s=\"]+=|[ \t]*(?:\n|$)))*\"?|\[[^\]\n]*\]\S*|\S*)"
@@ -88,13 +88,13 @@ _AUTO_UNSEAL_ERROR = re.compile(
     r"|unseal with stored key failed|seal wrapper|transit seal"
 )
 """Errors from the external key service that auto-unseal depends on (vault/seal.go)."""
-_CONSUL = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
+_CONSUL_MODULE_PATTERN = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
 _AUDIT_DEVICE_ERROR = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
 """Captures the failed audit device and the system error."""
-_SECRET = re.compile(r"hmac-sha\d+:\w*|\b(?:hv[sbr]|[sb])\.[\w-]{20,}")
-_PEER = re.compile(r"\{(Voter|Nonvoter|Staging) (\S+) (\S+)\}")
-_SERVER = re.compile(r"\{Suffrage:(\w+) ID:(\S+) Address:(\S+)\}")
-_NODE = re.compile(r"Node at (\S+) \[\w+\]")
+_TOKEN_OR_HMAC_PATTERN = re.compile(r"hmac-sha\d+:\w*|\b(?:hv[sbr]|[sb])\.[\w-]{20,}")
+_RAFT_PEER_PATTERN = re.compile(r"\{(Voter|Nonvoter|Staging) (\S+) (\S+)\}")
+_RAFT_SERVER_PATTERN = re.compile(r"\{Suffrage:(\w+) ID:(\S+) Address:(\S+)\}")
+_RAFT_NODE_PATTERN = re.compile(r"Node at (\S+) \[\w+\]")
 _SUFFRAGE = ("Voter", "Nonvoter", "Staging")
 _DURATION_KEYS = frozenset(("time", "elapsed", "backoff_time", "retry", "reconcile_interval", "delay"))
 _SERVER_ID_KEYS = ("server_id", "follower_server_id", "id", "candidate_id", "from")
@@ -125,7 +125,7 @@ class VaultParser(LogParser):
     def line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character.isdigit():
-            match = _LINE.match(text)
+            match = _LOG_LINE_PATTERN.match(text)
             if (
                 match is None
                 and text[4:5] == "/"
@@ -214,35 +214,35 @@ class VaultParser(LogParser):
         return None
 
 
-def _parse_text_log(text: str, stamp: ParsedTimestamp | None, level: str) -> LogRecord:
+def _parse_text_log(text: str, timestamp: ParsedTimestamp | None, level: str) -> LogRecord:
     """Parse the module, message, pairs and multi-line values of a text log entry."""
-    module_match = _MODULE.match(text)
+    module_match = _MODULE_PREFIX_PATTERN.match(text)
     module, text = (module_match[1], text[module_match.end() :]) if module_match else ("", text)
-    fields_match = _FIELDS.search(text)
+    fields_match = _FIELDS_START_PATTERN.search(text)
     message, rest = (text[: fields_match.start()], text[fields_match.end() :]) if fields_match else (text, "")
     fields: dict[str, Any] = {}
     lines = _MULTILINE_VALUE.findall(rest) if "\n" in rest else ()
     rest = _MULTILINE_VALUE.sub("", rest) if lines else rest
-    for name, value in _PAIR.findall(rest):
+    for name, value in _KEY_VALUE_PATTERN.findall(rest):
         if value[:1] == '"':
             value = value[1:].removesuffix('"').replace('\\"', '"').replace("\\n", " ").replace("\\t", " ")
         fields[_normalize_key(name)] = parse_integer_or_text(value)
-    if remainder := _PAIR.sub("", rest).strip():  # the rest of an unquoted value with spaces
+    if remainder := _KEY_VALUE_PATTERN.sub("", rest).strip():  # the rest of an unquoted value with spaces
         key = next((key for key in ("error", "err") if key in fields), "detail")
         fields[key] = f"{fields.get(key, '')} {remainder}".lstrip()
     for name, value in lines:
         joined = " ".join(filter(None, (part.strip(" \t|") for part in value.split("\n"))))
         fields[_normalize_key(name)] = joined.replace(": * ", ": ").replace(" * ", "; ")
-    return _make_record(module, message.rstrip(": "), fields, stamp, level)
+    return _make_record(module, message.rstrip(": "), fields, timestamp, level)
 
 
 def _make_record(
-    module: str, message: str, raw_fields: dict[str, Any], stamp: ParsedTimestamp | None, level: str
+    module: str, message: str, raw_fields: dict[str, Any], timestamp: ParsedTimestamp | None, level: str
 ) -> LogRecord:
     error = str(raw_fields.get("error") or raw_fields.get("err") or "")
     classification = _CLASSIFIER.classify(f"{message}: {error}" if error else message)
     fields = _normalize_fields(raw_fields, module, message)
-    failure = FAILURES.classify(error) if error else UNCLASSIFIED
+    failure = GENERIC_ERROR_CLASSIFIER.classify(error) if error else UNCLASSIFIED
     if not classification.kind:
         classification = failure
     elif failure.kind:
@@ -267,17 +267,17 @@ def _make_record(
         for key, value in raw_fields.items()
         if value not in ("", None)
     )
-    program = "consul" if _CONSUL.match(module) else "vault"
+    program = "consul" if _CONSUL_MODULE_PATTERN.match(module) else "vault"
     severity = classification.severity or normalize_level(level)
     text = _redact(("autopilot: " if module.endswith("autopilot") else "") + message + details)
     return LogRecord(
-        text, stamp, severity, program, "", kind, {**fields, **classification.fields}, duration_s
+        text, timestamp, severity, program, "", kind, {**fields, **classification.fields}, duration_s
     )
 
 
-def _is_key_mismatch(meaning: MessageClassification) -> bool:
+def _is_key_mismatch(classification: MessageClassification) -> bool:
     """Return whether the unseal key was wrong for the data, rather than unavailable."""
-    return any(name.startswith("foreign") for name in meaning.fields)
+    return any(name.startswith("foreign") for name in classification.fields)
 
 
 def _normalize_fields(raw_fields: Mapping[str, Any], module: str, message: str) -> dict[str, Any]:
@@ -292,7 +292,7 @@ def _normalize_fields(raw_fields: Mapping[str, Any], module: str, message: str) 
         elif isinstance(value, str) and (seconds := parse_log_duration(value)) is not None:
             fields[key] = seconds
     for key in ("node", "follower", "leader"):
-        if isinstance(value := fields.get(key), str) and (node_match := _NODE.match(value)):
+        if isinstance(value := fields.get(key), str) and (node_match := _RAFT_NODE_PATTERN.match(value)):
             fields["self"] = node_match[1]
     if "raft" not in module and "server_id" not in fields and "follower_server_id" not in fields:
         return fields
@@ -300,7 +300,7 @@ def _normalize_fields(raw_fields: Mapping[str, Any], module: str, message: str) 
         if value := fields.get(key):
             fields = _parse_server_reference(value, key in _SERVER_ID_KEYS) | fields
     if "servers" in fields:
-        servers = _SERVER.findall(str(fields["servers"]))
+        servers = _RAFT_SERVER_PATTERN.findall(str(fields["servers"]))
         fields["servers"] = [
             {"suffrage": suffrage, "id": server_id, "address": address}
             for suffrage, server_id, address in servers
@@ -319,7 +319,7 @@ def _parse_server_reference(value: Any, is_id: bool) -> dict[str, Any]:
         suffrage = _SUFFRAGE[number] if number in (0, 1, 2) else str(number)
         return {"server": value.get("ID", ""), "address": value.get("Address", ""), "suffrage": suffrage}
     text = str(value)
-    if peer := _PEER.match(text):
+    if peer := _RAFT_PEER_PATTERN.match(text):
         return {"server": peer[2], "address": peer[3], "suffrage": peer[1]}
     if ":" in text:
         return {"address": text}
@@ -344,7 +344,7 @@ def _format_value(value: Any) -> str:
 def _redact(text: str) -> str:
     """Redact tokens and HMACs."""
     may_contain_secret = "hmac" in text or "hv" in text or "s." in text or "b." in text
-    return _SECRET.sub("(hidden)", text) if may_contain_secret else text
+    return _TOKEN_OR_HMAC_PATTERN.sub("(hidden)", text) if may_contain_secret else text
 
 
 def _parse_banner(text: str, match: re.Match[str]) -> LogRecord:

@@ -15,7 +15,7 @@ def _keys(names: str, **nested: Any) -> Table:
     return dict.fromkeys(names.split()) | nested
 
 
-_PAIR = _keys("crt key")
+_CERTIFICATE_AND_KEY = _keys("crt key")
 _DISK_SELECTOR = _keys("size name model serial modalias uuid wwid type busPath")
 _FILTERS = _keys("endpoints excludeAdvertisedNetworks")
 _KUBESPAN_KEYS = "enabled advertiseKubernetesNetworks allowDownPeerBypass harvestExtraEndpoints mtu"
@@ -23,7 +23,7 @@ _KUBESPAN_KEYS = "enabled advertiseKubernetesNetworks allowDownPeerBypass harves
 MACHINE: Table = _keys(
     "type token certSANs pods sysctls sysfs env udev logging kernel seccompProfiles baseRuntimeSpecOverrides nodeLabels"
     " nodeAnnotations nodeTaints registries systemDiskEncryption disks",
-    ca=_PAIR,
+    ca=_CERTIFICATE_AND_KEY,
     acceptedCAs=[_keys("crt")],
     controlPlane=_keys("", controllerManager=_keys("disabled"), scheduler=_keys("disabled")),
     kubelet=_keys(
@@ -58,9 +58,9 @@ CLUSTER: Table = _keys(
         "dnsDomain podSubnets serviceSubnets",
         cni=_keys("name urls", flannel=_keys("extraArgs kubeNetworkPoliciesEnabled")),
     ),
-    ca=_PAIR,
+    ca=_CERTIFICATE_AND_KEY,
     acceptedCAs=[_keys("crt")],
-    aggregatorCA=_PAIR,
+    aggregatorCA=_CERTIFICATE_AND_KEY,
     serviceAccount=_keys("key"),
     apiServer=_keys(
         "image extraArgs extraVolumes env certSANs disablePodSecurityPolicy admissionControl auditPolicy resources"
@@ -72,7 +72,7 @@ CLUSTER: Table = _keys(
     discovery=_keys(
         "enabled", registries=_keys("", kubernetes=_keys("disabled"), service=_keys("disabled endpoint"))
     ),
-    etcd=_keys("image extraArgs subnet advertisedSubnets listenSubnets", ca=_PAIR),
+    etcd=_keys("image extraArgs subnet advertisedSubnets listenSubnets", ca=_CERTIFICATE_AND_KEY),
     coreDNS=_keys("disabled image"),
     externalCloudProvider=_keys("enabled manifests"),
     inlineManifests=[_keys("name contents")],
@@ -84,7 +84,7 @@ V1ALPHA1: Table = _keys("version debug persist", machine=MACHINE, cluster=CLUSTE
 _PROVISIONING = _keys("grow minSize maxSize", diskSelector=_keys("match"))
 _ENCRYPTION = _keys("provider keys cipher keySize blockSize options")
 
-KINDS: dict[str, Table | None] = {
+KEYS_BY_DOCUMENT_KIND: dict[str, Table | None] = {
     "HostnameConfig": _keys("auto hostname"),
     "KubeSpanConfig": _keys(_KUBESPAN_KEYS, filters=_FILTERS),
     "KubeSpanEndpointsConfig": _keys("extraAnnouncedEndpoints"),
@@ -108,7 +108,7 @@ KINDS: dict[str, Table | None] = {
 }
 """Documents whose keys are checked."""
 
-OTHER_KINDS = frozenset(
+UNCHECKED_DOCUMENT_KINDS = frozenset(
     _keys(
         "LinkConfig DHCPv4Config DHCPv6Config ResolverConfig TimeSyncConfig StaticHostConfig RoutingRuleConfig"
         " BlackholeRouteConfig VRFConfig VLANConfig BondConfig BridgeConfig DummyLinkConfig WireguardConfig"

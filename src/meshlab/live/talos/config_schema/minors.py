@@ -44,7 +44,7 @@ class TalosMinor:
     """
 
     number: MinorVersion
-    mesh_document: bool = True
+    has_kubespan_document: bool = True
     separate_maintenance_api: bool = False
     unsupported_documents: frozenset[str] = frozenset()
     unsupported_keys: frozenset[str] = frozenset()
@@ -58,7 +58,7 @@ MINORS: Mapping[MinorVersion, TalosMinor] = {
     for minor in (
         TalosMinor(
             (1, 12),
-            mesh_document=False,
+            has_kubespan_document=False,
             separate_maintenance_api=True,
             unsupported_documents=frozenset(
                 {

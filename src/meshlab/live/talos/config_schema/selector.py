@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-FIELDS = {
+DISK_FIELD_TYPES = {
     **dict.fromkeys(("size", "io_size", "sector_size"), "uint"),
     **dict.fromkeys(("readonly", "cdrom", "rotational"), "bool"),
     **dict.fromkeys(
@@ -30,7 +30,7 @@ FIELDS = {
     **dict.fromkeys(("secondary_disks", "symlinks"), "list"),
 }
 UNITS = frozenset(["KB", "MB", "GB", "TB", "PB", "EB", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"])
-METHODS = frozenset({"startsWith", "endsWith", "contains", "matches"})
+STRING_METHODS = frozenset({"startsWith", "endsWith", "contains", "matches"})
 COMPARISONS = frozenset({"==", "!=", "<", "<=", ">", ">="})
 
 _TOKEN_PATTERN = re.compile(
@@ -82,24 +82,24 @@ class _SelectorParser:
 
     def parse(self) -> str:
         cel_type = self._parse_logical("||")
-        if self._next[0] != "end":
-            raise _SelectorError(f"has {self._next[1]!r} where an operator should be")
+        if self._next_token[0] != "end":
+            raise _SelectorError(f"has {self._next_token[1]!r} where an operator should be")
         return cel_type
 
     @property
-    def _next(self) -> tuple[str, str]:
+    def _next_token(self) -> tuple[str, str]:
         return self._tokens[self._position]
 
     def _accept(self, *operators: str) -> str:
         """Consume and return the next token if it is among `operators`. Otherwise return an empty string."""
-        if self._next[1] in operators and self._next[0] in ("sign", "name"):
+        if self._next_token[1] in operators and self._next_token[0] in ("sign", "name"):
             self._position += 1
             return self._tokens[self._position - 1][1]
         return ""
 
     def _expect(self, operator: str) -> None:
         if not self._accept(operator):
-            raise _SelectorError(f"has {self._next[1]!r} where {operator!r} should be")
+            raise _SelectorError(f"has {self._next_token[1]!r} where {operator!r} should be")
 
     def _parse_logical(self, operator: str) -> str:
         def parse_operand() -> str:
@@ -150,7 +150,7 @@ class _SelectorParser:
                 self._parse_logical("||")
                 self._accept(",")
             return "list"
-        token_type, text = self._next
+        token_type, text = self._next_token
         self._position += token_type != "end"
         if token_type == "text":
             return self._parse_method_calls("string")
@@ -171,20 +171,20 @@ class _SelectorParser:
         if name != "disk":
             raise _SelectorError(f"uses unknown name {name!r}")
         self._expect(".")
-        field = self._next[1]
-        if field not in FIELDS:
+        field = self._next_token[1]
+        if field not in DISK_FIELD_TYPES:
             raise _SelectorError(f"uses unknown field disk.{field}")
         self._position += 1
-        return self._parse_method_calls(FIELDS[field])
+        return self._parse_method_calls(DISK_FIELD_TYPES[field])
 
-    def _parse_method_calls(self, kind: str) -> str:
-        """Consume any method calls on a value of type `kind` and return the result type."""
+    def _parse_method_calls(self, cel_type: str) -> str:
+        """Consume any method calls on a value of type `cel_type` and return the result type."""
         while self._accept("."):
-            if kind != "string" or not self._accept(*METHODS):
-                raise _SelectorError(f"calls {self._next[1]!r} on a {kind}")
+            if cel_type != "string" or not self._accept(*STRING_METHODS):
+                raise _SelectorError(f"calls {self._next_token[1]!r} on a {cel_type}")
             self._parse_arguments(1)
-            kind = "bool"
-        return kind
+            cel_type = "bool"
+        return cel_type
 
     def _parse_arguments(self, count: int) -> None:
         self._expect("(")

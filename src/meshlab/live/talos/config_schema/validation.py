@@ -78,7 +78,7 @@ def validate(text: str | Secret[str], *, mode: Mode = "metal", version: str = TA
     return view
 
 
-def _check_structure(documents: list[Any], unsupported: Set[str]) -> Iterator[str]:
+def _check_structure(documents: list[Any], unsupported_kinds: Set[str]) -> Iterator[str]:
     seen: set[tuple[str, str, str]] = set()
     for number, document in enumerate(documents, 1):
         if not isinstance(document, Mapping):
@@ -95,7 +95,7 @@ def _check_structure(documents: list[Any], unsupported: Set[str]) -> Iterator[st
             continue
         else:
             identity = (version, kind, str(document.get("name") or ""))
-            yield from _check_document(document, version, kind, unsupported)
+            yield from _check_document(document, version, kind, unsupported_kinds)
         if identity in seen:
             yield f"document {number}: a second {' '.join(part for part in identity if part)}"
         seen.add(identity)
@@ -104,13 +104,13 @@ def _check_structure(documents: list[Any], unsupported: Set[str]) -> Iterator[st
 
 
 def _check_document(
-    document: Mapping[str, Any], version: str, kind: str, unsupported: Set[str]
+    document: Mapping[str, Any], version: str, kind: str, unsupported_kinds: Set[str]
 ) -> Iterator[str]:
-    known_kinds = (keys.KINDS.keys() | keys.OTHER_KINDS) - unsupported
+    known_kinds = (keys.KEYS_BY_DOCUMENT_KIND.keys() | keys.UNCHECKED_DOCUMENT_KINDS) - unsupported_kinds
     if version != "v1alpha1" or kind not in known_kinds:
-        yield f"{kind!r} {version!r}: not registered{_suggestion(kind, sorted(known_kinds))}"
+        yield f"{kind!r} {version!r}: not registered{_format_suggestion(kind, sorted(known_kinds))}"
         return
-    table = keys.KINDS.get(kind)
+    table = keys.KEYS_BY_DOCUMENT_KIND.get(kind)
     if table is not None:
         yield from _check_keys(document, {"apiVersion": None, "kind": None} | table, kind)
     yield from values.check_values(document, kind)
@@ -132,7 +132,7 @@ def _check_keys(value: Any, table: Any, path: str) -> Iterator[str]:
     for key, child in value.items():
         key_path = f"{path}.{key}" if path else str(key)
         if key not in table:
-            yield f"unknown key {key_path}{_suggestion(str(key), table)}"
+            yield f"unknown key {key_path}{_format_suggestion(str(key), table)}"
         else:
             yield from _check_keys(child, table[key], key_path)
 
@@ -141,11 +141,11 @@ def _check_version_features(view: ConfigView, release: TalosMinor) -> Iterator[s
     talos = "Talos {}.{}".format(*release.number)
     for path in sorted(release.unsupported_keys):
         kind, _, key = path.partition(".")
-        if view.at(path) is not None or any(key in document for document in view.documents_of(kind)):
+        if view.get_value(path) is not None or any(key in document for document in view.get_documents(kind)):
             yield f"unknown key {path} (it came after {talos})"
     if not release.allows_list_arguments:
         for component in _COMPONENTS_WITH_EXTRA_ARGS:
-            arguments = view.at(f"{component}.extraArgs")
+            arguments = view.get_value(f"{component}.extraArgs")
             for name, value in arguments.items() if isinstance(arguments, Mapping) else ():
                 if isinstance(value, list):
                     yield f"{component}.extraArgs.{name}: {talos} takes one value, not a list"
@@ -153,14 +153,14 @@ def _check_version_features(view: ConfigView, release: TalosMinor) -> Iterator[s
 
 def _check_images(view: ConfigView, talos: str) -> Iterator[str]:
     for component in _KUBERNETES_COMPONENTS if view.role == "controlplane" else _KUBERNETES_COMPONENTS[:1]:
-        image = str(view.at(f"{component}.image") or "").partition("@")[0]
+        image = str(view.get_value(f"{component}.image") or "").partition("@")[0]
         tag = image.rpartition("/")[2].partition(":")[2]
         if tag and (reason := explain_version_mismatch(talos, tag)):
             yield f"{component}.image: {reason}"
 
 
-def _suggestion(word: str, known: Iterable[str]) -> str:
-    close_matches = difflib.get_close_matches(word, list(known), n=1)
+def _format_suggestion(word: str, candidates: Iterable[str]) -> str:
+    close_matches = difflib.get_close_matches(word, list(candidates), n=1)
     return f" (did you mean {close_matches[0]}?)" if close_matches else ""
 
 
@@ -176,28 +176,28 @@ def _check_semantics(view: ConfigView, mode: Mode) -> Iterator[str]:
 
 
 def _check_machine(view: ConfigView, mode: Mode) -> Iterator[str]:
-    if not view.at("machine.token"):
+    if not view.get_value("machine.token"):
         yield "machine.token: is missing"
-    if not view.at("machine.ca.crt"):
+    if not view.get_value("machine.ca.crt"):
         yield "machine.ca.crt: is missing"
-    install = view.at("machine.install") or {}
+    install = view.get_value("machine.install") or {}
     if mode == "metal" and not (install.get("disk") or install.get("diskSelector")):
         yield "machine.install.disk: is missing (or give machine.install.diskSelector)"
     if install.get("extraKernelArgs") and install.get("grubUseUKICmdline"):
         yield "machine.install.extraKernelArgs: cannot be used with grubUseUKICmdline: true"
-    host_dns = view.at("machine.features.hostDNS") or {}
+    host_dns = view.get_value("machine.features.hostDNS") or {}
     if host_dns.get("forwardKubeDNSToHost") and not host_dns.get("enabled"):
         yield "machine.features.hostDNS.forwardKubeDNSToHost: needs hostDNS.enabled"
-    for label in view.at("machine.nodeLabels") or {}:
+    for label in view.get_value("machine.nodeLabels") or {}:
         if str(label).split("/")[0].endswith("node-role.kubernetes.io"):
             yield f"machine.nodeLabels: {label} is refused by the API server (NodeRestriction)"
 
 
 def _check_cluster(view: ConfigView) -> Iterator[str]:
-    endpoint = view.at("cluster.controlPlane.endpoint")
+    endpoint = view.get_value("cluster.controlPlane.endpoint")
     if not isinstance(endpoint, str) or not urlsplit(endpoint).hostname:
         yield "cluster.controlPlane.endpoint: is not a URL with a host"
-    cni = view.at("cluster.network.cni") or {}
+    cni = view.get_value("cluster.network.cni") or {}
     name = cni.get("name", "flannel")
     if name not in ("flannel", "custom", "none"):
         yield f"cluster.network.cni.name: {name!r} is none of flannel, custom, none"
@@ -207,9 +207,9 @@ def _check_cluster(view: ConfigView) -> Iterator[str]:
         yield "cluster.network.cni.flannel: only with name flannel"
     if view.discovery_enabled:
         for key in ("cluster.id", "cluster.secret"):
-            if not view.at(key):
+            if not view.get_value(key):
                 yield f"{key}: is needed for discovery"
-        service = view.at("cluster.discovery.registries.service.endpoint")
+        service = view.get_value("cluster.discovery.registries.service.endpoint")
         if service and urlsplit(str(service)).path not in ("", "/"):
             yield "cluster.discovery.registries.service.endpoint: the URL must have no path"
 
@@ -217,13 +217,13 @@ def _check_cluster(view: ConfigView) -> Iterator[str]:
 def _check_role(view: ConfigView) -> Iterator[str]:
     if view.role == "controlplane":
         for key in ("machine.ca.key", "cluster.ca.key", "cluster.etcd.ca.key", "cluster.serviceAccount.key"):
-            if not view.at(key):
+            if not view.get_value(key):
                 yield f"{key}: is needed on a control plane"
     if view.role == "worker":
         for key in ("machine.ca.key", "cluster.ca.key", "cluster.etcd", "cluster.aggregatorCA.key"):
-            if view.at(key):
+            if view.get_value(key):
                 yield f"{key}: must not be on a worker"
-    access = view.at("machine.features.kubernetesTalosAPIAccess") or {}
+    access = view.get_value("machine.features.kubernetesTalosAPIAccess") or {}
     if access.get("enabled"):
         if view.role != "controlplane":
             yield "machine.features.kubernetesTalosAPIAccess: only on a control plane"
@@ -233,13 +233,13 @@ def _check_role(view: ConfigView) -> Iterator[str]:
 
 def _check_extra_documents(view: ConfigView) -> Iterator[str]:
     kubespan = view.kubespan
-    if view.document("KubeSpanConfig") and view.at("machine.network.kubespan"):
+    if view.document("KubeSpanConfig") and view.get_value("machine.network.kubespan"):
         yield "KubeSpanConfig: machine.network.kubespan is there too; keep one of them"
     if kubespan.get("enabled"):
         if not view.discovery_enabled:
             yield "KubeSpanConfig: needs cluster.discovery.enabled"
         for key in ("cluster.id", "cluster.secret"):
-            if not view.at(key):
+            if not view.get_value(key):
                 yield f"KubeSpanConfig: needs {key}"
     mtu = kubespan.get("mtu")
     if mtu is not None and (not isinstance(mtu, int) or mtu < 1280):
@@ -247,11 +247,11 @@ def _check_extra_documents(view: ConfigView) -> Iterator[str]:
     hostname = view.document("HostnameConfig") or {}
     if hostname.get("hostname") and hostname.get("auto") == "stable":
         yield "HostnameConfig: give either hostname or auto: stable"
-    if hostname.get("hostname") and view.at("machine.network.hostname"):
+    if hostname.get("hostname") and view.get_value("machine.network.hostname"):
         yield "HostnameConfig: machine.network.hostname is there too; keep one of them"
-    for volume in view.documents_of("UserVolumeConfig"):
+    for volume in view.get_documents("UserVolumeConfig"):
         yield from _check_user_volume(volume)
-    for volume in view.documents_of("VolumeConfig"):
+    for volume in view.get_documents("VolumeConfig"):
         if volume.get("name") not in ("STATE", "EPHEMERAL", "IMAGECACHE"):
             yield f"VolumeConfig {volume.get('name')!r}: the name must be STATE, EPHEMERAL or IMAGECACHE"
 

@@ -14,8 +14,8 @@ from meshlab.model import units
 ValueCheck = Callable[[Any], str]
 """Returns an error message, or an empty string for a valid value. It never quotes a possible secret."""
 
-_DOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
-_NAME = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
+_DOMAIN_PATTERN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
+_NAME_PATTERN = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 TAINT_EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 RESERVED_KUBELET_KEYS = frozenset(
     (
@@ -52,9 +52,9 @@ def check_string_map(value: Any) -> str:
 
 def _check_qualified_name(name: str) -> str:
     prefix, slash, rest = name.rpartition("/")
-    if slash and (len(prefix) > 253 or not re.fullmatch(_DOMAIN, prefix)):
+    if slash and (len(prefix) > 253 or not re.fullmatch(_DOMAIN_PATTERN, prefix)):
         return f"the prefix of {name!r} is no domain"
-    return "" if len(rest) <= 63 and re.fullmatch(_NAME, rest) else f"the name {name!r} is invalid"
+    return "" if len(rest) <= 63 and re.fullmatch(_NAME_PATTERN, rest) else f"the name {name!r} is invalid"
 
 
 def check_annotations(value: Any) -> str:
@@ -68,7 +68,7 @@ def check_labels(value: Any) -> str:
     """Require valid Kubernetes label keys and values."""
     error = check_annotations(value)
     for text in () if error else value.values():
-        if len(str(text)) > 63 or not re.fullmatch(f"({_NAME})?", str(text)):
+        if len(str(text)) > 63 or not re.fullmatch(f"({_NAME_PATTERN})?", str(text)):
             return f"the value {str(text)[:80]!r} is invalid"
     return error
 
@@ -110,7 +110,7 @@ def check_base64(value: Any) -> str:
 
 def check_domain(value: Any) -> str:
     """Require a DNS name."""
-    return "" if re.fullmatch(_DOMAIN, str(value).lower()) else f"{value!r} is no DNS name"
+    return "" if re.fullmatch(_DOMAIN_PATTERN, str(value).lower()) else f"{value!r} is no DNS name"
 
 
 def check_kubelet_config(value: Any) -> str:
@@ -253,7 +253,7 @@ V1ALPHA1_CHECKS: Mapping[str, ValueCheck] = {
 }
 """Validators for the v1alpha1 document, by dotted path."""
 
-_SIZES = {
+_PROVISIONING_CHECKS = {
     "provisioning.minSize": check_size,
     "provisioning.maxSize": check_size,
     "provisioning.diskSelector.match": check_disk_selector,
@@ -266,8 +266,8 @@ CHECKS_BY_KIND: Mapping[str, Mapping[str, ValueCheck]] = {
         "portSelector.protocol": one_of("tcp", "udp", "icmp", "icmpv6"),
         "ingress": check_ingress_rules,
     },
-    "UserVolumeConfig": _SIZES,
-    "VolumeConfig": _SIZES,
+    "UserVolumeConfig": _PROVISIONING_CHECKS,
+    "VolumeConfig": _PROVISIONING_CHECKS,
     "WatchdogTimerConfig": {"device": check_not_empty, "timeout": check_duration},
 }
 """Validators for the other documents, by kind and dotted path."""

@@ -21,13 +21,13 @@ from meshlab.model.parsing.streams import TRUNCATED_REASON, ByteStream, CorruptS
 TAR_BLOCK_BYTES = 512
 _MAX_HEADER_BYTES = 1 << 20
 """The limit for a long-name or pax header. A path has at most 4,096 bytes."""
-_FILES = (tarfile.REGTYPE, tarfile.AREGTYPE, tarfile.CONTTYPE)
-_LINKS = (tarfile.SYMTYPE, tarfile.LNKTYPE)
+_FILE_TYPES = (tarfile.REGTYPE, tarfile.AREGTYPE, tarfile.CONTTYPE)
+_LINK_TYPES = (tarfile.SYMTYPE, tarfile.LNKTYPE)
 _LONG_NAME = tarfile.GNUTYPE_LONGNAME
 _PAX = tarfile.XHDTYPE
 _PAX_GLOBAL = tarfile.XGLTYPE
-_SIZE = re.compile(r"[0-9]{1,20}$")
-_RECORD = re.compile(rb"(\d{1,7}) ([^=]{1,100})=")
+_PAX_SIZE_PATTERN = re.compile(r"[0-9]{1,20}$")
+_PAX_RECORD_PATTERN = re.compile(rb"(\d{1,7}) ([^=]{1,100})=")
 
 
 def is_tar(head: bytes) -> bool:
@@ -63,7 +63,9 @@ def iter_tar_members(source: ByteStream) -> ArchiveMembers:
             elif info.type in (_PAX, tarfile.SOLARIS_XHDTYPE):
                 attributes = _parse_pax_attributes(data)
                 name = attributes.get("path", name)
-                size = int(attributes["size"]) if _SIZE.match(attributes.get("size", "")) else size
+                size = (
+                    int(attributes["size"]) if _PAX_SIZE_PATTERN.match(attributes.get("size", "")) else size
+                )
                 is_sparse = any(key.startswith("GNU.sparse.") for key in attributes)
             continue
         length = info.size if size is None else size
@@ -71,7 +73,7 @@ def iter_tar_members(source: ByteStream) -> ArchiveMembers:
         if is_sparse or info.type == tarfile.GNUTYPE_SPARSE:
             _skip_sparse_member(source, head, length + -length % TAR_BLOCK_BYTES)
             yield ArchiveMember(member_name, None, f"has holes (tar --sparse): {UNPACK_HINT}")
-        elif info.type in _FILES:
+        elif info.type in _FILE_TYPES:
             stream = ByteStream(source.iter_exactly(length))
             yield ArchiveMember(member_name, stream, size=length)
             for _ in stream.iter_chunks():
@@ -79,7 +81,7 @@ def iter_tar_members(source: ByteStream) -> ArchiveMembers:
             if stream.damage:
                 raise CorruptStreamError(stream.damage)
             source.take(-length % TAR_BLOCK_BYTES)
-        elif info.type in _LINKS:
+        elif info.type in _LINK_TYPES:
             yield ArchiveMember(member_name, None, LINK_SKIP_REASON)
         elif info.type != tarfile.DIRTYPE:
             yield ArchiveMember(member_name, None, DEVICE_SKIP_REASON)
@@ -113,7 +115,7 @@ def _parse_pax_attributes(data: bytes) -> dict[str, str]:
     """Parse the length-prefixed records of a pax header."""
     attributes = {}
     offset = 0
-    while record := _RECORD.match(data, offset):
+    while record := _PAX_RECORD_PATTERN.match(data, offset):
         end = offset + int(record[1])
         if end <= record.end():
             break

@@ -26,8 +26,8 @@ _MAGIC = b"PK\x03\x04"
 ZIP_SIGNATURES = (_MAGIC, b"PK\x05\x06")
 """The first bytes of a non-empty and an empty archive."""
 _NO_DIRECTORY_REASON = "its central directory is missing; the file may be truncated"
-ENCRYPTED = "is encrypted: unpack it with its password and pass the folder"
-_HEADER = struct.Struct("<4sHHHHHLLLHH")
+ENCRYPTED_SKIP_REASON = "is encrypted: unpack it with its password and pass the folder"
+_LOCAL_HEADER = struct.Struct("<4sHHHHHLLLHH")
 _MAX_OFFSET = 1 << 60
 """Larger offsets are not safe to pass to `seek`."""
 _HEADER_SIGNATURES = (_MAGIC, b"PK\x01\x02")
@@ -57,7 +57,7 @@ def iter_zip_members(file: BinaryIO, wrap_stream: Callable[[ByteStream], ByteStr
         name = info.filename if "/" in info.filename else info.filename.replace("\\", "/")
         mode = info.external_attr >> 16
         if info.flag_bits & 1:
-            yield ArchiveMember(name, None, ENCRYPTED)
+            yield ArchiveMember(name, None, ENCRYPTED_SKIP_REASON)
         elif stat.S_ISLNK(mode):
             yield ArchiveMember(name, None, LINK_SKIP_REASON)
         elif stat.S_IFMT(mode) not in (0, stat.S_IFREG):
@@ -73,12 +73,14 @@ def _read_entry(file: BinaryIO, info: zipfile.ZipInfo) -> Iterator[bytes]:
     if not 0 <= info.header_offset < _MAX_OFFSET:
         raise CorruptStreamError("it is damaged")
     file.seek(info.header_offset)
-    head = file.read(_HEADER.size)
-    if len(head) < _HEADER.size or head[:4] != _MAGIC:
+    head = file.read(_LOCAL_HEADER.size)
+    if len(head) < _LOCAL_HEADER.size or head[:4] != _MAGIC:
         raise CorruptStreamError("it is damaged")
-    *_, name_size, extra_size = _HEADER.unpack(head)
+    *_, name_size, extra_size = _LOCAL_HEADER.unpack(head)
     compressed = ByteStream(
-        _read_range(file, info.header_offset + _HEADER.size + name_size + extra_size, info.compress_size)
+        _read_range(
+            file, info.header_offset + _LOCAL_HEADER.size + name_size + extra_size, info.compress_size
+        )
     )
     yield from _verify_crc(ZIP_DECOMPRESSORS[info.compress_type](compressed), info.CRC)
 
@@ -108,17 +110,17 @@ def _scan_local_headers(
 ) -> ArchiveMembers:
     """Yield members from their local headers, for as long as the end of each can be determined."""
     while source.peek(4) == _MAGIC:
-        head = source.take(_HEADER.size)
-        if len(head) < _HEADER.size:
+        head = source.take(_LOCAL_HEADER.size)
+        if len(head) < _LOCAL_HEADER.size:
             return
-        _, _, flags, method, _, _, _, compressed_size, _, name_size, extra_size = _HEADER.unpack(head)
+        _, _, flags, method, _, _, _, compressed_size, _, name_size, extra_size = _LOCAL_HEADER.unpack(head)
         name = source.take(name_size).decode("utf-8" if flags & 0x800 else "cp437", "replace")
         extra = source.take(extra_size)
         has_data_descriptor = bool(flags & 8)
         if compressed_size == 0xFFFFFFFF and extra[:2] == b"\x01\x00" and len(extra) >= 20:
             compressed_size = struct.unpack_from("<Q", extra, 12)[0]
         if flags & 1 or method not in ZIP_DECOMPRESSORS or (has_data_descriptor and method != 8):
-            reason = ENCRYPTED if flags & 1 else _describe_unsupported_method(method)
+            reason = ENCRYPTED_SKIP_REASON if flags & 1 else _describe_unsupported_method(method)
             if has_data_descriptor:
                 raise CorruptStreamError(f"{_NO_DIRECTORY_REASON}, and {name} {reason}")
             yield ArchiveMember(name, None, reason)

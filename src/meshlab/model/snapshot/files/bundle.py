@@ -23,7 +23,7 @@ from meshlab.model.snapshot.files.talos import document_record, service_record
 from meshlab.model.snapshot.health import Health
 from meshlab.model.snapshot.records import Detail, Record, system_record
 
-_PATH = re.compile(
+_BUNDLE_PATH_PATTERN = re.compile(
     r"(?:^|/)(?P<folder>[^/]+)/(?:resources/(?P<type>[A-Za-z]+)(?:\.[\w.]+\.dev(?:-[^/]*)?)?\.yaml"
     r"|service-logs/(?P<service>[^/]+)\.state|(?P<other>summary|controller-runtime\.log))$"
 )
@@ -62,7 +62,7 @@ class _Resource(NamedTuple):
     def spec(self, *keys: str) -> Any:
         return dig(self.document, "spec", *keys)
 
-    def record(self, node: str) -> Record | None:
+    def to_record(self, node: str) -> Record | None:
         return document_record(self.document, node, self.file, self.line)
 
 
@@ -89,9 +89,9 @@ class Bundle:
     def __init__(self) -> None:
         self._folders: dict[str, _Folder] = {}
 
-    def claims(self, file: str, head: bytes) -> bool:
+    def register_file(self, file: str, head: bytes) -> bool:
         """Return whether a file with these first bytes belongs to a bundle, and note the machine that it is from."""
-        path = _PATH.search(file)
+        path = _BUNDLE_PATH_PATTERN.search(file)
         if path is None:
             return False
         if path["type"] and ".dev" not in file[path.end("type") :] and not _RESOURCE_TYPE.search(head):
@@ -104,7 +104,7 @@ class Bundle:
         self._folders.setdefault(path["folder"], _Folder(file[: path.end("folder")]))
         return True
 
-    def needs(self, file: str) -> bool:
+    def needs_content(self, file: str) -> bool:
         """Return whether the content of a registered file is used."""
         _, content_type = self._locate(file)
         return content_type in _READ_TYPES or content_type == "summary"
@@ -135,7 +135,7 @@ class Bundle:
                 folder.errors.setdefault("machinestatuses" if key == "omni" else "services", error)
 
     def _locate(self, file: str) -> tuple[_Folder, str]:
-        path = _PATH.search(file)
+        path = _BUNDLE_PATH_PATTERN.search(file)
         assert path is not None
         return self._folders[path["folder"]], (path["type"] or path["other"] or "services").lower()
 
@@ -148,7 +148,7 @@ class Bundle:
             names.update(cluster.identity for cluster in folder.get_resources("clusters"))
         return names - {""}
 
-    def exports(self, nodes: list[Record]) -> Iterator[Export]:
+    def iter_exports(self, nodes: list[Record]) -> Iterator[Export]:
         """Yield the records and coverage of each machine, then Omni's. `nodes` supplies missing machine names."""
         names = self._machine_names(nodes)
         for key, folder in sorted(self._folders.items()):
@@ -196,7 +196,7 @@ def _machine_export(folder: _Folder, key: str, node: str) -> Export:
     records: dict[tuple[str, str], Record] = {}
     for resource_type, kind in _TALOS_KINDS.items():
         resources = folder.get_resources(resource_type)
-        for record in filter(None, (resource.record(node) for resource in resources)):
+        for record in filter(None, (resource.to_record(node) for resource in resources)):
             records[kind, record.name] = record
         if error := folder.errors.get(resource_type):
             export.reads.append(Coverage(kind, Outcome.FAILED, node, None, folder.path, str(error)))
@@ -237,7 +237,7 @@ def _omni_export(folder: _Folder, names: dict[str, str]) -> Export:
     machines = folder.get_resources("machinestatuses")
     is_connected_by_id = {machine.identity: machine.spec("connected") for machine in machines}
     for resource in (*machines, *folder.get_resources("clustermachinestatuses")):
-        record = resource.record(names.get(resource.identity, ""))
+        record = resource.to_record(names.get(resource.identity, ""))
         if record and record.health.state == "up" and is_connected_by_id.get(resource.identity) is False:
             # The stage is the last one that the machine reported.
             record = _with_status(record, state="unknown", reason="disconnected from Omni")

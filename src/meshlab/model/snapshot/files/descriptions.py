@@ -16,11 +16,11 @@ from meshlab.model.snapshot.files.export import Export
 from meshlab.model.snapshot.files.tables import (
     Object,
     Row,
-    key_values,
-    leading_count,
-    printed_value,
+    parse_key_values,
+    parse_leading_int,
     role_labels,
     row_record,
+    strip_placeholder,
 )
 from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
 
@@ -132,7 +132,7 @@ def _parse_fields(block: str) -> Row:
     for entry in re.split(r"\n(?=\S)", block):
         first_line, _, continuation = entry.partition("\n")
         key, _, value = first_line.partition(":")
-        fields.setdefault(key, printed_value(f"{value.strip()}\n{textwrap.dedent(continuation)}".strip()))
+        fields.setdefault(key, strip_placeholder(f"{value.strip()}\n{textwrap.dedent(continuation)}".strip()))
     return fields
 
 
@@ -180,7 +180,7 @@ def _build_metadata(fields: Row) -> Object:
         "name": fields.get("Name"),
         "namespace": fields.get("Namespace"),
         "creationTimestamp": _convert_timestamp(fields.get("CreationTimestamp", "")),
-        "labels": role_labels(fields.get("Roles", "")) | key_values(fields.get("Labels", "")),
+        "labels": role_labels(fields.get("Roles", "")) | parse_key_values(fields.get("Labels", "")),
         "ownerReferences": [{"kind": kind, "name": owner}] if owner else [],
     }
 
@@ -195,7 +195,7 @@ def _parse_taints(text: str) -> Iterator[Object]:
             "value": value,
             "effect": effect,
             "operator": "Exists" if "op=Exists" in line else "Equal",
-            "tolerationSeconds": leading_count(line.partition(" for ")[2]),
+            "tolerationSeconds": parse_leading_int(line.partition(" for ")[2]),
         }
 
 
@@ -256,7 +256,7 @@ def _container_statuses(pod: Row, key: str) -> list[Object]:
         state = _container_state(fields.get("State", ""))
         last_state = _container_state(fields.get("Last State", ""))
         status: Object = {"name": name, "state": state, "lastState": last_state}
-        status["restartCount"] = leading_count(fields.get("Restart Count", "")) or 0
+        status["restartCount"] = parse_leading_int(fields.get("Restart Count", "")) or 0
         if "Ready" in fields or state.keys() - {"running"}:
             status["ready"] = fields.get("Ready") == "True"
         if state or last_state or "ready" in status:
@@ -270,8 +270,8 @@ def _container_state(block: str) -> Object:
     state = {
         "reason": fields.get("Reason"),
         "message": fields.get("Message"),
-        "exitCode": leading_count(fields.get("Exit Code", "")),
-        "signal": leading_count(fields.get("Signal", "")),
+        "exitCode": parse_leading_int(fields.get("Exit Code", "")),
+        "signal": parse_leading_int(fields.get("Signal", "")),
         "startedAt": _convert_timestamp(fields.get("Started", "")),
         "finishedAt": _convert_timestamp(fields.get("Finished", "")),
     }
@@ -292,7 +292,7 @@ def _pod_template(fields: Row) -> Object:
         "containers": _build_entries(fields, "Containers", _build_container),
         "initContainers": _build_entries(fields, "Init Containers", _build_container),
         "volumes": _build_entries(fields, "Volumes", _build_volume),
-        "nodeSelector": key_values(fields.get("Node-Selectors", "")),
+        "nodeSelector": parse_key_values(fields.get("Node-Selectors", "")),
         "tolerations": list(_parse_taints(fields.get("Tolerations", ""))),
     }
     return {"metadata": _build_metadata(fields), "spec": spec}
@@ -336,12 +336,12 @@ def _build_controller(kind: str, fields: Row) -> Object:
     }
     if kind == "DaemonSet":
         status = {
-            "desiredNumberScheduled": leading_count(fields["Desired Number of Nodes Scheduled"]),
-            "numberReady": leading_count(fields.get("Number of Nodes Scheduled with Available Pods", "")),
+            "desiredNumberScheduled": parse_leading_int(fields["Desired Number of Nodes Scheduled"]),
+            "numberReady": parse_leading_int(fields.get("Number of Nodes Scheduled with Available Pods", "")),
         }
     else:
         # StatefulSets and ReplicaSets print only how many pods are Running, which says nothing about readiness
         # unless there are none.
-        none_running = leading_count(fields.get("Pods Status", "")) == 0
+        none_running = parse_leading_int(fields.get("Pods Status", "")) == 0
         status = {"readyReplicas": counts.get("available", 0 if none_running else None)}
     return {"metadata": _build_metadata(fields), "spec": spec, "status": status}

@@ -24,9 +24,13 @@ _JSON_BOUNDARY = re.compile(r"\}(?:(?<=\n\})(?=\s*\{)|(?=\s*^\{))", re.MULTILINE
 _JSON_FIRST_ITEM = re.compile(r'"items": ?\[(\n[ \t]*\{)')
 _YAML_BOUNDARY = re.compile(r"^(?:---(?=\s|$)|apiVersion:|kind:|items:)", re.MULTILINE)
 _YAML_KIND = re.compile(r"""^kind: +["']?(\w+)""", re.MULTILINE)
-_ANY_KIND = re.compile(r'^(?:[ -]{0,2}kind|(?: {0,6}| {12})"kind"): +"?(\w+?)(?:List)?\b', re.MULTILINE)
+_KIND_FIELD_PATTERN = re.compile(
+    r'^(?:[ -]{0,2}kind|(?: {0,6}| {12})"kind"): +"?(\w+?)(?:List)?\b', re.MULTILINE
+)
 _LIVE_FIELD = re.compile(r'\b(?:uid|resourceVersion)"?:|^ {0,4}"?items"?:', re.MULTILINE)
-_TEMPLATE = re.compile(r"\{\{-?\s*(?:\.Values|\.Release|\.Chart|include|if|range|with|toYaml|template)\b")
+_HELM_TEMPLATE_PATTERN = re.compile(
+    r"\{\{-?\s*(?:\.Values|\.Release|\.Chart|include|if|range|with|toYaml|template)\b"
+)
 _SELF_LINK = re.compile(r"/(?:api|apis/[^/]+)/[^/]+(?:/namespaces/(?P<namespace>[^/]+))?/(?P<resource>\w+)")
 
 
@@ -62,7 +66,7 @@ def read_documents(content: str, export: Export, offset: int = 0) -> None:
 
 def _mentioned_kinds(content: str) -> set[str]:
     """Return the kinds of the objects and lists in a damaged text. The indentation excludes references."""
-    kinds = _ANY_KIND.findall(content) or re.findall(r'"kind": ?"(\w+?)(?:List)?"', content)
+    kinds = _KIND_FIELD_PATTERN.findall(content) or re.findall(r'"kind": ?"(\w+?)(?:List)?"', content)
     return KUBERNETES_KINDS.keys() & kinds
 
 
@@ -84,30 +88,30 @@ def _split_yaml_documents(content: str) -> Iterator[str]:
     yield content[start:]
 
 
-def _parse_yaml(piece: str, file: str) -> Any:
-    kind = _YAML_KIND.search(piece)
-    if piece.startswith("%") or (kind and DISCARDED_KINDS.fullmatch(kind[1])):
+def _parse_yaml(document_text: str, file: str) -> Any:
+    kind = _YAML_KIND.search(document_text)
+    if document_text.startswith("%") or (kind and DISCARDED_KINDS.fullmatch(kind[1])):
         return None
     try:
         # Charts often repeat a label, and kubectl accepts that.
-        return parse_yaml(piece, file, JSON_LIMITS, unique=False)
+        return parse_yaml(document_text, file, JSON_LIMITS, unique=False)
     except InputError:
-        if template := _TEMPLATE.search(piece):
-            line = piece.count("\n", 0, template.start()) + 1
+        if template := _HELM_TEMPLATE_PATTERN.search(document_text):
+            line = document_text.count("\n", 0, template.start()) + 1
             raise InputError.single(file, "is an unrendered Helm template", HELM_HINT, line) from None
         raise
 
 
-def _read_document(document: Any, piece: str, export: Export, offset: int) -> list[Record]:
+def _read_document(document: Any, document_text: str, export: Export, offset: int) -> list[Record]:
     """Add the lists of a document to the export, and return the objects that are in no list."""
-    line = offset + piece.count("\n", 0, len(piece) - len(piece.lstrip())) + 1
+    line = offset + document_text.count("\n", 0, len(document_text) - len(document_text.lstrip())) + 1
     if isinstance(document, list):
         document = {"kind": "List", "items": document}
     if not isinstance(document, dict):
         return []
     kind = as_string(document.get("kind"))
     if _is_list(document):
-        _read_list(document, piece, export, offset, line)
+        _read_list(document, document_text, export, offset, line)
     elif "Items" in document:
         message = "is a dump in the internal layout of an old kubectl, which is not supported"
         export.add_error(InputError.single(export.file, message, "dump again with a current kubectl", line))
@@ -128,7 +132,7 @@ def _is_list(document: dict[str, Any]) -> bool:
     return "items" in document and (not kind or kind.endswith("List"))
 
 
-def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int, line: int) -> None:
+def _read_list(document: dict[str, Any], document_text: str, export: Export, offset: int, line: int) -> None:
     file = export.file
     self_link = _SELF_LINK.fullmatch(as_string(dig(document, "metadata", "selfLink")))
     item_kind = as_string(document.get("kind")).removesuffix("List")
@@ -140,7 +144,7 @@ def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int
     )
     items = as_mappings(document["items"])
     has_invalid_items = items != (document["items"] or [])
-    for item, item_line in zip(items, _item_lines(piece, len(items), offset, line), strict=True):
+    for item, item_line in zip(items, _item_lines(document_text, len(items), offset, line), strict=True):
         if item_kind and "apiVersion" in document:
             item.setdefault("apiVersion", document["apiVersion"])
         kind = as_string(item.get("kind")) or item_kind or kind_by_shape(item) or fallback_kind
@@ -160,12 +164,16 @@ def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int
         export.notes.append(f"{file}:{line}: the list is empty and does not state its kind")
 
     if has_invalid_items:
-        _fail(export, listing, f"{file}:{line}: the list has items that are not objects of a known kind")
+        _record_failed_listing(
+            export, listing, f"{file}:{line}: the list has items that are not objects of a known kind"
+        )
     elif dig(document, "metadata", "continue"):
-        _fail(export, listing, f"{file}:{line}: is only one page of a list (it has a continue token)")
+        _record_failed_listing(
+            export, listing, f"{file}:{line}: is only one page of a list (it has a continue token)"
+        )
     elif isinstance(document, YamlMap) and not document.keys() & {"kind", "metadata"}:
         # These keys sort after `items`, and truncated YAML is usually still valid.
-        _fail(
+        _record_failed_listing(
             export,
             listing,
             f"{file}:{line}: the list has no closing `kind` or `metadata`; it may be truncated",
@@ -174,7 +182,7 @@ def _read_list(document: dict[str, Any], piece: str, export: Export, offset: int
         _add_listing(export, listing)
 
 
-def _fail(export: Export, listing: Listing, detail: str) -> None:
+def _record_failed_listing(export: Export, listing: Listing, detail: str) -> None:
     export.notes.append(detail)
     for kind in sorted(listing.kinds):
         export.reads.append(Coverage(kind, Outcome.FAILED, listing.scope or "", None, export.file, detail))
@@ -198,14 +206,14 @@ def _add_listing(export: Export, listing: Listing) -> None:
         export.listings.append(listing)
 
 
-def _item_lines(piece: str, count: int, offset: int, list_line: int) -> list[int]:
+def _item_lines(document_text: str, count: int, offset: int, list_line: int) -> list[int]:
     """Return the line of each item of an indented JSON list. In other layouts it is the line of the list."""
     lines = []
-    if first_item := _JSON_FIRST_ITEM.search(piece):
+    if first_item := _JSON_FIRST_ITEM.search(document_text):
         line = offset + 1
         position = 0
-        for opening in re.compile(re.escape(first_item[1])).finditer(piece, first_item.start()):
-            line += piece.count("\n", position, opening.end())
+        for opening in re.compile(re.escape(first_item[1])).finditer(document_text, first_item.start()):
+            line += document_text.count("\n", position, opening.end())
             position = opening.end()
             lines.append(line)
     return lines if len(lines) == count else [list_line] * count

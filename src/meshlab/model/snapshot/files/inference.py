@@ -23,8 +23,8 @@ from meshlab.model.snapshot.records import Detail, Record
 from meshlab.model.snapshot.snapshot import Snapshot
 
 ASSUMED_ALL = "assuming that the export covers all namespaces"
-_DUMPED_BY_DEFAULT = {"kube-system", "default"}
-_WITHOUT_WORKLOADS = {"kube-public", "kube-node-lease"}
+_DEFAULT_DUMP_NAMESPACES = {"kube-system", "default"}
+_NAMESPACES_WITHOUT_WORKLOADS = {"kube-public", "kube-node-lease"}
 _CONTROLLERS = ("Deployment", "StatefulSet", "DaemonSet")
 
 
@@ -73,8 +73,8 @@ def _compute_coverage(exports: Sequence[Export], records: Sequence[Record]) -> l
     )
     inferred_reads = [read for listing in listings for read in _listing_coverage(listing, listings)]
     if not any(export.errors or export.truncated for export in exports):
-        inferred_reads += _complete_dumps(listings)
-    inferred_reads += _all_listed_namespaces(inferred_reads, live_records)
+        inferred_reads += _infer_full_dump_coverage(listings)
+    inferred_reads += _infer_coverage_from_namespaces(inferred_reads, live_records)
     inferred_reads = _without_contradictions(inferred_reads, live_records)
 
     explicit_reads = [read for export in exports for read in export.reads]
@@ -99,7 +99,9 @@ def _with_folder_scopes(listings: list[Listing]) -> list[Listing]:
         path = PurePath(listing.file)
         if listing.typed and path.stem == "nodes":
             dump_roots.add(path.parent)
-        elif listing.typed and path.parent.name in _DUMPED_BY_DEFAULT | _collect_namespaces(listing.records):
+        elif listing.typed and path.parent.name in _DEFAULT_DUMP_NAMESPACES | _collect_namespaces(
+            listing.records
+        ):
             dump_roots.add(path.parent.parent)
     scoped_listings = []
     for listing in listings:
@@ -133,11 +135,13 @@ def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator
             yield Coverage(kind, source=listing.file)
 
 
-def _infer_scopes(listing: Listing, live: list[Record], listings: Sequence[Listing]) -> tuple[list[str], str]:
+def _infer_scopes(
+    listing: Listing, live_records: list[Record], listings: Sequence[Listing]
+) -> tuple[list[str], str]:
     """Return the namespaces that a listing covers, and the assumption behind them."""
     if listing.scope is not None:
         return [listing.scope], ""
-    seen_namespaces = _collect_namespaces(live)
+    seen_namespaces = _collect_namespaces(live_records)
     if not seen_namespaces:
         # Either a table without a NAMESPACE column, or empty lists. In a dump, those stand for one namespace.
         if any(record.namespace for record in listing.records) or {"Event", "Pod"} <= listing.kinds:
@@ -146,16 +150,16 @@ def _infer_scopes(listing: Listing, live: list[Record], listings: Sequence[Listi
             return [], ""
         return [""], ASSUMED_ALL
     if "Pod" in listing.kinds:
-        pod_namespaces = _collect_namespaces(record for record in live if record.kind == "Pod")
-        spans_cluster = "kube-system" in pod_namespaces and not pod_namespaces <= _DUMPED_BY_DEFAULT
+        pod_namespaces = _collect_namespaces(record for record in live_records if record.kind == "Pod")
+        spans_cluster = "kube-system" in pod_namespaces and not pod_namespaces <= _DEFAULT_DUMP_NAMESPACES
     elif listing.has_namespace_column:
         spans_cluster = True
     else:
-        spans_cluster = len(seen_namespaces) > 1 and not seen_namespaces <= _DUMPED_BY_DEFAULT
+        spans_cluster = len(seen_namespaces) > 1 and not seen_namespaces <= _DEFAULT_DUMP_NAMESPACES
     return ([""], ASSUMED_ALL) if spans_cluster else (sorted(seen_namespaces), "")
 
 
-def _complete_dumps(listings: Sequence[Listing]) -> Iterator[Coverage]:
+def _infer_full_dump_coverage(listings: Sequence[Listing]) -> Iterator[Coverage]:
     """Recognise `cluster-info dump --all-namespaces` by the two built-in namespaces that run no workloads."""
     scopes: dict[str, set[str]] = {}
     empty_list_counts: Counter[tuple[str, str]] = Counter()
@@ -168,19 +172,21 @@ def _complete_dumps(listings: Sequence[Listing]) -> Iterator[Coverage]:
             scopes.setdefault(kind, set()).update(seen_namespaces)
             empty_list_counts[kind, listing.file] += not seen_namespaces
             files[kind] = listing.file
-    dumped_namespaces = _DUMPED_BY_DEFAULT.union(*scopes.values())
+    dumped_namespaces = _DEFAULT_DUMP_NAMESPACES.union(*scopes.values())
     for kind, seen_namespaces in scopes.items():
         if seen_namespaces >= dumped_namespaces and (
-            seen_namespaces >= _WITHOUT_WORKLOADS or empty_list_counts[kind, files[kind]] >= 2
+            seen_namespaces >= _NAMESPACES_WITHOUT_WORKLOADS or empty_list_counts[kind, files[kind]] >= 2
         ):
             yield Coverage(kind, source=files[kind], detail=ASSUMED_ALL)
 
 
-def _all_listed_namespaces(reads: Sequence[Coverage], live: Sequence[Record]) -> list[Coverage]:
+def _infer_coverage_from_namespaces(
+    reads: Sequence[Coverage], live_records: Sequence[Record]
+) -> list[Coverage]:
     """Extend a kind to the whole cluster if the Namespace objects show that there is nowhere else to look."""
-    namespaces = {record.name for record in live if record.kind == "Namespace"}
+    namespaces = {record.name for record in live_records if record.kind == "Namespace"}
     source = next((read.source for read in reads if read.kind == "Namespace"), None)
-    if source is None or not namespaces >= _DUMPED_BY_DEFAULT:
+    if source is None or not namespaces >= _DEFAULT_DUMP_NAMESPACES:
         return []
     scopes: dict[str, set[str]] = {}
     for read in reads:
@@ -189,19 +195,19 @@ def _all_listed_namespaces(reads: Sequence[Coverage], live: Sequence[Record]) ->
     return [
         Coverage(kind, source=source, detail=detail)
         for kind, seen_namespaces in scopes.items()
-        if "" not in seen_namespaces and seen_namespaces >= namespaces - _WITHOUT_WORKLOADS
+        if "" not in seen_namespaces and seen_namespaces >= namespaces - _NAMESPACES_WITHOUT_WORKLOADS
     ]
 
 
-def _without_contradictions(reads: list[Coverage], live: Sequence[Record]) -> list[Coverage]:
+def _without_contradictions(reads: list[Coverage], live_records: Sequence[Record]) -> list[Coverage]:
     """Withdraw the coverage that other objects disprove."""
-    pods = [record for record in live if record.kind == "Pod"]
-    nodes = {record.name for record in live if record.kind == "Node"}
+    pods = [record for record in live_records if record.kind == "Pod"]
+    nodes = {record.name for record in live_records if record.kind == "Node"}
     missing_nodes = {pod.node for pod in pods if pod.node and pod.health.state == "up"} - nodes
     pod_namespaces = _collect_namespaces(pods)
     ready_controllers = (
         record
-        for record in live
+        for record in live_records
         if record.kind in _CONTROLLERS and replica_counts(record.kind, record.data)[0]
     )
     namespaces_missing_pods = _collect_namespaces(ready_controllers) - pod_namespaces

@@ -22,26 +22,30 @@ _KINDLESS_LIST = re.compile(r"^items:(?: *\n *- metadata:| (?:\[\]|null)\nmetada
 _PROMPT = re.compile(
     r"\n(?:(?:\[[^]\n]{1,80}\]|\S{1,80})[$%>#]|[$%>+\u276f]) +((?:kubectl|k|helm|kustomize) .*)"
 )
-_MESSAGE = re.compile(
+_NOISE_LINE_PATTERN = re.compile(
     r"\n(?:Warning: |No resources found|Pulled: |Digest: |```|Cluster info dumped to |[EWI]\d{4} \d\d:\d\d:).*"
 )
-_ERROR = re.compile(
+_KUBECTL_ERROR_PATTERN = re.compile(
     r"\n(?:Error from server(?: \((?P<reason>\w+)\))?:|error: (?:You must|the server|[Mm]etrics)"
     r"|Unable to connect to the server|The connection to the server).*"
 )
-_LOGS = re.compile(r"^==== START logs.*?(?:==== END logs[^\n]*|\Z)", re.MULTILINE | re.DOTALL)
-_FORM_START = re.compile(
+_LOG_SECTION_PATTERN = re.compile(r"^==== START logs.*?(?:==== END logs[^\n]*|\Z)", re.MULTILINE | re.DOTALL)
+_FORMAT_START_PATTERN = re.compile(
     r"\n(?=(?P<json>\{(?:\n *)?\")|(?P<yaml>apiVersion: )|(?P<printed>(?:NAMESPACE|NAME|LAST SEEN|Name:)  ))"
 )
-_FILTER = re.compile(r" (?:-l|--selector|--field-selector|--for\b|--types)|\| *(?!tee\b|cat\b)\w")
-_FLAG = re.compile(r" (?:-[noL]|--(?:namespace|output|context|kubeconfig|sort-by)) +\S+| -\S+| \d?[>|].*")
+_OUTPUT_FILTER_PATTERN = re.compile(
+    r" (?:-l|--selector|--field-selector|--for\b|--types)|\| *(?!tee\b|cat\b)\w"
+)
+_COMMAND_FLAG_PATTERN = re.compile(
+    r" (?:-[noL]|--(?:namespace|output|context|kubeconfig|sort-by)) +\S+| -\S+| \d?[>|].*"
+)
 
 
 def has_objects(content: str) -> bool:
     """Return whether a text is a manifest or kubectl output."""
     if not JSON_START.match(content):
         content = _PROMPT.sub("\n", _normalize(content))
-        if _ERROR.match("\n" + content.lstrip()):
+        if _KUBECTL_ERROR_PATTERN.match("\n" + content.lstrip()):
             return True
     if JSON_START.match(content):
         if '"kind"' in content and ('"items"' in content or '"metadata"' in content):
@@ -51,7 +55,7 @@ def has_objects(content: str) -> bool:
     if _API_VERSION.search(content):
         is_kubeconfig = re.search(r"^contexts:", content, re.MULTILINE)
         return bool(re.search(r"kind[\"']?:|\nitems:", content)) and not is_kubeconfig
-    return bool(_KINDLESS_LIST.search(content)) or _is_printed(content)
+    return bool(_KINDLESS_LIST.search(content)) or _is_table_or_description(content)
 
 
 def parse_objects(content: str, file: str) -> list[Record]:
@@ -76,9 +80,9 @@ def parse_export(content: str, file: str) -> Export:
     offset = -1  # `_normalize` adds a line.
     for command, output in zip(["", *outputs_and_commands[1::2]], outputs_and_commands[::2], strict=True):
         section = Export(file)
-        for error in _ERROR.finditer(output):
+        for error in _KUBECTL_ERROR_PATTERN.finditer(output):
             _read_error(error, command, section)
-        for segment in _split_forms(_ERROR.sub("\n", output)):
+        for segment in _split_by_format(_KUBECTL_ERROR_PATTERN.sub("\n", output)):
             try:
                 timer.check(offset + 1)
             except InputError as timeout:
@@ -87,7 +91,7 @@ def parse_export(content: str, file: str) -> Export:
             if JSON_START.match(segment) or _API_VERSION.search(segment) or _KINDLESS_LIST.search(segment):
                 read_documents(segment, section, offset)
             else:
-                _read_printed(segment, section, offset)
+                _read_tables_and_descriptions(segment, section, offset)
             offset += segment.count("\n")
         offset += 1
         export.records += section.records
@@ -101,7 +105,7 @@ def parse_export(content: str, file: str) -> Export:
     return export
 
 
-def _read_printed(content: str, export: Export, offset: int) -> None:
+def _read_tables_and_descriptions(content: str, export: Export, offset: int) -> None:
     counts_before = len(export.records), len(export.notes), len(export.errors)
     read_tables(content, export, offset)
     read_descriptions(content, export, offset)
@@ -115,11 +119,11 @@ def _normalize(content: str) -> str:
     """Blank out logs and warnings. A newline is prepended, because patterns that start with one are much faster."""
     content = content.replace("\ufeff", "").replace("\u00a0", " ").replace("\r\n", "\n").replace("\r", "\n")
     if "==== START logs" in content:
-        content = _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), content)
-    return _MESSAGE.sub("\n", f"\n{content}")
+        content = _LOG_SECTION_PATTERN.sub(lambda logs: "\n" * logs[0].count("\n"), content)
+    return _NOISE_LINE_PATTERN.sub("\n", f"\n{content}")
 
 
-def _is_printed(content: str) -> bool:
+def _is_table_or_description(content: str) -> bool:
     start = re.sub(r"\A(?:\s*#.*)*\s*", "", content[:10_000])
     header = TABLE_HEADER.match(start)
     is_kubectl_table = (
@@ -128,10 +132,10 @@ def _is_printed(content: str) -> bool:
     return bool(is_kubectl_table or DESCRIPTION_START.match(start))
 
 
-def _split_forms(output: str) -> Iterator[str]:
+def _split_by_format(output: str) -> Iterator[str]:
     """Split where concatenated output changes between JSON, YAML and printed text, and drop a ``---`` there."""
     starts = [0]
-    for previous, current in pairwise(_FORM_START.finditer(output)):
+    for previous, current in pairwise(_FORMAT_START_PATTERN.finditer(output)):
         if previous.lastgroup != current.lastgroup:
             position = current.start()
             starts.append(position - 4 if output.endswith("\n---", 0, position) else position)
@@ -168,7 +172,7 @@ def _read_error(error: re.Match[str], command: str, export: Export) -> None:
 
 def _parse_arguments(command: str) -> list[str]:
     """Return the resource and object names of a `kubectl get` or `kubectl describe`."""
-    words = _FLAG.sub("", command).split()
+    words = _COMMAND_FLAG_PATTERN.sub("", command).split()
     return words[2:] if words[1:2] in (["get"], ["describe"]) else []
 
 
@@ -191,4 +195,4 @@ def _apply_command_scope(command: str, listings: list[Listing]) -> list[Listing]
                     record.data["metadata"]["namespace"] = scope
     arguments = _parse_arguments(command)
     names_objects = len(arguments) > 1 or "/" in "".join(arguments)
-    return [] if names_objects or _FILTER.search(command) else listings
+    return [] if names_objects or _OUTPUT_FILTER_PATTERN.search(command) else listings

@@ -19,9 +19,9 @@ from meshlab.model.snapshot.files.walk import AGE_HEADER, SnapshotFileWalker, is
 from meshlab.model.snapshot.records import Record
 from meshlab.model.snapshot.snapshot import Snapshot
 
-_HEAD = 1 << 16
+_HEAD_BYTES = 1 << 16
 _DATA_SUFFIXES = (".json", ".yaml", ".yml", ".txt")
-_NEVER_OBJECTS = re.compile(r"(?:/logs\.txt|-logs/.*\.log|\.md)$")
+_LOG_OR_DOC_PATH_PATTERN = re.compile(r"(?:/logs\.txt|-logs/.*\.log|\.md)$")
 """Container logs and documentation can quote objects that are not in the cluster."""
 _LOG_MARKER = re.compile(rb"(==== (?:START|END) logs for [\w ./-]{1,600} ====)")
 _FOLDER_MARKERS = (
@@ -96,9 +96,9 @@ class _Reader:
                 self._add_error(member.name, error)
                 self._bundle.add_archive_error(member.name, error)
                 recognized = True
-            elif self._read_file(member.name, member.stream, named=member.name == str(path)):
+            elif self._read_file(member.name, member.stream, is_explicit_path=member.name == str(path)):
                 recognized = True
-            elif member.name.endswith(_DATA_SUFFIXES) and not _NEVER_OBJECTS.search(member.name):
+            elif member.name.endswith(_DATA_SUFFIXES) and not _LOG_OR_DOC_PATH_PATTERN.search(member.name):
                 skipped_files.append(member.name)
         if not recognized:
             self._add_error(str(path), InputError.single(path, _UNRECOGNIZED, EXPORT_HINT))
@@ -107,31 +107,31 @@ class _Reader:
             note = f"skipped files in no known layout: {', '.join(skipped_files[:5])}{suffix}"
             self._exports.append(Export(str(path), notes=[note]))
 
-    def _read_file(self, file: str, stream: ByteStream, named: bool) -> bool:
+    def _read_file(self, file: str, stream: ByteStream, is_explicit_path: bool) -> bool:
         """Read one file, and return whether it was recognised."""
         folder, _, name = file.rpartition("/")
-        head = stream.peek(_HEAD)
+        head = stream.peek(_HEAD_BYTES)
         if name == storage.MANIFEST and (b'"meshlab-snapshot-' in head or stream.damage):
-            content = self._decode(self._take(file, stream), file)
+            content = self._decode(self._read_limited(file, stream), file)
             if stream.damage:
                 raise storage.make_corruption_error(file, stream.damage)
             self._manifests[folder] = storage.parse_manifest(content, file)
         elif name == storage.RECORDS:
             self._saved_records[folder] = storage.read_records(stream, file)
-            self._count(file, stream.bytes_read)
-        elif self._bundle.claims(file, head):
-            if self._bundle.needs(file):
+            self._count_bytes(file, stream.bytes_read)
+        elif self._bundle.register_file(file, head):
+            if self._bundle.needs_content(file):
                 self._read_bundle_file(file, stream)
-        elif not named and _NEVER_OBJECTS.search(file):
+        elif not is_explicit_path and _LOG_OR_DOC_PATH_PATTERN.search(file):
             return False
-        elif named or name.endswith(_DATA_SUFFIXES) or has_objects(head.decode(errors="replace")):
+        elif is_explicit_path or name.endswith(_DATA_SUFFIXES) or has_objects(head.decode(errors="replace")):
             return self._read_export(file, stream)
         else:
             return False
         return True
 
     def _read_bundle_file(self, file: str, stream: ByteStream) -> None:
-        data = self._take(file, stream)
+        data = self._read_limited(file, stream)
         try:
             if stream.damage:
                 raise InputError.single(file, f"is incomplete: {stream.damage}")
@@ -140,11 +140,11 @@ class _Reader:
             self._bundle.add_error(file, error)
 
     def _read_export(self, file: str, stream: ByteStream) -> bool:
-        data = self._take(file, stream)
+        data = self._read_limited(file, stream)
         try:
             content = self._decode(data, file)
         except InputError as error:
-            if b"\0" in data[:_HEAD] and len(data) <= self._file_limit and not kind_of_file(file):
+            if b"\0" in data[:_HEAD_BYTES] and len(data) <= self._file_limit and not kind_of_file(file):
                 return False  # Advice on encodings would not help with a binary file.
             self._add_error(file, error)
             return True
@@ -163,17 +163,17 @@ class _Reader:
         self._exports.append(export)
         return True
 
-    def _take(self, file: str, stream: ByteStream) -> bytes:
+    def _read_limited(self, file: str, stream: ByteStream) -> bytes:
         """Return a file's bytes, up to just over the limit. The logs in a dump do not count."""
         data = bytearray()
         for chunk in without_logs(stream):
             data += chunk
             if len(data) > self._file_limit:
                 break
-        self._count(file, len(data))
+        self._count_bytes(file, len(data))
         return bytes(data)
 
-    def _count(self, file: str, size: int) -> None:
+    def _count_bytes(self, file: str, size: int) -> None:
         self._bytes_read += size
         limit = storage.TOTAL_SIZE_FACTOR * self._file_limit
         if self._bytes_read > limit:
@@ -196,7 +196,7 @@ class _Reader:
         saved_name = _require_single_name({manifest.name for manifest in self._manifests.values()}, path)
         name = _require_single_name(self._bundle.cluster_names, path) or saved_name
         nodes = [record for export in self._exports for record in export.records if record.kind == "Node"]
-        exports = [*self._exports, *self._bundle.exports(nodes)]
+        exports = [*self._exports, *self._bundle.iter_exports(nodes)]
         if len(saved_exports) == 1 and not exports:
             return Snapshot(saved_exports[0].records, saved_exports[0].reads, name, saved_exports[0].notes)
         if not saved_exports and not any(export.records for export in exports):
@@ -219,7 +219,7 @@ class _Reader:
 def without_logs(stream: ByteStream) -> Iterator[bytes]:
     """Yield a stream with empty lines in place of the logs in a dump, which can be huge and need not be UTF-8."""
     in_logs = False
-    while chunk := stream.take(_HEAD):
+    while chunk := stream.take(_HEAD_BYTES):
         chunk += stream.take(stream.peek(1024).find(b"\n") + 1)  # Do not split a marker.
         for segment in _LOG_MARKER.split(chunk):
             if _LOG_MARKER.fullmatch(segment):

@@ -43,10 +43,10 @@ _IDENTIFYING_COLUMNS = (
     ("PodMetrics", {"CPU(CORES)"}),
 )
 """The columns that identify the kind of object in a table. The first matching entry wins."""
-_FAILED = re.compile(
+_FAILED_STATUS_PATTERN = re.compile(
     r"Failed|Evicted|OutOf\w+|(?:Init:)?ContainerStatusUnknown|\w*Shutdown|UnexpectedAdmissionError"
 )
-_PENDING = re.compile(r"Pending|SchedulingGated|ContainerCreating|PodInitializing|Init:.*")
+_PENDING_STATUS_PATTERN = re.compile(r"Pending|SchedulingGated|ContainerCreating|PodInitializing|Init:.*")
 _TEMPLATE_HASH = re.compile(r"(.+)-(?:[bcdfghjklmnpqrstvwxz0-9]{5,10}|[0-9a-f]{6,10})")
 
 
@@ -92,7 +92,7 @@ def read_tables(content: str, export: Export, offset: int = 0) -> None:
                 export.records.append(record)
 
 
-def _split_row(line: str, header: ColumnHeader, file: str, number: int) -> Row:
+def _split_row(line: str, header: ColumnHeader, file: str, line_number: int) -> Row:
     names = header.names
     cells = CELL_PATTERN.findall(line)
     if len(cells) > len(names) and names[-1] == "MESSAGE":
@@ -102,37 +102,37 @@ def _split_row(line: str, header: ColumnHeader, file: str, number: int) -> Row:
         truncated = "AGE" in names and len(line) <= header.starts[names.index("AGE")]
         if len(cells) < 2 or misaligned or truncated:
             message = "the row does not line up with the table's header"
-            raise InputError.single(file, message, "export with `-o json` instead", number)
+            raise InputError.single(file, message, "export with `-o json` instead", line_number)
         cells = header.slice_row(line)
     return dict(zip(names, cells, strict=True))
 
 
 def row_record(cells: Mapping[str, str], file: str, line: int = 0, kind: str = "") -> Record | None:
     """Return the record of a table row, given by column heading; None if the columns identify no supported kind."""
-    row = {column.upper(): printed_value(cell) for column, cell in cells.items()}
+    row = {column.upper(): strip_placeholder(cell) for column, cell in cells.items()}
     kind = kind or _kind_of_row(row)
     if kind not in _BUILDERS:
         return None
     data = _BUILDERS[kind](row)
     metadata = data.setdefault("metadata", {})
     metadata.setdefault("name", _parse_name(row))
-    metadata["labels"] = metadata.get("labels", {}) | key_values(row.get("LABELS", ""))
+    metadata["labels"] = metadata.get("labels", {}) | parse_key_values(row.get("LABELS", ""))
     if KUBERNETES_KINDS[kind].namespaced:
         metadata["namespace"] = row.get("NAMESPACE", "")
     return kubernetes_record(kind, data, file, line, Detail.TABLE)
 
 
-def printed_value(text: str) -> str:
+def strip_placeholder(text: str) -> str:
     """Return a value; empty for kubectl's placeholders."""
     return "" if text in ("<none>", "<unknown>", "<unset>") else text
 
 
-def key_values(text: str) -> Row:
+def parse_key_values(text: str) -> Row:
     """Parse ``a=1,b=2``."""
     return {key: value for key, _, value in (item.partition("=") for item in re.findall(r"[^\s,]+", text))}
 
 
-def leading_count(text: str) -> int | None:
+def parse_leading_int(text: str) -> int | None:
     """Return the integer that a text starts with, or None."""
     match = re.match(r"[0-9]{1,12}", text)
     return int(match[0]) if match else None
@@ -165,7 +165,7 @@ def _parse_name(row: Row) -> str:
 
 def _parse_fraction(text: str) -> tuple[int | None, int | None]:
     numerator, _, denominator = text.partition("/")
-    return leading_count(numerator), leading_count(denominator)
+    return parse_leading_int(numerator), parse_leading_int(denominator)
 
 
 def _build_node(row: Row) -> Object:
@@ -186,7 +186,7 @@ def _build_node(row: Row) -> Object:
 
 def _build_pod(row: Row) -> Object:
     status_text = row.get("STATUS", "")
-    restarts = leading_count(row.get("RESTARTS", "")) or 0
+    restarts = parse_leading_int(row.get("RESTARTS", "")) or 0
     ready, total = _parse_fraction(row.get("READY", ""))
     status: Object = {"phase": _pod_phase(status_text, ready, restarts), "podIP": row.get("IP")}
     if status_text != "Running":
@@ -201,25 +201,29 @@ def _build_pod(row: Row) -> Object:
     return {"metadata": metadata, "spec": {"nodeName": row.get("NODE")}, "status": status}
 
 
-def _pod_phase(printed: str, ready: int | None, restarts: int) -> str:
-    if printed in ("Completed", "Succeeded") and not ready:
+def _pod_phase(status_text: str, ready: int | None, restarts: int) -> str:
+    if status_text in ("Completed", "Succeeded") and not ready:
         return "Succeeded"
-    if _FAILED.fullmatch(printed) or (printed == "Error" and not restarts and not ready):
+    if _FAILED_STATUS_PATTERN.fullmatch(status_text) or (
+        status_text == "Error" and not restarts and not ready
+    ):
         return "Failed"
-    if _PENDING.fullmatch(printed):
+    if _PENDING_STATUS_PATTERN.fullmatch(status_text):
         return "Pending"
-    return printed if printed in ("", "Unknown") else "Running"
+    return status_text if status_text in ("", "Unknown") else "Running"
 
 
 def _build_template(row: Row) -> Object:
     containers = [{"image": image} for image in row.get("IMAGES", "").split(",")]
-    return {"spec": {"containers": containers, "nodeSelector": key_values(row.get("NODE SELECTOR", ""))}}
+    return {
+        "spec": {"containers": containers, "nodeSelector": parse_key_values(row.get("NODE SELECTOR", ""))}
+    }
 
 
 def _build_replicated_workload(row: Row) -> Object:
     ready, desired = _parse_fraction(row.get("READY") or row.get("AVAILABLE", ""))
     if desired is None:
-        desired = leading_count(row.get("DESIRED", ""))
+        desired = parse_leading_int(row.get("DESIRED", ""))
     status = {} if ready is None or desired is None else {"readyReplicas": ready}
     return {"spec": {"replicas": desired, "template": _build_template(row)}, "status": status}
 
@@ -233,8 +237,8 @@ def _build_replica_set(row: Row) -> Object:
 
 def _build_daemon_set(row: Row) -> Object:
     status = {
-        "numberReady": leading_count(row.get("READY", "")),
-        "desiredNumberScheduled": leading_count(row.get("DESIRED", "")),
+        "numberReady": parse_leading_int(row.get("READY", "")),
+        "desiredNumberScheduled": parse_leading_int(row.get("DESIRED", "")),
     }
     return {"spec": {"template": _build_template(row)}, "status": {} if None in status.values() else status}
 
@@ -255,7 +259,7 @@ def _build_cron_job(row: Row) -> Object:
     }
     return {
         "spec": spec,
-        "status": {"active": [{"kind": "Job"}] if leading_count(row.get("ACTIVE", "")) else []},
+        "status": {"active": [{"kind": "Job"}] if parse_leading_int(row.get("ACTIVE", "")) else []},
     }
 
 
@@ -292,7 +296,7 @@ def _build_event(row: Row) -> Object:
         "type": row.get("TYPE"),
         "reason": row.get("REASON"),
         "message": mask_text(row.get("MESSAGE", "")),
-        "count": leading_count(row.get("COUNT") or row.get("LAST SEEN", "").partition("(x")[2]),
+        "count": parse_leading_int(row.get("COUNT") or row.get("LAST SEEN", "").partition("(x")[2]),
         "source": {"component": row.get("SOURCE", "").partition(",")[0]},
     }
     return {"metadata": {"name": _parse_name(row) or event_name(event)}, **event}

@@ -45,8 +45,8 @@ class SnapshotFileWalker:
         self._limits = replace(
             JSON_LIMITS.with_env_overrides(), size=_UNPACKED_SIZE_FACTOR * self._file_limit
         )
-        self._unpacked = 0
-        self._files = 0
+        self._unpacked_bytes = 0
+        self._file_count = 0
 
     def __iter__(self) -> ArchiveMembers:
         if os.path.isdir(self._path):  # noqa: PTH112 (Path.is_dir raises if permission is denied)
@@ -126,15 +126,15 @@ class SnapshotFileWalker:
             yield ArchiveMember(name, None, f"is incomplete: {damage}")
 
     def _count_file(self) -> None:
-        self._files += 1
-        if self._files > MAX_FILES:
+        self._file_count += 1
+        if self._file_count > MAX_FILES:
             raise InputError.single(self._path, f"has more than {MAX_FILES:,} files", "pass a part of it")
 
     def _limit_unpacked_size(self, source: ByteStream) -> ByteStream:
         def iter_counted_chunks() -> Iterator[bytes]:
             for chunk in source.iter_chunks():
-                self._unpacked += len(chunk)
-                if self._unpacked > self._limits.size:
+                self._unpacked_bytes += len(chunk)
+                if self._unpacked_bytes > self._limits.size:
                     raise make_limit_error(
                         str(self._path),
                         f"unpacks to more than {format_size_limit(self._limits.size)}",

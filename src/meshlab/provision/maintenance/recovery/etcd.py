@@ -76,7 +76,7 @@ def plan_recovery(
     def matches_request(plan: Plan) -> bool:
         return get_recovery_arguments(plan, topology) is not None
 
-    add_steps = partial(_build_plan, lost, snapshot)
+    add_steps = partial(_validate_and_add_steps, lost, snapshot)
     return build_plan(
         topology,
         target,
@@ -87,17 +87,17 @@ def plan_recovery(
     )
 
 
-def _build_plan(
-    lost: Collection[str], snapshot: Path | None, draft: PlanBuilder, observed: ObservedState
+def _validate_and_add_steps(
+    lost: Collection[str], snapshot: Path | None, builder: PlanBuilder, observed: ObservedState
 ) -> None:
-    topology = draft.topology
+    topology = builder.topology
     nodes = {machine.name: machine for machine in topology.control_plane}
     for name in lost:
         if name not in nodes:
             raise InputError.single(
                 "--lost", f"{name} is not a control-plane node", f"use one of {', '.join(nodes)}"
             )
-    if draft.mode == "omni":
+    if builder.mode == "omni":
         raise CannotPlan(
             "only Omni can reset this cluster's nodes and bootstrap etcd. If Omni backups are enabled, recreate the"
             " cluster from one (`bootstrapSpec` in the cluster template)"
@@ -105,7 +105,7 @@ def _build_plan(
     survivors = _select_survivors(_query_nodes(observed.context, topology), lost)
     snapshot_settings = _resolve_snapshot(snapshot, open_snapshot_store(observed.context))
     source = _select_bootstrap_node(survivors, snapshot)
-    _add_recovery_steps(draft, [node.machine for node in survivors], source, snapshot_settings)
+    _add_recovery_steps(builder, [node.machine for node in survivors], source, snapshot_settings)
 
 
 def get_recovery_arguments(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
@@ -220,12 +220,12 @@ def _resolve_snapshot(snapshot: Path | None, store: EncryptedSnapshotStore) -> d
 
 
 def _add_recovery_steps(
-    draft: PlanBuilder, survivors: Sequence[Machine], source: Machine, snapshot_settings: dict[str, str]
+    builder: PlanBuilder, survivors: Sequence[Machine], source: Machine, snapshot_settings: dict[str, str]
 ) -> None:
     addresses = [machine.address for machine in survivors]
     backup_step = ""
     if "saved_by" in snapshot_settings:
-        backup_step = draft.add(
+        backup_step = builder.add(
             "etcd/save",
             "talos.save-etcd",
             f"Back up etcd data from {source.name}",
@@ -236,7 +236,7 @@ def _add_recovery_steps(
             settings={"address": source.address},
         )
     wipe_steps = [
-        draft.add(
+        builder.add(
             f"etcd/empty-{machine.name}",
             "talos.empty-etcd",
             f"Wipe etcd data on {machine.name}",
@@ -249,7 +249,7 @@ def _add_recovery_steps(
         )
         for machine in survivors
     ]
-    bootstrap_step = draft.add(
+    bootstrap_step = builder.add(
         "etcd/recover",
         "talos.recover-etcd",
         f"Bootstrap etcd on {source.name} from the snapshot",
@@ -261,7 +261,7 @@ def _add_recovery_steps(
         settings={"address": source.address, "control_plane": addresses, **snapshot_settings},
         preconditions=("etcd data is wiped on every remaining control-plane node",),
     )
-    voters_step = draft.add(
+    voters_step = builder.add(
         "etcd/voters",
         "talos.etcd-voters",
         f"Wait for {len(survivors)} etcd voter{'s' if len(survivors) > 1 else ''}",
@@ -271,7 +271,7 @@ def _add_recovery_steps(
         system="talos",
         settings={"control_plane": addresses},
     )
-    api_step = draft.add(
+    api_step = builder.add(
         "kubernetes/api-after-recovery",
         "kubernetes.api",
         "Wait for the Kubernetes API",
@@ -280,14 +280,14 @@ def _add_recovery_steps(
         voters_step,
         settings={"control_plane": addresses},
     )
-    draft.add(
+    builder.add(
         "kubernetes/nodes-after-recovery",
         "kubernetes.nodes",
         "Wait for the remaining nodes to be Ready",
         "Kubelets reconnect to the API servers automatically.",
         NODES_READY_DURATION,
         api_step,
-        settings={"machines": [machine.name for machine in (*survivors, *draft.topology.workers)]},
+        settings={"machines": [machine.name for machine in (*survivors, *builder.topology.workers)]},
     )
-    if len(survivors) == len(draft.topology.control_plane):
-        add_vault_and_chain_recovery(draft, survivors[0], api_step)
+    if len(survivors) == len(builder.topology.control_plane):
+        add_vault_and_chain_recovery(builder, survivors[0], api_step)

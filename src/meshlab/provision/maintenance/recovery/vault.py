@@ -34,12 +34,12 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
     def matches_request(plan: Plan) -> bool:
         return any(step.operation == "vault.leads" for step in plan)
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        workload = draft.find_vault()
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        workload = builder.find_vault()
         if workload is None:
             raise CannotPlan("the spec has no Vault workload")
         pods = vault.list_pod_names(workload.replicas)
-        _add_recovery_steps(draft, pods, _select_survivors(observed.read_vault_statuses(pods)))
+        _add_recovery_steps(builder, pods, _select_survivors(observed.read_vault_statuses(pods)))
 
     return build_plan(
         topology,
@@ -75,13 +75,13 @@ def _select_survivors(states: Mapping[str, VaultPodStatus]) -> list[str]:
     return survivors
 
 
-def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str]) -> None:
+def _add_recovery_steps(builder: PlanBuilder, pods: list[str], survivors: list[str]) -> None:
     peers_manifest = vault.build_recovery_config(survivors)
     names = " and ".join(survivors)
-    bringup_builder = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    bringup_builder = PlanBuilder(builder.topology, builder.target, mode=builder.mode)
     add_vault_steps(bringup_builder)
     template = next(step for step in bringup_builder.steps if step.id == "kubernetes/vault-statefulset")
-    statefulset_applied = draft.add(
+    statefulset_applied = builder.add(
         template.id,
         template.operation,
         "Ensure Vault pods support peers.json recovery",
@@ -91,7 +91,7 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         natural_key=template.natural_key,
     )
     last_steps = [
-        draft.add(
+        builder.add(
             "kubernetes/vault-peers",
             "kubernetes.apply",
             f"Reset Vault's Raft membership to {names}",
@@ -103,7 +103,7 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         )
     ]
     for pod in survivors:
-        restart_step = draft.add(
+        restart_step = builder.add(
             f"vault/restart-{pod}",
             "vault.restart",
             f"Restart {pod}",
@@ -112,8 +112,8 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
             *last_steps,
             settings={"pods": [pod]},
         )
-        last_steps = [_add_unseal(draft, pod, restart_step)]
-    leader_elected = draft.add(
+        last_steps = [_add_unseal(builder, pod, restart_step)]
+    leader_elected = builder.add(
         "vault/leads",
         "vault.leads",
         "Wait for Vault to elect a leader",
@@ -122,7 +122,7 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         *last_steps,
         settings={"pods": survivors},
     )
-    peers_deleted = draft.add(
+    peers_deleted = builder.add(
         "kubernetes/vault-peers-gone",
         "kubernetes.apply",
         "Delete the peers.json recovery ConfigMap",
@@ -133,8 +133,8 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
         settings={"manifest": peers_manifest},
         natural_key=f"ConfigMap {vault.NAMESPACE}/{vault.RECOVERY_CONFIG_MAP}",
     )
-    join_steps = [_add_unseal(draft, pod, peers_deleted) for pod in pods if pod not in survivors]
-    draft.add(
+    join_steps = [_add_unseal(builder, pod, peers_deleted) for pod in pods if pod not in survivors]
+    builder.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
@@ -145,13 +145,13 @@ def _add_recovery_steps(draft: PlanBuilder, pods: list[str], survivors: list[str
     )
 
 
-def _add_unseal(draft: PlanBuilder, pod: str, after: str) -> str:
-    return draft.add(
+def _add_unseal(builder: PlanBuilder, pod: str, prerequisite: str) -> str:
+    return builder.add(
         f"vault/unseal-{pod}",
         "vault.unseal",
         f"Unseal {pod}",
         "A sealed Vault pod cannot take part in Raft.",
         UNSEAL_DURATION,
-        after,
+        prerequisite,
         settings={"pods": [pod]},
     )

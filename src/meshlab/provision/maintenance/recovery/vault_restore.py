@@ -54,7 +54,7 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
         The snapshot does not exist or is corrupt.
     """
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         if target.clients is not None and target.clients.vault is not None:
             raise CannotPlan(
                 "restoring a snapshot can invalidate the token of the client passed as vault=: bind without it, so"
@@ -65,12 +65,12 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
                 "restoring a snapshot rolls back Vault's tokens and requires the root token: remove vault_token_file"
                 " from the target"
             )
-        pods = require_vault_access(draft, observed)
+        pods = require_vault_access(builder, observed)
         source = _resolve_snapshot(observed.context, snapshot)
         discarded_changes = _list_discarded_changes(observed, pods, source)
-        _add_restore_steps(draft, pods, source, initialised=discarded_changes is not None)
+        _add_restore_steps(builder, pods, source, initialised=discarded_changes is not None)
         if discarded_changes:
-            draft.edits["vault/restore"] = discarded_changes
+            builder.edits["vault/restore"] = discarded_changes
 
     name = f"Restore Vault in {topology.name} from a snapshot"
     return build_plan(
@@ -142,20 +142,20 @@ def _list_discarded_changes(
 
 
 def _add_restore_steps(
-    draft: PlanBuilder, pods: list[str], source: RestoreSource, *, initialised: bool
+    builder: PlanBuilder, pods: list[str], source: RestoreSource, *, initialised: bool
 ) -> None:
     taken_at = f"{source.taken_at:%Y-%m-%d %H:%M:%S} UTC"
-    last_step = draft.add(
+    last_step = builder.add(
         "vault/restore",
         "vault.restore",
         f"Overwrite all Vault data with the snapshot of {taken_at}",
         "Secrets, policies and tokens written after the snapshot are lost; those deleted after it return.",
         RESTORE_DURATION,
-        *([add_vault_snapshot(draft, pods)] if initialised else []),
+        *([add_vault_snapshot(builder, pods)] if initialised else []),
         settings={"pods": pods, **source.settings},
     )
     if not initialised:
-        last_step = draft.add(
+        last_step = builder.add(
             f"vault/restart-{pods[0]}",
             "vault.restart",
             f"Restart {pods[0]}",
@@ -165,9 +165,9 @@ def _add_restore_steps(
             settings={"pods": [pods[0]]},
         )
     unseal_steps = add_unseal_steps(
-        draft, pods, "An older snapshot may need its original unseal keys.", last_step
+        builder, pods, "An older snapshot may need its original unseal keys.", last_step
     )
-    voters_ready = draft.add(
+    voters_ready = builder.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
@@ -177,7 +177,7 @@ def _add_restore_steps(
         settings={"pods": pods},
     )
     if "copy" in source.settings:
-        draft.add(
+        builder.add(
             "vault/known",
             "vault.known",
             "Verify that the snapshot was restored",

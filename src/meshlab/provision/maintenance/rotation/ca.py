@@ -101,19 +101,19 @@ def plan_rotation(topology: Topology, target: Target, component: CaComponent) ->
     )
 
 
-def _add_steps(component: CaComponent, draft: PlanBuilder, observed: ObservedState) -> None:
-    topology = draft.topology
-    target = draft.target
+def _add_steps(component: CaComponent, builder: PlanBuilder, observed: ObservedState) -> None:
+    topology = builder.topology
+    target = builder.target
     context = observed.context
     manages_vault = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
-    workload = draft.find_vault() if manages_vault and component == "kubernetes" else None
+    workload = builder.find_vault() if manages_vault and component == "kubernetes" else None
     pods = (
         {pod: observed.read_vault_pod(pod)[0] for pod in vault.list_pod_names(workload.replicas)}
         if workload
         else {}
     )
-    if draft.mode == "omni":
-        _add_omni_rotation(draft, component, context, pods)
+    if builder.mode == "omni":
+        _add_omni_rotation(builder, component, context, pods)
         return
     if target.clients is not None and component in target.clients.systems:
         raise CannotPlan(
@@ -137,9 +137,9 @@ def _add_steps(component: CaComponent, draft: PlanBuilder, observed: ObservedSta
     )
     last_steps: Sequence[str] = ()
     for phase in phases:
-        last_steps = _add_phase(draft, component, phase, last_steps)
+        last_steps = _add_phase(builder, component, phase, last_steps)
         if component == "kubernetes":
-            last_steps = _add_pod_updates(draft, phase, last_steps, pods)
+            last_steps = _add_pod_updates(builder, phase, last_steps, pods)
 
 
 def get_rotated_component(plan: Plan) -> CaComponent | None:
@@ -157,11 +157,11 @@ def get_rotated_component(plan: Plan) -> CaComponent | None:
 
 
 def _add_omni_rotation(
-    draft: PlanBuilder, component: CaComponent, context: OperationContext, pods: Mapping[str, str]
+    builder: PlanBuilder, component: CaComponent, context: OperationContext, pods: Mapping[str, str]
 ) -> None:
     """Add a rotation by Omni. It does not pause between phases, so pods are updated only at the end."""
     name = component.capitalize()
-    count = len(draft.topology.machines)
+    count = len(builder.topology.machines)
     try:
         request_settings = {
             "of": component,
@@ -174,18 +174,18 @@ def _add_omni_rotation(
         )
     except StepFailed as error:
         raise CannotPlan(f"cannot determine the current CA: {error}") from None
-    request_step = draft.add(
+    request_step = builder.add(
         f"omni/{component}-authority",
         "omni.authority",
         f"Rotate the {name} CA through Omni",
         "Credentials that connect through Omni stay valid; those that connect directly to nodes stop working.",
         VAULT_CALL_DURATION,
         settings=request_settings,
-        natural_key=f"the {name} CA of {draft.topology.name} in Omni",
+        natural_key=f"the {name} CA of {builder.topology.name} in Omni",
         caution=_OMNI_ROTATION_WARNING if component == "kubernetes" else "",
     )
     per_node = NODE_UPDATE_DURATIONS[component]
-    completion_step = draft.add(
+    completion_step = builder.add(
         f"omni/{component}-rotated",
         "omni.rotated",
         f"Wait for Omni to rotate the CA on {count} nodes",
@@ -196,7 +196,7 @@ def _add_omni_rotation(
         settings=request_settings | {"machines": count},
     )
     if component == "kubernetes":
-        publish_step = draft.add(
+        publish_step = builder.add(
             "kubernetes/authority-told",
             "kubernetes.authority-told",
             "Wait for kube-root-ca.crt to contain only the new CA",
@@ -206,8 +206,8 @@ def _add_omni_rotation(
             intent="check",
             settings={"former": old_fingerprints},
         )
-        vault_updated = _add_pod_updates(draft, "alone", [publish_step], pods)
-        _add_pod_updates(draft, "issuing", vault_updated, pods)
+        vault_updated = _add_pod_updates(builder, "alone", [publish_step], pods)
+        _add_pod_updates(builder, "issuing", vault_updated, pods)
 
 
 def _require_known_cas(
@@ -257,30 +257,30 @@ def _extract_ca_fingerprints(config: Secret[str], ca_name: RotatableCA) -> set[s
 
 
 def _add_phase(
-    draft: PlanBuilder, component: CaComponent, phase: RotationStage, before: Sequence[str]
+    builder: PlanBuilder, component: CaComponent, phase: RotationStage, prerequisites: Sequence[str]
 ) -> list[str]:
     """Add one phase: update the secret store, then one machine at a time."""
     title, reason = _PHASE_DESCRIPTIONS[phase]
-    last_step = draft.add(
+    last_step = builder.add(
         f"strongbox/{component}-{phase}",
         "strongbox.authority",
         title.format(name=component.capitalize()),
         reason,
         SECRET_STORE_DURATION,
-        *before,
+        *prerequisites,
         settings={"authority": CA_BY_COMPONENT[component], "turn": phase},
         natural_key="secret store",
     )
-    machines = [*draft.topology.control_plane, *draft.topology.workers]
+    machines = [*builder.topology.control_plane, *builder.topology.workers]
     if phase == "alone":  # workers first: a kubelet may use a certificate from the old CA until it is updated
-        machines = [*draft.topology.workers, *draft.topology.control_plane]
+        machines = [*builder.topology.workers, *builder.topology.control_plane]
     reason = (
         "Changes the certificates that the node presents and trusts, without downtime."
         if component == "talos"
         else "Restarts the node's kubelet and any API server. Pods keep running; clients use another API server."
     )
     for machine in machines:
-        last_step = draft.add(
+        last_step = builder.add(
             f"talos/{component}-{phase}-{machine.name}",
             "strongbox.followed",
             _NODE_STEP_TITLES[phase].format(machine=machine.name),
@@ -299,17 +299,20 @@ def _add_phase(
 
 
 def _add_pod_updates(
-    draft: PlanBuilder, phase: RotationStage, last: Sequence[str], machines: Mapping[str, str]
+    builder: PlanBuilder,
+    phase: RotationStage,
+    prerequisites: Sequence[str],
+    machine_by_pod: Mapping[str, str],
 ) -> list[str]:
     """Add a phase's steps for pods that use the Kubernetes API, which load its CA only at startup.
 
-    `machines` maps each Vault pod to its machine. It is empty unless meshlab manages Vault.
+    `machine_by_pod` maps each Vault pod to its machine. It is empty unless meshlab manages Vault.
     """
-    last_steps = list(last)
-    pods = list(machines)
+    last_steps = list(prerequisites)
+    pods = list(machine_by_pod)
     if pods and phase != "issuing":  # the issuing phase does not change the set of trusted CAs
         last_steps = [
-            draft.add(
+            builder.add(
                 f"vault/sign-in-{phase}",
                 "vault.kubernetes-auth",
                 "Update the Kubernetes CAs that Vault trusts",
@@ -322,7 +325,7 @@ def _add_pod_updates(
     if phase != "issuing":
         return last_steps
     last_steps = [
-        draft.add(
+        builder.add(
             "kubernetes/system-pods",
             "kubernetes.system-pods",
             "Restart the kube-system pods",
@@ -333,9 +336,9 @@ def _add_pod_updates(
         )
     ]
     if pods:
-        last_steps = [_add_vault_voters_wait(draft, pods, "before", last_steps)]
+        last_steps = [_add_vault_voters_wait(builder, pods, "before", last_steps)]
     for pod in pods:
-        restart_step = draft.add(
+        restart_step = builder.add(
             f"vault/restart-{pod}",
             "vault.restart",
             f"Restart {pod}",
@@ -344,21 +347,23 @@ def _add_pod_updates(
             *last_steps,
             settings={"pods": [pod]},
             # With fewer than three pods an outage is unavoidable, so the quorum guard must not block it.
-            effects=(Effect(machines[pod], during=State.SEALED),) if len(pods) > 2 else (),
+            effects=(Effect(machine_by_pod[pod], during=State.SEALED),) if len(pods) > 2 else (),
             only="hashicorp",
         )
-        unseal_steps = add_unseal_steps(draft, [pod], "Vault is sealed after a restart.", restart_step)
-        last_steps = [_add_vault_voters_wait(draft, pods, f"after-{pod}", unseal_steps)]
+        unseal_steps = add_unseal_steps(builder, [pod], "Vault is sealed after a restart.", restart_step)
+        last_steps = [_add_vault_voters_wait(builder, pods, f"after-{pod}", unseal_steps)]
     return last_steps
 
 
-def _add_vault_voters_wait(draft: PlanBuilder, pods: list[str], suffix: str, needs: Sequence[str]) -> str:
-    return draft.add(
+def _add_vault_voters_wait(
+    builder: PlanBuilder, pods: list[str], suffix: str, prerequisites: Sequence[str]
+) -> str:
+    return builder.add(
         f"vault/voters-{suffix}",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
         "A Vault pod is restarted only when all others are healthy voters.",
         VOTERS_DURATION,
-        *needs,
+        *prerequisites,
         settings={"pods": pods},
     )

@@ -42,17 +42,17 @@ def is_jwt_rotation_plan(plan: Plan) -> bool:
     return any(step.operation == "chains.new-jwt" for step in plan)
 
 
-def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
+def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
     store = observed.context.strongbox
     nodes = [
         (chain, *node)
-        for chain in draft.list_chain_workloads()
+        for chain in builder.list_chain_workloads()
         if chain.role == "ethereum"
         for node in get_machines_by_stateful_set(chain).items()
     ]
     if not nodes or JWT not in store:
-        raise CannotPlan(f"{draft.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
-    last_step = draft.add(
+        raise CannotPlan(f"{builder.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
+    last_step = builder.add(
         "strongbox/jwt",
         "chains.new-jwt",
         "Generate a new Engine API JWT secret",
@@ -61,10 +61,10 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         settings={"former": fingerprint_jwt(store)},
         natural_key="secret store",
     )
-    (last_step,) = add_chain_secret_steps(draft, "ethereum", "ethereum", last_step)
+    (last_step,) = add_chain_secret_steps(builder, "ethereum", "ethereum", last_step)
     for chain, name, machine in nodes:
         pod = f"{name}-0"
-        last_step = draft.add(
+        last_step = builder.add(
             f"chains/end-{name}",
             "chains.end-pod",
             f"Restart {pod}",
@@ -80,7 +80,7 @@ def _add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
         reason = "The Ethereum node keeps its data and catches up on missed blocks."
         settings = {"pods": {pod: machine}}
         title = f"Wait for {name} to serve RPC again"
-        last_step = draft.add(
+        last_step = builder.add(
             f"chains/{name}",
             "chains.serves",
             title,

@@ -59,9 +59,9 @@ class PodSealState:
     def is_serving(self) -> bool:
         return self.reachable and not (self.seal and self.seal.sealed)
 
-    def needs_migration(self, desired: str) -> bool:
+    def needs_migration(self, desired_seal: str) -> bool:
         """Return whether the pod's data is known to use a different seal. A migrating pod reports its target seal."""
-        return self.seal is not None and (self.seal.kind == desired) == self.seal.migrating
+        return self.seal is not None and (self.seal.kind == desired_seal) == self.seal.migrating
 
 
 def plan_reseal(topology: Topology, target: Target) -> Plan:
@@ -84,8 +84,8 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
             and attach(target, topology.name, plan.run).outcome in _RESUMABLE_OUTCOMES
         )
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        names = require_vault_access(draft, observed, allow_migration=True)
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        names = require_vault_access(builder, observed, allow_migration=True)
         store = observed.context.strongbox
         assert workload is not None
         if keys.INIT_REPLY not in store:
@@ -95,7 +95,7 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         if keys.PENDING_KEYS in store:
             raise CannotPlan("a Vault rekey is unfinished: complete it with `meshlab apply --rekey` first")
         pods = [_read_pod_state(observed, name) for name in names]
-        add_migration_steps(draft, workload, pods, in_progress=keys.SEAL_MIGRATION_FLAG in store)
+        add_migration_steps(builder, workload, pods, in_progress=keys.SEAL_MIGRATION_FLAG in store)
 
     return build_plan(
         topology,
@@ -128,14 +128,14 @@ def _read_pod_state(observed: ObservedState, name: str) -> PodSealState:
 
 
 def add_migration_steps(
-    draft: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
+    builder: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
 ) -> None:
     """Add the steps from the pods' current state to the workload's seal, or raise `CannotPlan`."""
     desired_seal = workload.seal or "shamir"
     names = [pod.name for pod in pods]
-    _require_migratable(draft, workload, pods, in_progress=in_progress)
-    last_steps = [] if in_progress else [add_vault_snapshot(draft, names)]
-    start_step = draft.add(
+    _require_migratable(builder, workload, pods, in_progress=in_progress)
+    last_steps = [] if in_progress else [add_vault_snapshot(builder, names)]
+    start_step = builder.add(
         "vault/under-way",
         "vault.under-way",
         "Record the start of the seal migration",
@@ -143,13 +143,13 @@ def add_migration_steps(
         VAULT_CALL_DURATION,
         *last_steps,
     )
-    last_steps = add_unseal_access_steps(draft, start_step) if desired_seal == "awskms" else [start_step]
+    last_steps = add_unseal_access_steps(builder, start_step) if desired_seal == "awskms" else [start_step]
     # Unavailable pods go first, as restarting them costs no vote. The current leader cannot migrate, so it is last.
     restart_order = sorted(pods, key=lambda pod: (pod.is_serving, pod.is_leader))
     if any(pod.needs_migration(desired_seal) for pod in pods):
-        restart_step = _add_rolling_restart(draft, workload, restart_order, desired_seal, last_steps)
+        restart_step = _add_rolling_restart(builder, workload, restart_order, desired_seal, last_steps)
         last_steps = [
-            draft.add(
+            builder.add(
                 "vault/migrated",
                 "vault.migrated",
                 f"Verify that every Vault pod uses the {desired_seal} seal",
@@ -159,23 +159,23 @@ def add_migration_steps(
                 settings={"pods": names, "seal": desired_seal},
             )
         ]
-    last_step = draft.add(
+    last_step = builder.add(
         "vault/shares",
         "vault.shares",
         f"Store the key shares as {'unseal' if desired_seal == 'shamir' else 'recovery'} keys",
         "The key shares themselves do not change and need no redistribution.",
         VAULT_CALL_DURATION,
-        _add_rolling_restart(draft, workload, restart_order, "", last_steps),
+        _add_rolling_restart(builder, workload, restart_order, "", last_steps),
         settings={"seal": desired_seal},
         natural_key="secret store",
     )
-    last_step = add_vault_snapshot(draft, names, last_step, name="vault/save-after")
+    last_step = add_vault_snapshot(builder, names, last_step, name="vault/save-after")
     last_step = (
-        add_unseal_access_removal(draft, last_step)
-        if desired_seal == "shamir" and draft.cloud_machines
+        add_unseal_access_removal(builder, last_step)
+        if desired_seal == "shamir" and builder.cloud_machines
         else last_step
     )
-    draft.add(
+    builder.add(
         "vault/arrived",
         "vault.under-way",
         "Record the end of the seal migration",
@@ -187,7 +187,7 @@ def add_migration_steps(
 
 
 def _require_migratable(
-    draft: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
+    builder: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
 ) -> None:
     desired_seal = workload.seal or "shamir"
     if other_images := sorted({pod.image for pod in pods} - {workload.image}):
@@ -197,7 +197,7 @@ def _require_migratable(
         )
     if desired_seal == "awskms" and (reason := find_kms_problem(workload)):
         raise CannotPlan(reason)
-    on_premises = sorted({pod.machine for pod in pods} - {machine.name for machine in draft.cloud_machines})
+    on_premises = sorted({pod.machine for pod in pods} - {machine.name for machine in builder.cloud_machines})
     if desired_seal == "awskms" and on_premises:
         raise CannotPlan(f"{', '.join(on_premises)}: the awskms seal needs an EC2 instance with an IAM role")
     if all(pod.seal is None for pod in pods):
@@ -220,21 +220,21 @@ def _require_migratable(
 
 
 def _add_rolling_restart(
-    draft: PlanBuilder,
+    builder: PlanBuilder,
     workload: Workload,
-    order: Sequence[PodSealState],
+    restart_order: Sequence[PodSealState],
     target_seal: str,
-    needs: Sequence[str],
+    prerequisites: Sequence[str],
 ) -> str:
     """Add a restart of every pod: to migrate to `target_seal`, or for normal operation if that is empty."""
-    stateful_set = build_server_stateful_set(draft, workload)
+    stateful_set = build_server_stateful_set(builder, workload)
     phase = "migrating" if target_seal else "usual"
     purpose = f"for migration to the {target_seal} seal" if target_seal else "for normal operation"
-    last_steps = list(needs)
+    last_steps = list(prerequisites)
     # The ConfigMap goes first, so that any pod that is marked as migrating has the matching configuration.
     for manifest, reason in (
         (
-            build_server_config_map(draft, workload, leaves_kms=target_seal == "shamir"),
+            build_server_config_map(builder, workload, migrates_from_kms=target_seal == "shamir"),
             "Vault reads its seal configuration only at startup.",
         ),
         (
@@ -245,7 +245,7 @@ def _add_rolling_restart(
         kind = manifest["kind"]
         name = manifest["metadata"]["name"]
         last_steps = [
-            draft.add(
+            builder.add(
                 f"kubernetes/vault-{kind.lower()}-{phase}",
                 "kubernetes.apply",
                 f"Apply Vault's {kind} {purpose}",
@@ -256,10 +256,10 @@ def _add_rolling_restart(
                 natural_key=f"{kind} {vault.NAMESPACE}/{name}",
             )
         ]
-    names = sorted(pod.name for pod in order)
-    for pod in order:
+    names = sorted(pod.name for pod in restart_order)
+    for pod in restart_order:
         last_steps = [
-            draft.add(
+            builder.add(
                 f"vault/{phase}-{pod.name}",
                 "vault.start-anew",
                 f"Restart {pod.name} {purpose}",

@@ -36,16 +36,16 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
     """
     threshold, share_count = _parse_shares(shares)
 
-    def add_steps(draft: PlanBuilder, observed: ObservedState) -> None:
-        _add_rekey_steps(draft, require_vault_access(draft, observed), threshold, share_count)
+    def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
+        _add_rekey_steps(builder, require_vault_access(builder, observed), threshold, share_count)
 
     return build_plan(topology, target, f"Rekey Vault in {topology.name}", add_steps)
 
 
-def _add_rekey_steps(draft: PlanBuilder, pods: list[str], threshold: int, share_count: int) -> None:
+def _add_rekey_steps(builder: PlanBuilder, pods: list[str], threshold: int, share_count: int) -> None:
     reason = "A Vault pod that is down during the rekey would still need the old keys."
-    unseal_steps = add_unseal_steps(draft, pods, reason)
-    voters_ready = draft.add(
+    unseal_steps = add_unseal_steps(builder, pods, reason)
+    voters_ready = builder.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
@@ -54,7 +54,7 @@ def _add_rekey_steps(draft: PlanBuilder, pods: list[str], threshold: int, share_
         *unseal_steps,
         settings={"pods": pods},
     )
-    draft.add(
+    builder.add(
         "vault/rekey",
         "vault.rekey",
         f"Rekey Vault to {share_count} key shares with a threshold of {threshold}",

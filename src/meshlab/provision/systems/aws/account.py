@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.state.journal import Journal
-from meshlab.provision.state.records import SETTLED, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.aws.calls import translate_aws_errors
 from meshlab.provision.systems.context import OperationContext
 
@@ -58,7 +58,7 @@ def read_recorded_locations(journal: Journal) -> set[AwsLocation]:
         if row.step == PREFLIGHT_STEP_ID:
             if "account" in row.data:
                 location_by_run[row.run] = AwsLocation.from_preflight(row.data)
-        elif row.kind in (*SETTLED, RecordKind.INTENT):
+        elif row.kind in (*COMPLETION_KINDS, RecordKind.INTENT):
             creating_steps.add((row.run, row.step))
             if arn := _KEY_ARN_PATTERN.match(str(row.data.get("arn", ""))):
                 location_by_run[row.run] = AwsLocation(arn[2], arn[1])

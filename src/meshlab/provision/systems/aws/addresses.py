@@ -25,34 +25,34 @@ ENDPOINT_STEP_ID = "aws/endpoint"
 _OWNER_SEPARATOR = " meshlab:owner="
 
 
-def add_elastic_ip_step(draft: PlanBuilder, machine: Machine, *needs: str) -> str:
+def add_elastic_ip_step(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
     """Add the step that allocates a machine's Elastic IP and return its id. The instance step carries the cost."""
-    return draft.add(
+    return builder.add(
         f"aws/address-{machine.name}",
         ElasticAddress.name,
         f"Allocate the Elastic IP for {machine.name}",
         "The Elastic IP survives stopping or replacing the instance, so peers and firewalls need no update.",
         AWS_CALL_DURATION,
-        *needs,
+        *prerequisites,
         reads=(f"aws/{machine.name}",),
         settings={"part": f"address-{machine.name}", "machine": machine.name},
         natural_key=f"tag meshlab:part=address-{machine.name}",
     )
 
 
-def get_managed_dns_name(draft: PlanBuilder) -> str:
+def get_managed_dns_name(builder: PlanBuilder) -> str:
     """Return the API endpoint's host name if meshlab must create its DNS record, otherwise an empty string.
 
     No record is needed with Omni or a load balancer, or if the endpoint is an IP address, a machine name or an
     AWS host name.
     """
-    topology = draft.topology
-    name = get_endpoint_host(draft.topology).rstrip(".")
+    topology = builder.topology
+    name = get_endpoint_host(builder.topology).rstrip(".")
     load_balancers = [
         balancer for balancer in topology.get_components(LoadBalancer) if balancer.technology != "dns"
     ]
     if (
-        draft.mode == "omni"
+        builder.mode == "omni"
         or load_balancers
         or parse_host_address(name)
         or find_machine_by_host(topology, name)
@@ -61,10 +61,10 @@ def get_managed_dns_name(draft: PlanBuilder) -> str:
     return name if "." in name and not name.endswith(".amazonaws.com") else ""
 
 
-def add_endpoint_step(draft: PlanBuilder, name: str, vpc: str, *needs: str) -> str:
+def add_endpoint_step(builder: PlanBuilder, name: str, vpc: str, *prerequisites: str) -> str:
     """Add the step that points `name` at the control-plane nodes and return its id."""
     price = load_prices()["hosted-zone"]
-    return draft.add(
+    return builder.add(
         ENDPOINT_STEP_ID,
         EndpointZone.name,
         f"Create the private DNS zone {name or 'of the endpoint'}",
@@ -72,26 +72,26 @@ def add_endpoint_step(draft: PlanBuilder, name: str, vpc: str, *needs: str) -> s
         " over. Other DNS names are unaffected.",
         AWS_CALL_DURATION,
         vpc,
-        *needs,
+        *prerequisites,
         reads=(vpc,),
-        settings={"part": "endpoint", "name": name, "addresses": sorted(draft.control_plane)},
+        settings={"part": "endpoint", "name": name, "addresses": sorted(builder.control_plane)},
         natural_key="VPC, zone name and zone comment",
         cost=Cost(per_month=price.mid, source=price.source),
     )
 
 
 def add_dns_removal_step(
-    draft: PlanBuilder, machine: Machine, remaining_addresses: Iterable[str], *needs: str
+    builder: PlanBuilder, machine: Machine, remaining_addresses: Iterable[str], *prerequisites: str
 ) -> str:
     """Add the step that removes a node from the endpoint's DNS record and return its id."""
-    return draft.add(
+    return builder.add(
         f"{ENDPOINT_STEP_ID}-without-{machine.name}",
         RemoveFromEndpoint.name,
-        f"Remove {machine.name} from the DNS record {get_managed_dns_name(draft)}",
+        f"Remove {machine.name} from the DNS record {get_managed_dns_name(builder)}",
         "With a stale DNS record, API clients keep trying the removed node's address and time out.",
         AWS_CALL_DURATION,
-        *needs,
-        settings={"name": get_managed_dns_name(draft), "addresses": sorted(remaining_addresses)},
+        *prerequisites,
+        settings={"name": get_managed_dns_name(builder), "addresses": sorted(remaining_addresses)},
         natural_key="VPC, zone name and zone comment",
     )
 

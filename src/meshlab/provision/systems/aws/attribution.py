@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 
-from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.systems.context import OperationContext
 
 
@@ -19,7 +19,9 @@ def describe_last_change(context: OperationContext, step: str) -> str:
     from meshlab.live.aws.trail import iter_resource_changes
 
     rows = context.journal.records() if context.journal else []
-    last_settled = next((row for row in reversed(rows) if row.step == step and row.kind in SETTLED), None)
+    last_settled = next(
+        (row for row in reversed(rows) if row.step == step and row.kind in COMPLETION_KINDS), None
+    )
     if last_settled is None or not last_settled.data.get("id"):
         return ""
     meshlab_request_ids = {

@@ -18,7 +18,7 @@ from meshlab.provision.plan.durations import StepDuration
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.journal import Fenced, Journal
 from meshlab.provision.state.ownership import LiveResource, Ownership
-from meshlab.provision.state.records import SETTLED, Record, RecordKind, find_open_intent
+from meshlab.provision.state.records import COMPLETION_KINDS, Record, RecordKind, find_open_intent
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation, require_owned
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
@@ -104,12 +104,12 @@ def expect_recent_resources(context: OperationContext) -> None:
     """Tell the session what an earlier runner has just created, so that "not found" is treated as read lag."""
     for row in context.journal.records() if context.journal else ():
         if (
-            row.kind in SETTLED
+            row.kind in COMPLETION_KINDS
             and row.step.startswith("aws/")
             and "id" in row.data
             and _get_remaining_lag_s(context, row.time)
         ):
-            context.connections.aws.expect(str(row.data["id"]))
+            context.connections.aws.mark_created(str(row.data["id"]))
 
 
 class AwsWaitOperation(WaitOperation):
@@ -184,12 +184,14 @@ class AwsOperation(Operation):
 
     def is_in_journal(self, id: str, ownership: Ownership) -> bool:
         """Return whether the journal has this id, or an earlier release was interrupted while creating the resource."""
-        if any(row.kind in SETTLED and row.data.get("id") == id for row in ownership.rows):
+        if any(row.kind in COMPLETION_KINDS and row.data.get("id") == id for row in ownership.rows):
             return True
         step = self.step.id.removeprefix(REMOVE_PREFIX)
         intent_seqs = [row.seq for row in ownership.legacy_rows(step) if row.kind is RecordKind.INTENT]
         return bool(intent_seqs) and not any(
-            row.seq > intent_seqs[-1] and row.kind in SETTLED and row.step.removeprefix(REMOVE_PREFIX) == step
+            row.seq > intent_seqs[-1]
+            and row.kind in COMPLETION_KINDS
+            and row.step.removeprefix(REMOVE_PREFIX) == step
             for row in ownership.rows
         )
 
@@ -241,7 +243,7 @@ class AwsOperation(Operation):
         create_step = self.step.id.removeprefix(REMOVE_PREFIX)
         opposite_step = create_step if self.step.intent == "remove" else REMOVE_PREFIX + create_step
         rows = context.journal.read_step_records(opposite_step) if context.journal else []
-        times = [row.time for row in rows if row.kind in SETTLED]
+        times = [row.time for row in rows if row.kind in COMPLETION_KINDS]
         remaining_s = _get_remaining_lag_s(context, times[-1]) if times else 0.0
         if remaining_s > 0:
             self._wait(context, remaining_s)
@@ -257,7 +259,7 @@ class AwsOperation(Operation):
         attempts: list[Record] = []
         created_at = 0.0
         for row in context.journal.records() if context.journal else []:
-            if row.step == self.step.id and row.kind in SETTLED:
+            if row.step == self.step.id and row.kind in COMPLETION_KINDS:
                 attempts.clear()
                 created_at = row.time
             elif row.step == self.step.id and row.kind in (RecordKind.INTENT, RecordKind.FAILED):
@@ -324,7 +326,7 @@ class AwsOperation(Operation):
             record
             for record in rows
             if record.step == create_step
-            or (record.step == REMOVE_PREFIX + create_step and record.kind in SETTLED)
+            or (record.step == REMOVE_PREFIX + create_step and record.kind in COMPLETION_KINDS)
         ]
         return find_open_intent(history) is not None
 
@@ -384,7 +386,7 @@ class AwsOperation(Operation):
             self._remove_all(context, is_retry=True)
         return resources
 
-    def keep_unless_fenced(self, created: Any, context: OperationContext) -> Any:
+    def keep_unless_fenced(self, new_resource: Any, context: OperationContext) -> Any:
         """Return a resource just created without a client token, or raise `Fenced` if another runner has taken over.
 
         While our request was in flight, the other runner may have found nothing and created a duplicate. Ours
@@ -397,13 +399,15 @@ class AwsOperation(Operation):
             assert journal is not None
             timeouts = context.target.patience
             deadline = time.monotonic() + timeouts.read_lag + timeouts.retries
-            while not (recorded_id := _get_settled_id(journal, self.step.id)) and time.monotonic() < deadline:
+            while (
+                not (recorded_id := _get_recorded_id(journal, self.step.id)) and time.monotonic() < deadline
+            ):
                 time.sleep(timeouts.poll)
-            if recorded_id and recorded_id != created.id:
+            if recorded_id and recorded_id != new_resource.id:
                 with permission.guard_requests(lambda: None), translate_aws_errors(self.step.title):
-                    ignore_not_found(lambda: self.remove(created, context.connections.aws, context))
+                    ignore_not_found(lambda: self.remove(new_resource, context.connections.aws, context))
             raise
-        return created
+        return new_resource
 
     def describe(self, resource: Any) -> Result:
         return {"id": resource.id}
@@ -437,9 +441,9 @@ def _get_remaining_lag_s(context: OperationContext, since: float) -> float:
     return max(0.0, min(since + lag - time.time(), lag))
 
 
-def _get_settled_id(journal: Journal, step: str) -> str:
+def _get_recorded_id(journal: Journal, step: str) -> str:
     """Return the resource id that a step recorded since the last destroy; empty if it has not completed."""
-    completions = [record for record in journal.read_step_history(step) if record.kind in SETTLED]
+    completions = [record for record in journal.read_step_history(step) if record.kind in COMPLETION_KINDS]
     return str(completions[-1].data.get("id", "")) if completions else ""
 
 
@@ -452,7 +456,7 @@ def _get_journaled_ids(context: OperationContext) -> set[str]:
     return {
         str(record.data.get("id"))
         for record in journal.records()
-        if record.life == generation and record.kind in SETTLED
+        if record.life == generation and record.kind in COMPLETION_KINDS
     }
 
 

@@ -18,7 +18,7 @@ _AWS_TIME_SYNC_ADDRESS = "169.254.169.123"
 """Security groups do not filter traffic to it, as with the VPC resolver and the metadata service."""
 
 
-def build_ingress_rules(draft: PlanBuilder) -> list[dict[str, Any]]:
+def build_ingress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
     """Return the inbound security group rules of the EC2 machines.
 
     Raises
@@ -26,8 +26,8 @@ def build_ingress_rules(draft: PlanBuilder) -> list[dict[str, Any]]:
     CannotPlan
         There is no firewall in the spec, or it opens 6443 or 50000 to the world.
     """
-    firewall = _require_firewall(draft)
-    rules = [_convert_rule(draft.topology, firewall, rule, rule.sources) for rule in firewall.rules]
+    firewall = _require_firewall(builder)
+    rules = [_convert_rule(builder.topology, firewall, rule, rule.sources) for rule in firewall.rules]
     for port, purpose in PRIVATE_API_PORTS.items():
         if any(_allows_port(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
             raise CannotPlan(
@@ -36,15 +36,15 @@ def build_ingress_rules(draft: PlanBuilder) -> list[dict[str, Any]]:
     return rules
 
 
-def build_egress_rules(draft: PlanBuilder) -> list[dict[str, Any]]:
+def build_egress_rules(builder: PlanBuilder) -> list[dict[str, Any]]:
     """Return the outbound rules, or raise `CannotPlan` if they block a port that control-plane nodes need."""
-    firewall = _require_firewall(draft)
+    firewall = _require_firewall(builder)
     if not firewall.egress:
         return [dict(ALLOW_ALL_EGRESS)]
-    rules = [_convert_rule(draft.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
+    rules = [_convert_rule(builder.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
     blocked = [
         f"{protocol} {port} ({purpose})"
-        for protocol, port, purpose in _iter_required_egress(draft.topology)
+        for protocol, port, purpose in _iter_required_egress(builder.topology)
         if not any(_allows_port(rule, protocol, port) for rule in rules)
     ]
     if blocked:
@@ -65,27 +65,31 @@ def _iter_required_egress(topology: Topology) -> Iterator[tuple[str, int, str]]:
         yield "udp", 123, "NTP"
 
 
-def uses_default_rules(draft: PlanBuilder) -> bool:
+def uses_default_rules(builder: PlanBuilder) -> bool:
     """Whether default rules replace a firewall that an imported design does not specify; never on a real target."""
     is_unspecified = any(
-        not is_specified(draft.topology[machine.site], "firewall") for machine in draft.cloud_machines
+        not is_specified(builder.topology[machine.site], "firewall") for machine in builder.cloud_machines
     )
-    return is_unspecified and not draft.target.real and _find_specified_firewall(draft) is None
+    return is_unspecified and not builder.target.real and _find_specified_firewall(builder) is None
 
 
-def _find_specified_firewall(draft: PlanBuilder) -> Firewall | None:
-    names = {machine.name for machine in draft.cloud_machines}
+def _find_specified_firewall(builder: PlanBuilder) -> Firewall | None:
+    names = {machine.name for machine in builder.cloud_machines}
     return next(
-        (firewall for firewall in draft.topology.get_components(Firewall) if names & set(firewall.machines)),
+        (
+            firewall
+            for firewall in builder.topology.get_components(Firewall)
+            if names & set(firewall.machines)
+        ),
         None,
     )
 
 
-def _require_firewall(draft: PlanBuilder) -> Firewall:
-    if (firewall := _find_specified_firewall(draft)) is not None:
+def _require_firewall(builder: PlanBuilder) -> Firewall:
+    if (firewall := _find_specified_firewall(builder)) is not None:
         return firewall
-    default = _build_default_firewall(draft)
-    if uses_default_rules(draft):
+    default = _build_default_firewall(builder)
+    if uses_default_rules(builder):
         return default
     rules = "".join(
         f"\n      - {{protocol: {rule.protocol}, ports: {'-'.join(map(str, dict.fromkeys(rule.ports)))},"
@@ -99,11 +103,11 @@ def _require_firewall(draft: PlanBuilder) -> Firewall:
     )
 
 
-def _build_default_firewall(draft: PlanBuilder) -> Firewall:
+def _build_default_firewall(builder: PlanBuilder) -> Firewall:
     """The ports that Talos needs, open only to the cluster and its operators; KubeSpan's is open to all."""
     name = "ec2-firewall"
-    cluster = (name, *(site.network for site in draft.topology.sites if site.network))
-    operators = tuple(dict.fromkeys((*cluster, *draft.topology.networks.operators)))
+    cluster = (name, *(site.network for site in builder.topology.sites if site.network))
+    operators = tuple(dict.fromkeys((*cluster, *builder.topology.networks.operators)))
     rules = (
         FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "KubeSpan"),
         FirewallRule("tcp", (6443, 6443), operators, "Kubernetes API"),
@@ -113,7 +117,9 @@ def _build_default_firewall(draft: PlanBuilder) -> Firewall:
         FirewallRule("tcp", (10250, 10250), (name,), "kubelet"),
         FirewallRule("udp", (4789, 4789), (name,), "VXLAN"),
     )
-    return Firewall(name=name, machines=tuple(machine.name for machine in draft.cloud_machines), rules=rules)
+    return Firewall(
+        name=name, machines=tuple(machine.name for machine in builder.cloud_machines), rules=rules
+    )
 
 
 def _convert_rule(

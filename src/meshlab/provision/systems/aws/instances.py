@@ -90,7 +90,7 @@ class LaunchTemplate(AwsOperation):
             if DISK_KEY_STEP_ID in context.absent
             else context.get_result_value(DISK_KEY_STEP_ID, "arn")
         )
-        desired = self._build_launch_spec(image, group, key).data()
+        desired = self._build_launch_spec(image, group, key).to_template_data()
         unknown = [name for name, value in (("ImageId", image), ("SecurityGroupIds", group)) if not value]
         actual = get_template_data(context.connections.aws, resource.id)
         if "tags" in self.settings and not actual.get("TagSpecifications"):

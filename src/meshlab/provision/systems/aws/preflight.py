@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.checks import CheckResult
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
-from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.systems.aws.access.permissions import ATTACH_POLICY, check_permissions
 from meshlab.provision.systems.aws.access.policy import build_lease_statement, build_statements
 from meshlab.provision.systems.aws.account import require_same_account
@@ -39,12 +39,12 @@ _QUOTAS = {
 """Service code, quota code and name of each quota that a bring-up can exhaust."""
 
 
-def run_aws_checks(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckResult]:
-    """Check identity, zones, image, quotas and permissions for the bring-up in `draft`, changing nothing.
+def run_aws_checks(context: OperationContext, builder: PlanBuilder) -> Iterator[CheckResult]:
+    """Check identity, zones, image, quotas and permissions for the bring-up in `builder`, changing nothing.
 
     Yields nothing without EC2 machines, and only ``aws.identity`` if that does not pass.
     """
-    settings = {step.operation: step.settings for step in draft.steps}
+    settings = {step.operation: step.settings for step in builder.steps}
     if AwsPreflight.name not in settings:
         return
     account = _AccountChecks(context, settings[AwsPreflight.name])
@@ -215,7 +215,7 @@ class _AccountChecks:
         problems = []
         for requirement in self.settings["instance_store"]:
             instance_type = requirement["instance_type"]
-            sizes = compute.nvme_instance_store(self.aws, instance_type)
+            sizes = compute.list_instance_store_sizes(self.aws, instance_type)
             if len(sizes) < len(requirement["sizes"]) or min(sizes) < max(requirement["sizes"]):
                 available, required = (
                     " + ".join(f"{size / 1e9:,.0f} GB" for size in disk_sizes)
@@ -236,21 +236,21 @@ class _AccountChecks:
 
         if not self.needs_launch:
             return self._check_quota("vcpus", 0, 0)
-        if not compute.is_standard(kind := self.settings["instance_type"]):
+        if not compute.is_standard_instance_type(kind := self.settings["instance_type"]):
             detail = f"{kind} does not count towards the quota for standard instances"
             return CheckResult("aws.quota.vcpus", "unknown", detail, "check its family in Service Quotas")
         used = compute.count_vcpus_in_use(self.aws, exclude_tag=(CLUSTER_TAG, self.context.cluster))
         return self._check_quota("vcpus", self.settings["cores"], used)
 
-    def check_resource_quota(self, quota: str, kind: str, wanted: int) -> CheckResult:
+    def check_resource_quota(self, quota: str, kind: str, required_count: int) -> CheckResult:
         from meshlab.live.aws.sweep import find_by
 
-        if not wanted or len(find_cluster_resources(self.context, kind)) >= wanted:
+        if not required_count or len(find_cluster_resources(self.context, kind)) >= required_count:
             return self._check_quota(quota, 0, 0)
         # Both counts come from one listing: a second one could be staler and count our resources twice.
         existing = find_by(self.aws, kind)
         cluster_count = sum(resource.tags.get(CLUSTER_TAG) == self.context.cluster for resource in existing)
-        return self._check_quota(quota, wanted - cluster_count, len(existing))
+        return self._check_quota(quota, required_count - cluster_count, len(existing))
 
     def check_rule_quota(self, group: Mapping[str, Any]) -> CheckResult:
         """The quota applies separately to each direction and IP version; a group reference counts for both."""
@@ -314,7 +314,7 @@ def _has_completed(context: OperationContext, step: str) -> bool:
         return False
     generation = journal.read_generation()
     return any(
-        record.life == generation and record.kind in SETTLED and record.step == step
+        record.life == generation and record.kind in COMPLETION_KINDS and record.step == step
         for record in journal.records()
     )
 

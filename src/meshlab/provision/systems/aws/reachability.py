@@ -9,7 +9,7 @@ from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems.aws.firewall import PRIVATE_API_PORTS, build_ingress_rules
 
 
-def require_reachable_machines(draft: PlanBuilder, plan: Plan) -> None:
+def require_reachable_machines(builder: PlanBuilder, plan: Plan) -> None:
     """Reject a plan for a real account if its machines could not be reached to configure them.
 
     Raises
@@ -18,31 +18,33 @@ def require_reachable_machines(draft: PlanBuilder, plan: Plan) -> None:
         The plan creates a VPC for which the target has no `reach` rule, or the target uses public IPs
         and the firewall allows no public source.
     """
-    if not draft.target.real or plan.actions.get("aws/vpc") is not Action.CREATE:
+    if not builder.target.real or plan.actions.get("aws/vpc") is not Action.CREATE:
         return
     reach_rules = [
         rule
-        for rule in draft.target.reach
-        if any(rule.matches(machine.address) for machine in draft.cloud_machines)
+        for rule in builder.target.reach
+        if any(rule.matches(machine.address) for machine in builder.cloud_machines)
     ]
-    names = ", ".join(machine.name for machine in draft.cloud_machines)
-    network = next(site.network for site in draft.topology.sites if site.name == draft.cloud_machines[0].site)
+    names = ", ".join(machine.name for machine in builder.cloud_machines)
+    network = next(
+        site.network for site in builder.topology.sites if site.name == builder.cloud_machines[0].site
+    )
     if not reach_rules:
         raise CannotPlan(
-            f"the {len(draft.cloud_machines)} machines on AWS ({names}) would be unreachable from here: they get"
+            f"the {len(builder.cloud_machines)} machines on AWS ({names}) would be unreachable from here: they get"
             f' private addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
             + network
             + '", "by": "public"}; or use "jump" for an SSH bastion, "private" for a VPN (docs/bring-up.md)'
         )
     if any(rule.by == "public" for rule in reach_rules):
-        _require_public_source(draft)
+        _require_public_source(builder)
 
 
-def _require_public_source(draft: PlanBuilder) -> None:
+def _require_public_source(builder: PlanBuilder) -> None:
     for port, api_name in PRIVATE_API_PORTS.items():
         peers = [
             peer
-            for rule in build_ingress_rules(draft)
+            for rule in build_ingress_rules(builder)
             if rule["protocol"] == "tcp" and rule["first"] <= port <= rule["last"]
             for peer in rule["peers"]
             if peer != "self"

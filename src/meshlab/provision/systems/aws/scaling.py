@@ -17,7 +17,7 @@ from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.journal import Journal
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.state.records import SETTLED
+from meshlab.provision.state.records import COMPLETION_KINDS
 from meshlab.provision.state.workspace import Workspace
 from meshlab.provision.systems.aws.calls import (
     AWS_CALL_DURATION,
@@ -51,76 +51,82 @@ def list_grouped_machines(topology: Topology) -> list[str]:
     return [machine.name for machine in topology.machines if machine.name in members]
 
 
-def _read_recorded_groups(draft: PlanBuilder) -> dict[str, bool]:
+def _read_recorded_groups(builder: PlanBuilder) -> dict[str, bool]:
     """Return the machines that got a group since the last destroy, and whether that group may still exist."""
-    path = Workspace(draft.target.cluster_directory(draft.topology.name)).journal
+    path = Workspace(builder.target.cluster_directory(builder.topology.name)).journal
     if not path.exists():
         return {}
     with Journal(path) as journal:
         generation = journal.read_generation()
         return {
-            row.step.rpartition("/")[2]: not (row.step.startswith(REMOVE_PREFIX) and row.kind in SETTLED)
+            row.step.rpartition("/")[2]: not (
+                row.step.startswith(REMOVE_PREFIX) and row.kind in COMPLETION_KINDS
+            )
             for row in journal.records()
             if row.life == generation and row.step.removeprefix(REMOVE_PREFIX).startswith(_STEP_PREFIX)
         }
 
 
-def add_group_steps(draft: PlanBuilder) -> None:
+def add_group_steps(builder: PlanBuilder) -> None:
     """Add a group for each machine that requests one, and remove the groups that the spec no longer requests."""
-    grouped_machines = list_grouped_machines(draft.topology)
+    grouped_machines = list_grouped_machines(builder.topology)
     previous: tuple[str, ...] = ()  # one at a time: at most one voter is Pending
-    for machine in (candidate for candidate in draft.cloud_machines if candidate.name in grouped_machines):
+    for machine in (candidate for candidate in builder.cloud_machines if candidate.name in grouped_machines):
         subnet = f"aws/subnet-{machine.zone}"
         inputs = (f"aws/{machine.name}", _TEMPLATE_STEP_ID, subnet)
-        draft.add(
+        builder.add(
             _STEP_PREFIX + machine.name,
             AutoScalingGroup.name,
             f"Create the Auto Scaling group of {machine.name}",
             "Holds this one instance with scaling, health checks and rebalancing suspended, so it never terminates"
             " a voter.",
             AWS_CALL_DURATION,
-            *draft.get_launch_steps(machine),
+            *builder.get_launch_steps(machine),
             *inputs,
             *previous,
             reads=inputs,
-            settings={**_build_settings(draft, machine.name), "subnet": subnet},
+            settings={**_build_settings(builder, machine.name), "subnet": subnet},
             natural_key="group name",
         )
         previous = (_STEP_PREFIX + machine.name,)
-    for name, exists in _read_recorded_groups(draft).items():
+    for name, exists in _read_recorded_groups(builder).items():
         if exists and name not in grouped_machines:
-            _add_group_removal(draft, name, "aws/preflight")
+            _add_group_removal(builder, name, "aws/preflight")
 
 
-def add_group_removals(draft: PlanBuilder, *needs: str, only: str = "") -> dict[str, str]:
+def add_group_removals(builder: PlanBuilder, *prerequisites: str, only_machine: str = "") -> dict[str, str]:
     """Add the removal of every group in the spec or the journal, and return the step ids by machine."""
-    machines = dict.fromkeys([*list_grouped_machines(draft.topology), *_read_recorded_groups(draft)])
-    return {name: _add_group_removal(draft, name, *needs) for name in machines if only in ("", name)}
+    machines = dict.fromkeys([*list_grouped_machines(builder.topology), *_read_recorded_groups(builder)])
+    return {
+        name: _add_group_removal(builder, name, *prerequisites)
+        for name in machines
+        if only_machine in ("", name)
+    }
 
 
-def _add_group_removal(draft: PlanBuilder, machine: str, *needs: str) -> str:
-    return draft.add(
+def _add_group_removal(builder: PlanBuilder, machine: str, *prerequisites: str) -> str:
+    return builder.add(
         REMOVE_PREFIX + _STEP_PREFIX + machine,
         AutoScalingGroup.name,
         f"Delete the Auto Scaling group of {machine}",
         "Detaches the instance first, so deleting the group does not terminate it.",
         AWS_CALL_DURATION,
-        *needs,
+        *prerequisites,
         system="aws",
         intent="remove",
-        settings=_build_settings(draft, machine),
+        settings=_build_settings(builder, machine),
         natural_key="group name",
     )
 
 
-def _build_settings(draft: PlanBuilder, machine: str) -> dict[str, str]:
-    return {"part": f"group-{machine}", "machine": machine, "name": f"{draft.topology.name}/{machine}"}
+def _build_settings(builder: PlanBuilder, machine: str) -> dict[str, str]:
+    return {"part": f"group-{machine}", "machine": machine, "name": f"{builder.topology.name}/{machine}"}
 
 
 def suspend_instance_group(instance: Instance, context: OperationContext) -> None:
     """Suspend an instance's group, if it has one of ours: with resumed health checks, a stop would terminate it."""
     if (name := instance.tags.get(scaling.GROUP_TAG, "")).startswith(f"{context.cluster}/"):
-        groups = scaling.groups_tagged(context.connections.aws, CLUSTER_TAG, context.cluster)
+        groups = scaling.find_groups_by_tag(context.connections.aws, CLUSTER_TAG, context.cluster)
         require_owned(_classify(group, context) for group in groups if group.id == name)
         ignore_not_found(lambda: scaling.suspend(context.connections.aws, name))
 
@@ -155,14 +161,14 @@ class AutoScalingGroup(AwsOperation):
     )
 
     def find_all(self, context: OperationContext) -> list[Any]:
-        groups = scaling.groups_tagged(context.connections.aws, CLUSTER_TAG, context.cluster)
+        groups = scaling.find_groups_by_tag(context.connections.aws, CLUSTER_TAG, context.cluster)
         return [group for group in groups if group.tags.get(PART_TAG) == self.settings["part"]]
 
     def classify(self, resource: Any, context: OperationContext) -> LiveResource:
         return _classify(resource, context)
 
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
-        if active := ", ".join(resource.active):
+        if active := ", ".join(resource.active_processes):
             yield FieldDiff(
                 "active processes", active, None, f"scaling processes are not suspended: {active}"
             )
@@ -170,7 +176,7 @@ class AutoScalingGroup(AwsOperation):
         instance = context.get_result_value(f"aws/{machine}", "id")
         if list(resource.members) != [instance]:
             yield FieldDiff("instances", ", ".join(resource.members) or None, instance or machine)
-        if (size := f"{resource.minimum}/{resource.desired}/{resource.maximum}") != "0/1/1":
+        if (size := f"{resource.min_size}/{resource.desired_capacity}/{resource.max_size}") != "0/1/1":
             yield FieldDiff("minimum/desired/maximum size", size, "0/1/1")
         for label, actual, step in (
             ("launch template", resource.template, _TEMPLATE_STEP_ID),
@@ -184,20 +190,22 @@ class AutoScalingGroup(AwsOperation):
         steps = (f"aws/{self.settings['machine']}", _TEMPLATE_STEP_ID, self.settings["subnet"])
         instance, template, subnet = (context.require_result(step)["id"] for step in steps)
         attempts = context.journal.read_step_history(self.step.id) if context.journal else []
-        if len(attempts) > 1 and attempts[-2].kind not in SETTLED:
+        if len(attempts) > 1 and attempts[-2].kind not in COMPLETION_KINDS:
             self._wait(context, context.target.patience.read_lag)  # an earlier attach may not be listed yet
         group = self.find(context)
         if group is None:
             scaling.create(aws, name, template, subnet, self.build_tags(context))
         members = group.members if group else {}
-        attaching = group is not None and instance in group.pending
-        processes = (process for process in scaling.SUSPENDED if process != "Launch" or not attaching)
+        attaching = group is not None and instance in group.pending_members
+        processes = (
+            process for process in scaling.SUSPENDED_PROCESSES if process != "Launch" or not attaching
+        )
         scaling.suspend(aws, name, processes)
         if extra_members := set(members) - {instance}:
             self._reject_unknown_members(context, extra_members)
             self._detach(context, group, extra_members)
         desired = int(instance in members)
-        matches = not extra_members and desired == (group.desired if group else 0)
+        matches = not extra_members and desired == (group.desired_capacity if group else 0)
         with self._suspend_afterwards(aws):
             scaling.update(aws, name, template, subnet, None if matches else desired)
             if attaching or instance not in members:
@@ -208,7 +216,7 @@ class AutoScalingGroup(AwsOperation):
             self._wait_for_groups(
                 context,
                 lambda groups: any(
-                    instance in listed_group.members and instance not in listed_group.pending
+                    instance in listed_group.members and instance not in listed_group.pending_members
                     for listed_group in groups
                 ),
                 f"{instance} is not attached yet",
@@ -260,10 +268,12 @@ class AutoScalingGroup(AwsOperation):
             )
 
     def _detach(self, context: OperationContext, group: scaling.ScalingGroup, ids: Collection[str]) -> None:
-        if pending := group.pending.intersection(ids):
+        if pending := group.pending_members.intersection(ids):
             self._wait_for_groups(
                 context,
-                lambda groups: all(pending.isdisjoint(listed_group.pending) for listed_group in groups),
+                lambda groups: all(
+                    pending.isdisjoint(listed_group.pending_members) for listed_group in groups
+                ),
                 f"{', '.join(sorted(pending))} cannot be detached while Pending",
             )
         leaving_state_prefixes = ("Detach", "Terminat")

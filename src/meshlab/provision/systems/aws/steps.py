@@ -58,20 +58,22 @@ _STANDALONE_INSTANCE_REASON = (
 )
 
 
-def add_aws_steps(draft: PlanBuilder) -> None:
+def add_aws_steps(builder: PlanBuilder) -> None:
     """Add the steps from an empty account to running instances, if any machine is on AWS."""
-    if not draft.cloud_machines:
+    if not builder.cloud_machines:
         return
-    _validate_machines(draft.cloud_machines)
-    preflight_index = len(draft.steps)
-    _add_network_steps(draft, _add_preflight_step(draft))
-    _add_machine_steps(draft)
-    scaling.add_group_steps(draft)
+    _validate_machines(builder.cloud_machines)
+    preflight_index = len(builder.steps)
+    _add_network_steps(builder, _add_preflight_step(builder))
+    _add_machine_steps(builder)
+    scaling.add_group_steps(builder)
     # The preflight step lists the permissions of all AWS steps.
-    iam_actions = list(collect_iam_actions(draft.steps[preflight_index:], OPERATIONS, include_repairs=False))
-    draft.steps[preflight_index] = replace(
-        draft.steps[preflight_index],
-        settings={**draft.steps[preflight_index].settings, "rights": iam_actions},
+    iam_actions = list(
+        collect_iam_actions(builder.steps[preflight_index:], OPERATIONS, include_repairs=False)
+    )
+    builder.steps[preflight_index] = replace(
+        builder.steps[preflight_index],
+        settings={**builder.steps[preflight_index].settings, "rights": iam_actions},
     )
 
 
@@ -84,61 +86,61 @@ def build_plan_policy(plan: Plan, region: str) -> dict[str, Any]:
     )
 
 
-def _get_used_zones(draft: PlanBuilder) -> list[Zone]:
+def _get_used_zones(builder: PlanBuilder) -> list[Zone]:
     return [
         zone
-        for zone in draft.topology.get_components(Zone)
-        if any(machine.zone == zone.name for machine in draft.cloud_machines)
+        for zone in builder.topology.get_components(Zone)
+        if any(machine.zone == zone.name for machine in builder.cloud_machines)
     ]
 
 
-def _get_aws_site(draft: PlanBuilder) -> Site:
-    return next(site for site in draft.topology.sites if site.name == draft.cloud_machines[0].site)
+def _get_aws_site(builder: PlanBuilder) -> Site:
+    return next(site for site in builder.topology.sites if site.name == builder.cloud_machines[0].site)
 
 
-def _list_instance_store_needs(draft: PlanBuilder) -> list[dict[str, Any]]:
+def _list_instance_store_needs(builder: PlanBuilder) -> list[dict[str, Any]]:
     """Return the data disk sizes of each instance that keeps user volumes on data disks."""
     local_workloads = [
-        workload for workload in draft.topology.workloads if workload.volume == "local" and workload.volumes
+        workload for workload in builder.topology.workloads if workload.volume == "local" and workload.volumes
     ]
     return [
         {"name": machine.name, "instance_type": machine.instance_type, "sizes": sizes}
-        for machine in draft.cloud_machines
+        for machine in builder.cloud_machines
         if any(machine.name in workload.machines for workload in local_workloads)
         and (sizes := [int(disk.size) for disk in machine.disks if not disk.system])
     ]
 
 
-def _add_preflight_step(draft: PlanBuilder) -> str:
-    machines = draft.cloud_machines
-    return draft.add(
+def _add_preflight_step(builder: PlanBuilder) -> str:
+    machines = builder.cloud_machines
+    return builder.add(
         "aws/preflight",
         "aws.preflight",
         "Check the AWS account",
         "Checks zones, AMI, instance type, quotas and permissions before creating anything.",
         AWS_CALL_DURATION,
         settings={
-            "zones": {zone.name: zone.zone_id for zone in _get_used_zones(draft)},
+            "zones": {zone.name: zone.zone_id for zone in _get_used_zones(builder)},
             "instance_type": machines[0].instance_type,
-            "talos": draft.topology.versions.talos,
+            "talos": builder.topology.versions.talos,
             "cores": sum(machine.cores for machine in machines),
             "machines": len(machines),
             "addresses": sum(machine.elastic_ip for machine in machines),
-            "name": get_managed_dns_name(draft),
+            "name": get_managed_dns_name(builder),
             **(
                 {"instance_store": requirements}
-                if (requirements := _list_instance_store_needs(draft))
+                if (requirements := _list_instance_store_needs(builder))
                 else {}
             ),
         },
     )
 
 
-def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
-    topology = draft.topology
-    machines = draft.cloud_machines
-    site = _get_aws_site(draft)
-    vpc = draft.add(
+def _add_network_steps(builder: PlanBuilder, preflight_step: str) -> None:
+    topology = builder.topology
+    machines = builder.cloud_machines
+    site = _get_aws_site(builder)
+    vpc = builder.add(
         "aws/vpc",
         "aws.vpc",
         f"Create the VPC {site.network}",
@@ -148,7 +150,7 @@ def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
         settings={"part": "vpc", "cidr": site.network},
         natural_key="tag meshlab:part=vpc",
     )
-    vpc_dns = draft.add(
+    vpc_dns = builder.add(
         "aws/vpc-dns",
         "aws.vpc-dns",
         "Enable DNS in the VPC",
@@ -158,10 +160,10 @@ def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
         reads=(vpc,),
         settings={"part": "vpc"},
     )
-    if name := get_managed_dns_name(draft):
-        add_endpoint_step(draft, name, vpc, vpc_dns)
+    if name := get_managed_dns_name(builder):
+        add_endpoint_step(builder, name, vpc, vpc_dns)
     subnets = [
-        draft.add(
+        builder.add(
             f"aws/subnet-{zone.name}",
             "aws.subnet",
             f"Create the subnet {zone.subnet} in {zone.name}",
@@ -180,9 +182,9 @@ def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
             },
             natural_key=f"tag meshlab:part=subnet-{zone.name}; VPC and {zone.subnet}",
         )
-        for zone in _get_used_zones(draft)
+        for zone in _get_used_zones(builder)
     ]
-    gateway = draft.add(
+    gateway = builder.add(
         "aws/gateway",
         "aws.gateway",
         "Create and attach the internet gateway",
@@ -193,7 +195,7 @@ def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
         settings={"part": "gateway"},
         natural_key="tag meshlab:part=gateway; one per VPC",
     )
-    draft.add(
+    builder.add(
         "aws/routes",
         "aws.route-table",
         "Create the route table with the default route",
@@ -205,7 +207,7 @@ def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
         settings={"part": "routes", "subnets": subnets},
         natural_key="client token; tag meshlab:part=routes",
     )
-    draft.add(
+    builder.add(
         "aws/security-group",
         "aws.security-group",
         "Create the security group",
@@ -216,23 +218,23 @@ def _add_network_steps(draft: PlanBuilder, preflight_step: str) -> None:
         settings={
             "part": "control-plane",
             "description": f"control plane of {topology.name}",
-            "rules": build_ingress_rules(draft),
-            "egress": build_egress_rules(draft),
+            "rules": build_ingress_rules(builder),
+            "egress": build_egress_rules(builder),
         },
         natural_key="VPC and name; tag meshlab:part=control-plane",
-        caution=_DEFAULT_RULES_CAUTION if uses_default_rules(draft) else "",
+        caution=_DEFAULT_RULES_CAUTION if uses_default_rules(builder) else "",
     )
 
 
-def _add_machine_steps(draft: PlanBuilder) -> None:
-    machines = draft.cloud_machines
+def _add_machine_steps(builder: PlanBuilder) -> None:
+    machines = builder.cloud_machines
     preflight_step = "aws/preflight"
     group = "aws/security-group"
-    key = add_disk_key_step(draft, preflight_step)
+    key = add_disk_key_step(builder, preflight_step)
     volumes = {machine.name: build_volume_settings(machine) for machine in machines}
-    auto_unseal_steps = add_auto_unseal_steps(draft, preflight_step)
-    grouped_machines = scaling.list_grouped_machines(draft.topology)
-    template = draft.add(
+    auto_unseal_steps = add_auto_unseal_steps(builder, preflight_step)
+    grouped_machines = scaling.list_grouped_machines(builder.topology)
+    template = builder.add(
         "aws/launch-template",
         "aws.launch-template",
         "Create the launch template",
@@ -250,14 +252,14 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
             **volumes[machines[0].name],
             # To use the instance role, Vault pods must reach the metadata service, which takes one more hop.
             "hop_limit": 2 if auto_unseal_steps else 1,
-            "profile": get_unseal_resource_name(draft) if auto_unseal_steps else None,
+            "profile": get_unseal_resource_name(builder) if auto_unseal_steps else None,
             # Creating a group checks ec2:RunInstances on the bare template, which the IAM policy allows only if tagged.
-            **({"tags": {CLUSTER_TAG: draft.topology.name}} if grouped_machines else {}),
+            **({"tags": {CLUSTER_TAG: builder.topology.name}} if grouped_machines else {}),
         },
         natural_key="client token; template name",
     )
     launch_steps = [
-        draft.add(
+        builder.add(
             f"aws/{machine.name}",
             "aws.instance",
             f"Launch {machine.name} in {machine.zone}",
@@ -267,7 +269,7 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
             key,
             "aws/routes",
             f"aws/subnet-{machine.zone}",
-            *(["omni/join-token"] if draft.mode == "omni" else []),
+            *(["omni/join-token"] if builder.mode == "omni" else []),
             settings={
                 "part": machine.name,
                 "machine": machine.name,
@@ -275,17 +277,17 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
                 "subnet": f"aws/subnet-{machine.zone}",
                 "address": machine.address,
                 **volumes[machine.name],
-                **({"joins": True} if draft.mode == "omni" else {}),
+                **({"joins": True} if builder.mode == "omni" else {}),
             },
             natural_key=f"client token; tag meshlab:part={machine.name}",
             effects=(Effect(machine.name, after=State.BOOTING),),
             cost=_estimate_instance_cost(
-                machine, _get_aws_site(draft).region, parse_volume_settings(volumes[machine.name])
+                machine, _get_aws_site(builder).region, parse_volume_settings(volumes[machine.name])
             ),
         )
         for machine in machines
     ]
-    running_step = draft.add(
+    running_step = builder.add(
         "aws/running",
         "aws.running",
         "Wait for the EC2 instances to start",
@@ -297,7 +299,7 @@ def _add_machine_steps(draft: PlanBuilder) -> None:
     )
     for machine in machines:
         if machine.elastic_ip:
-            add_elastic_ip_step(draft, machine, running_step, f"aws/{machine.name}")
+            add_elastic_ip_step(builder, machine, running_step, f"aws/{machine.name}")
 
 
 def _validate_machines(machines: tuple[Machine, ...]) -> None:
@@ -313,9 +315,9 @@ def _validate_machines(machines: tuple[Machine, ...]) -> None:
         )
 
 
-def _build_creation_steps(draft: PlanBuilder) -> dict[str, Step]:
+def _build_creation_steps(builder: PlanBuilder) -> dict[str, Step]:
     """Return the creation steps by id, including Elastic IPs and a DNS zone that an earlier spec may have had."""
-    creation_builder = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    creation_builder = PlanBuilder(builder.topology, builder.target, mode=builder.mode)
     add_aws_steps(creation_builder)
     for machine in creation_builder.cloud_machines:
         add_elastic_ip_step(creation_builder, machine)
@@ -324,26 +326,26 @@ def _build_creation_steps(draft: PlanBuilder) -> dict[str, Step]:
     return {step.id: step for step in creation_builder.steps}
 
 
-def add_aws_removal_steps(draft: PlanBuilder) -> None:
+def add_aws_removal_steps(builder: PlanBuilder) -> None:
     """Add the steps that delete all AWS resources, in dependency order."""
-    creation_steps = _build_creation_steps(draft)
-    if draft.copies:
+    creation_steps = _build_creation_steps(builder)
+    if builder.copies:
         creation_steps.pop("aws/vault-key", None)
-    earlier_steps = [step.id for step in draft.steps]
+    earlier_steps = [step.id for step in builder.steps]
     subnets = [step for step in creation_steps if step.startswith("aws/subnet-")]
-    groups = scaling.add_group_removals(draft, *earlier_steps)
+    groups = scaling.add_group_removals(builder, *earlier_steps)
     last_steps = []
-    for machine in draft.cloud_machines:
+    for machine in builder.cloud_machines:
         prerequisites = [groups.pop(machine.name)] if machine.name in groups else earlier_steps
         last_steps.append(
             _add_removal_step(
-                draft, creation_steps[f"aws/{machine.name}"], TERMINATE_DURATION, *prerequisites
+                builder, creation_steps[f"aws/{machine.name}"], TERMINATE_DURATION, *prerequisites
             )
         )
     last_steps += groups.values()
     for group in (
         [
-            *(f"aws/address-{machine.name}" for machine in draft.cloud_machines),
+            *(f"aws/address-{machine.name}" for machine in builder.cloud_machines),
             ENDPOINT_STEP_ID,
             "aws/launch-template",
         ],
@@ -356,47 +358,47 @@ def add_aws_removal_steps(draft: PlanBuilder) -> None:
         ["aws/vpc"],
     ):
         last_steps = [
-            _add_removal_step(draft, creation_steps[step_id], AWS_CALL_DURATION, *last_steps)
+            _add_removal_step(builder, creation_steps[step_id], AWS_CALL_DURATION, *last_steps)
             for step_id in group
             if step_id in creation_steps
         ] or last_steps
 
 
-def add_instance_removal_steps(draft: PlanBuilder, machine: Machine, *needs: str) -> str:
+def add_instance_removal_steps(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
     """Add the steps that terminate an instance and release its Elastic IP. Return the last step's id."""
-    creation_steps = _build_creation_steps(draft)
-    group = scaling.add_group_removals(draft, *needs, only=machine.name).values()
+    creation_steps = _build_creation_steps(builder)
+    group = scaling.add_group_removals(builder, *prerequisites, only_machine=machine.name).values()
     termination_step = _add_removal_step(
-        draft, creation_steps[f"aws/{machine.name}"], TERMINATE_DURATION, *needs, *group
+        builder, creation_steps[f"aws/{machine.name}"], TERMINATE_DURATION, *prerequisites, *group
     )
     return (
         _add_removal_step(
-            draft, creation_steps[f"aws/address-{machine.name}"], AWS_CALL_DURATION, termination_step
+            builder, creation_steps[f"aws/address-{machine.name}"], AWS_CALL_DURATION, termination_step
         )
         if machine.elastic_ip
         else termination_step
     )
 
 
-def add_leftover_check(draft: PlanBuilder, remains: Sequence[str] = ()) -> None:
+def add_leftover_check(builder: PlanBuilder, remains: Sequence[str] = ()) -> None:
     """Add the check that nothing is left on AWS. `remains` is what an AWS-only destroy leaves elsewhere."""
-    if not draft.cloud_machines:
+    if not builder.cloud_machines:
         return
-    key = _build_creation_steps(draft).get("aws/vault-key") if draft.copies else None
+    key = _build_creation_steps(builder).get("aws/vault-key") if builder.copies else None
     caution = (
         f"KMS key {key.settings['alias']} is kept and still billed because Vault snapshots need it"
-        f" ({', '.join(draft.copies)}). To delete it, remove them from the cluster's `copies` folder and destroy"
+        f" ({', '.join(builder.copies)}). To delete it, remove them from the cluster's `copies` folder and destroy"
         " again"
         if key
         else ""
     )
-    draft.add(
+    builder.add(
         "verify/nothing-left",
         "aws.nothing-left",
         "Verify that no AWS resources remain",
         "Searches AWS for leftover tagged resources, those in meshlab's journal and those created by Kubernetes.",
         AWS_CALL_DURATION,
-        *draft.leaf_steps,
+        *builder.leaf_steps,
         system="verify",
         intent="check",
         settings=({"kept": key.settings["alias"]} if key else {})
@@ -418,9 +420,9 @@ _DATA_ENCRYPTED_BY_KEY = {
 _CREATION_VERB_PATTERN = re.compile("|".join(_REMOVAL_VERBS))
 
 
-def _add_removal_step(draft: PlanBuilder, step: Step, duration: StepDuration, *needs: str) -> str:
+def _add_removal_step(builder: PlanBuilder, step: Step, duration: StepDuration, *prerequisites: str) -> str:
     effects = tuple(Effect(effect.component, after=State.DOWN) for effect in step.effects)
-    draft.add(
+    builder.add(
         f"{REMOVE_PREFIX}{step.id}",
         step.operation,
         _CREATION_VERB_PATTERN.sub(lambda match: _REMOVAL_VERBS[match[0]], step.title, count=1),
@@ -428,7 +430,7 @@ def _add_removal_step(draft: PlanBuilder, step: Step, duration: StepDuration, *n
         if step.operation == "aws.instance"
         else "Permanently removes this AWS resource, after those that depend on it.",
         duration,
-        *needs,
+        *prerequisites,
         system="aws",
         intent="remove",
         settings=step.settings,

@@ -15,8 +15,8 @@ from meshlab.provision.systems.aws.steps import (
 from meshlab.provision.systems.interface import System
 
 
-def _list_ec2_machines(draft: PlanBuilder) -> Any:
-    return [machine.name for machine in draft.cloud_machines]
+def _list_ec2_machines(builder: PlanBuilder) -> Any:
+    return [machine.name for machine in builder.cloud_machines]
 
 
 SYSTEM = System(

@@ -8,29 +8,29 @@ from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.review.interface import join_names
 
 
-def require_supported_design(draft: PlanBuilder) -> None:
+def require_supported_design(builder: PlanBuilder) -> None:
     """Raise `CannotPlan` if instances need a NAT gateway, or an Auto Scaling group cannot be created as specified."""
-    if private_machines := [machine.name for machine in draft.cloud_machines if not machine.public_address]:
+    if private_machines := [machine.name for machine in builder.cloud_machines if not machine.public_address]:
         raise CannotPlan(
             f"{join_names(private_machines)} cannot reach registries or peers without a public IP: meshlab creates no"
             " NAT gateway, and KubeSpan cannot connect two sites that are both behind NAT. Set"
             " `public-address: true`; the firewall keeps the APIs closed"
         )
-    if len(groups := list_scaling_groups(draft.topology)) > 1:
+    if len(groups := list_scaling_groups(builder.topology)) > 1:
         raise CannotPlan(
             f"per-zone Auto Scaling groups ({join_names(groups)}) would replace an instance on EC2 health checks,"
             " losing its disk and address. Set `provision: true` to create them with replacement suspended,"
             " or remove them from the spec; `meshlab apply` replaces lost instances"
         )
     for group in (
-        candidate for candidate in draft.topology.get_components(MachineGroup) if candidate.provision
+        candidate for candidate in builder.topology.get_components(MachineGroup) if candidate.provision
     ):
         if group.technology != "autoscaling-group":
             raise CannotPlan(
                 f"group {group.name}: `provision: true` requires `technology: autoscaling-group`"
             )
         if non_ec2 := [
-            name for name in group.machines if draft.topology.machine(name) not in draft.cloud_machines
+            name for name in group.machines if builder.topology.machine(name) not in builder.cloud_machines
         ]:
             raise CannotPlan(
                 f"Auto Scaling group {group.name} can hold only EC2 instances: remove {join_names(non_ec2)}"

@@ -18,7 +18,7 @@ def check_public_ports(
     """Ports 6443 and 50000 are closed to the internet, and UDP 51820 is open."""
     from meshlab.live.aws.sweep import find_by_tag
 
-    if not subject.parts["aws"]:
+    if not subject.expectations["aws"]:
         return
     with translate_aws_errors("reading the security group"):
         groups = find_by_tag(context.connections.aws, "security-group", {CLUSTER_TAG: context.cluster})
@@ -50,10 +50,10 @@ def check_public_ports(
 
 def check_instances(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """Machines on AWS are in their specified zones and in no active Auto Scaling group, with encrypted disks."""
-    from meshlab.live.aws.scaling import GROUP_TAG, groups_tagged
+    from meshlab.live.aws.scaling import GROUP_TAG, find_groups_by_tag
     from meshlab.live.aws.sweep import find_by_tag
 
-    if not subject.parts["aws"]:
+    if not subject.expectations["aws"]:
         return
     aws = context.connections.aws
     tags = {CLUSTER_TAG: context.cluster}
@@ -63,11 +63,13 @@ def check_instances(context: OperationContext, subject: VerificationSubject) -> 
         grouped = [instance.tags[GROUP_TAG] for instance in ec2_instances if GROUP_TAG in instance.tags]
         if any(name.startswith(f"{context.cluster}/") for name in grouped):
             suspended = {
-                group.id for group in groups_tagged(aws, CLUSTER_TAG, context.cluster) if not group.active
+                group.id
+                for group in find_groups_by_tag(aws, CLUSTER_TAG, context.cluster)
+                if not group.active_processes
             }
             grouped = [name for name in grouped if name not in suspended]
     zones = sorted(instance.zone for instance in ec2_instances)
-    expected_zones = subject.get_locations(subject.parts["aws"])
+    expected_zones = subject.get_locations(subject.expectations["aws"])
     spread = (
         "in a separate zone" if len(set(expected_zones)) == len(expected_zones) else "in its specified zone"
     )
@@ -80,7 +82,7 @@ def check_instances(context: OperationContext, subject: VerificationSubject) -> 
     yield VerificationResult(
         "all control-plane disks are encrypted",
         f"{len(volumes)} volumes, {len(unencrypted)} unencrypted",
-        len(volumes) >= len(subject.parts["aws"]) and not unencrypted,
+        len(volumes) >= len(subject.expectations["aws"]) and not unencrypted,
     )
 
 

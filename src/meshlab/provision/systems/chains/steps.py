@@ -28,7 +28,7 @@ STARTUP_DURATIONS = {
 """By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
 
 
-def add_chain_steps(draft: PlanBuilder) -> None:
+def add_chain_steps(builder: PlanBuilder) -> None:
     """Add the steps that deploy the spec's chain nodes, if any, and wait until they serve RPC.
 
     Raises
@@ -36,19 +36,19 @@ def add_chain_steps(draft: PlanBuilder) -> None:
     CannotPlan
         A workload has an unsupported client image or mode.
     """
-    if not draft.list_chain_workloads():
+    if not builder.list_chain_workloads():
         return
     reason = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
     namespace_step = add_apply_step(
-        draft, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
+        builder, "chains-namespace", chains.build_namespace(), reason, API_READY_STEP
     )
-    final_state = State.SYNCING if draft.target.real else State.UP
-    for workload in draft.list_chain_workloads():
+    final_state = State.SYNCING if builder.target.real else State.UP
+    for workload in builder.list_chain_workloads():
         _require_supported_client(workload)
         role = workload.role
         sizes = get_workload_settings(workload)
         service = add_apply_step(
-            draft,
+            builder,
             f"{workload.name}-service",
             chains.build_service(role),
             "Gives the blockchain node's RPC endpoint a stable DNS name.",
@@ -56,38 +56,38 @@ def add_chain_steps(draft: PlanBuilder) -> None:
         )
         policy_reason = "Allows inbound RPC and peer traffic and blocks all other ports."
         policy_steps = add_network_policy_step(
-            draft, workload.name, policies.build_chain_policy(role), policy_reason, namespace_step
+            builder, workload.name, policies.build_chain_policy(role), policy_reason, namespace_step
         )
         for name, machine in get_machines_by_stateful_set(workload).items():
             volume = storage.build_local_volume(
                 f"{role}-{machine}",
                 machine=machine,
                 path=f"/var/mnt/{get_volume_name(workload)}",
-                storage=sizes["storage"],
+                storage_mib=sizes["storage"],
                 claim=(chains.NAMESPACE, f"data-{name}-0"),
             )
             prerequisites = [
                 service,
                 *policy_steps,
-                *add_chain_secret_steps(draft, role, name, namespace_step),
+                *add_chain_secret_steps(builder, role, name, namespace_step),
                 add_apply_step(
-                    draft,
+                    builder,
                     f"{name}-volume",
                     volume,
                     "A volume on the worker's local disk, reserved for one PersistentVolumeClaim.",
                     STORAGE_CLASS_STEP,
-                    *find_volume_wait_steps(draft, machine),
+                    *find_volume_wait_steps(builder, machine),
                 ),
             ]
             apply_step = add_apply_step(
-                draft,
+                builder,
                 f"{name}-statefulset",
                 chains.build_stateful_set(role, name=name, machine=machine, **sizes),
                 "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
-                " slashing (loss of stake)." + _describe_port_forwarding(draft, role, machine),
+                " slashing (loss of stake)." + _describe_port_forwarding(builder, role, machine),
                 *prerequisites,
             )
-            draft.add(
+            builder.add(
                 f"chains/{name}",
                 "chains.serves",
                 f"Wait for {name} to serve RPC on {machine}",
@@ -99,7 +99,7 @@ def add_chain_steps(draft: PlanBuilder) -> None:
             )
 
 
-def add_chain_secret_steps(draft: PlanBuilder, role: str, name: str, before: str) -> list[str]:
+def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequisite: str) -> list[str]:
     """Add the step that creates a node's JWT or identity Secret. Tron needs neither."""
     definition = {
         "ethereum": (
@@ -122,7 +122,7 @@ def add_chain_secret_steps(draft: PlanBuilder, role: str, name: str, before: str
     secret, operation, title, reason, stored_name = definition
     settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [stored_name]}
     step = f"kubernetes/{name}-{'jwt' if role == 'ethereum' else 'identity'}"
-    return [draft.add(step, operation, title, reason, APPLY_DURATION, before, settings=settings)]
+    return [builder.add(step, operation, title, reason, APPLY_DURATION, prerequisite, settings=settings)]
 
 
 def _require_supported_client(workload: Workload) -> None:
@@ -141,8 +141,8 @@ def _require_supported_client(workload: Workload) -> None:
         )
 
 
-def _describe_port_forwarding(draft: PlanBuilder, role: str, machine: str) -> str:
+def _describe_port_forwarding(builder: PlanBuilder, role: str, machine: str) -> str:
     """Return a warning for a Solana node behind NAT, which exits at startup unless its peers can reach it."""
-    if role != "solana" or not draft.topology.machine(machine).nat:
+    if role != "solana" or not builder.topology.machine(machine).nat:
         return ""
     return f" {machine} is behind NAT: forward TCP and UDP 8000-8030 to it, or Solana exits at startup."

@@ -11,11 +11,11 @@ from meshlab.provision.systems.chains.steps import add_chain_steps
 from meshlab.provision.systems.interface import System
 
 
-def _list_chain_nodes(draft: PlanBuilder) -> Any:
+def _list_chain_nodes(builder: PlanBuilder) -> Any:
     """Return the role, pod and machine of every chain node."""
     return [
         {"role": chain.role, "pod": f"{name}-0", "machine": machine}
-        for chain in draft.list_chain_workloads()
+        for chain in builder.list_chain_workloads()
         for name, machine in get_machines_by_stateful_set(chain).items()
     ]
 

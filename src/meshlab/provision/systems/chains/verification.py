@@ -19,12 +19,12 @@ def check_chain_nodes(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
     """Each chain node is serving on its worker, with its data on a local disk."""
-    if not subject.parts["chains"]:
+    if not subject.expectations["chains"]:
         return
     kube = context.connections.kubernetes
     with translate_kubernetes_errors("reading the chain nodes"):
         problems = find_pod_problems(
-            kube, {chain["pod"]: chain["machine"] for chain in subject.parts["chains"]}
+            kube, {chain["pod"]: chain["machine"] for chain in subject.expectations["chains"]}
         )
         claims = {
             item["metadata"]["name"]: item
@@ -32,9 +32,9 @@ def check_chain_nodes(
         }
         volumes = {item["metadata"]["name"]: item for item in kube.list("v1", "PersistentVolume")}
     sync_status = measure_sync_status(
-        kube, {chain["pod"]: chain["role"] for chain in subject.parts["chains"]}
+        kube, {chain["pod"]: chain["role"] for chain in subject.expectations["chains"]}
     )
-    for chain in subject.parts["chains"]:
+    for chain in subject.expectations["chains"]:
         pod = chain["pod"]
         yield VerificationResult(
             f"{chain['role']} is serving on {chain['machine']}",

@@ -115,15 +115,15 @@ def _is_replaced(pod: Record) -> bool:
     return pod.owner is not None and pod.get("spec", "restartPolicy") in (None, "Always")
 
 
-def _count_required_pods(snapshot: Snapshot, workload: str, before: int) -> int:
+def _count_required_pods(snapshot: Snapshot, workload: str, baseline_count: int) -> int:
     """Return the earlier count, or fewer if the workload was scaled down or deleted since."""
     kind, namespace, name = workload.split("/")[:3]
     if kind not in CONTROLLERS:
-        return before
+        return baseline_count
     controller = snapshot.find(kind, namespace, name)
     if controller is None:
         return 0
-    return 1 if kind == "DaemonSet" else min(before, replica_counts(kind, controller.data)[1])
+    return 1 if kind == "DaemonSet" else min(baseline_count, replica_counts(kind, controller.data)[1])
 
 
 def _hash_containers(pod: Record) -> str:

@@ -22,13 +22,18 @@ from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
 OFFLINE_VARIABLE = "MESHLAB_OFFLINE"
 _ARCHITECTURE_LABEL = "kubernetes.io/arch"
 _GRAVITON_PATTERN = re.compile(r"a1\.|[a-z]+\d+g")
-_FLANNEL = "ghcr.io/siderolabs/flannel"
-_POLICIES = "registry.k8s.io/networking/kube-network-policies"
-_COREDNS = "registry.k8s.io/coredns/coredns"
-_PAUSE = "registry.k8s.io/pause"
+_FLANNEL_IMAGE = "ghcr.io/siderolabs/flannel"
+_NETWORK_POLICY_IMAGE = "registry.k8s.io/networking/kube-network-policies"
+_COREDNS_IMAGE = "registry.k8s.io/coredns/coredns"
+_PAUSE_IMAGE = "registry.k8s.io/pause"
 BUNDLED_TAGS = {
-    "v1.12.6": {_COREDNS: "v1.13.2", _PAUSE: "3.10", _FLANNEL: "v0.27.4"},
-    "v1.13.9": {_COREDNS: "v1.14.6", _PAUSE: "3.10.1", _FLANNEL: "0.28.8", _POLICIES: "v1.1.0"},
+    "v1.12.6": {_COREDNS_IMAGE: "v1.13.2", _PAUSE_IMAGE: "3.10", _FLANNEL_IMAGE: "v0.27.4"},
+    "v1.13.9": {
+        _COREDNS_IMAGE: "v1.14.6",
+        _PAUSE_IMAGE: "3.10.1",
+        _FLANNEL_IMAGE: "0.28.8",
+        _NETWORK_POLICY_IMAGE: "v1.1.0",
+    },
 }
 """Tags that are compiled into a Talos release (pkg/images/list.go; ``talosctl image k8s-bundle``)."""
 _FIXES = {
@@ -39,10 +44,10 @@ _FIXES = {
 }
 
 
-def list_required_images(draft: PlanBuilder) -> dict[str, list[Machine]]:
+def list_required_images(builder: PlanBuilder) -> dict[str, list[Machine]]:
     """Return the images that a bring-up pulls, each with the machines that may run it."""
-    topology = draft.topology
-    versions = draft.topology.versions
+    topology = builder.topology
+    versions = builder.topology.versions
     machines_by_image: dict[str, list[Machine]] = {}
 
     def add(image: str, machines: Iterable[Machine]) -> None:
@@ -50,11 +55,11 @@ def list_required_images(draft: PlanBuilder) -> dict[str, list[Machine]]:
             machines_by_image.setdefault(image, []).append(machine)
 
     for workload in topology.workloads:
-        programs = chains.CHAINS[workload.role].programs if workload.role in chains.CHAINS else ()
+        programs = chains.CHAINS[workload.role].containers if workload.role in chains.CHAINS else ()
         for image in (workload.image, *(program.image for program in programs if program.image)):
             add(image, map(topology.machine, workload.machines))
-    if draft.mode == "direct":
-        cloud_names = {machine.name for machine in draft.cloud_machines}
+    if builder.mode == "direct":
+        cloud_names = {machine.name for machine in builder.cloud_machines}
         on_premises = (machine for machine in topology.machines if machine.name not in cloud_names)
         add(f"ghcr.io/siderolabs/installer:{versions.talos}", on_premises)
     for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
@@ -63,16 +68,16 @@ def list_required_images(draft: PlanBuilder) -> dict[str, list[Machine]]:
         add(f"registry.k8s.io/kube-{component}:{versions.kubernetes}", topology.control_plane)
     if etcd := find_bundled_etcd(parse_version(versions.talos)):
         add(f"registry.k8s.io/etcd:v{format_version(etcd)}", topology.control_plane)
-    enabled = {_FLANNEL: versions.cni == "flannel", _POLICIES: versions.flannel_policies}
+    enabled = {_FLANNEL_IMAGE: versions.cni == "flannel", _NETWORK_POLICY_IMAGE: versions.flannel_policies}
     for repository, tag in BUNDLED_TAGS.get(versions.talos, {}).items():
         if enabled.get(repository, True):
             add(f"{repository}:{tag}", topology.machines)
-    if draft.target.real:
+    if builder.target.real:
         add(probe.IMAGE, topology.machines)
     return machines_by_image
 
 
-def check_images(context: OperationContext, draft: PlanBuilder) -> list[CheckResult]:
+def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckResult]:
     """Look up every required image in its registry, from this machine and with the nodes' credentials.
 
     For an emulated target, or with ``MESHLAB_OFFLINE=1``, only registries on loopback are contacted.
@@ -91,7 +96,7 @@ def check_images(context: OperationContext, draft: PlanBuilder) -> list[CheckRes
         results.append(
             CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
         )
-    images = list_required_images(draft)
+    images = list_required_images(builder)
     offline_reason = _get_offline_reason(target)
     with ThreadPoolExecutor(8, "registry") as pool:
         image_results = list(
@@ -102,9 +107,9 @@ def check_images(context: OperationContext, draft: PlanBuilder) -> list[CheckRes
     if offline_reason:
         unchecked.append(f"{image_results.count(None)} images in remote registries ({offline_reason})")
     else:
-        if draft.mode == "omni":
+        if builder.mode == "omni":
             unchecked.append("the installer image, which Omni chooses")
-        if (talos := draft.topology.versions.talos) not in BUNDLED_TAGS:
+        if (talos := builder.topology.versions.talos) not in BUNDLED_TAGS:
             unchecked.append(f"the CoreDNS, flannel and pause images of Talos {talos}")
     if unchecked:
         detail = f"not checked: {'; '.join(unchecked)}"

@@ -57,7 +57,9 @@ def identify_cluster(context: OperationContext) -> list[LiveResource]:
     connections = context.connections
     clients = context.target.clients
     has_bound_client = clients is not None and clients.kubernetes is not None
-    if not has_bound_client and (not context.target.kubeconfig or connections.named_kubeconfig_has_our_ca):
+    if not has_bound_client and (
+        not context.target.kubeconfig or connections.target_kubeconfig_has_cluster_ca
+    ):
         return []
     with translate_kubernetes_errors("identifying the Kubernetes cluster"):
         node_uids = _list_node_uids(connections.kubernetes)

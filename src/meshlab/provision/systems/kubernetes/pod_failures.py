@@ -80,9 +80,9 @@ def iter_containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
 
 @dataclass
 class _ContainerHistory:
-    first_restarts: int
+    initial_restarts: int
     restarts: int
-    inherited: bool
+    backoff_predates_watch: bool
     failing_since: float | None = None
     ready_since: float | None = None
 
@@ -106,25 +106,29 @@ class FailureWatch:
         metadata = container.pod["metadata"]
         restarts = container.restarts
         key = metadata["name"], metadata.get("uid", ""), container.name
-        history = self._history.setdefault(key, _ContainerHistory(restarts, restarts, inherited=True))
+        history = self._history.setdefault(
+            key, _ContainerHistory(restarts, restarts, backoff_predates_watch=True)
+        )
         restarted = restarts > history.restarts
         history.restarts = restarts
         if restarted or container.failure not in _BACKOFF_REASONS:
-            history.inherited = False
+            history.backoff_predates_watch = False
         if restarted or not container.status.get("ready"):
             history.ready_since = None
         elif history.ready_since is None:
             history.ready_since = now
         elif now - history.ready_since >= self._grace_s:
             history.failing_since = None
-            history.first_restarts = restarts
+            history.initial_restarts = restarts
         # A container that runs for ten minutes before each crash is restarted without any back-off.
-        looping = restarted and restarts - history.first_restarts > 1 and not container.status.get("ready")
+        looping = restarted and restarts - history.initial_restarts > 1 and not container.status.get("ready")
         if history.failing_since is None and (container.failure or restarted):
             history.failing_since = now
         if history.failing_since is None or not (container.failure or looping):
             return False
-        return now - history.failing_since >= self._grace_s + (MAX_BACKOFF_S if history.inherited else 0.0)
+        return now - history.failing_since >= self._grace_s + (
+            MAX_BACKOFF_S if history.backoff_predates_watch else 0.0
+        )
 
 
 def read_container_log(context: OperationContext, container: ContainerState) -> str:

@@ -26,7 +26,7 @@ from meshlab.provision.systems.talos.cluster_operations import tolerate_transien
 SCHEDULING_CHECK = "a probe pod is scheduled in every site"
 DNS_CHECK = "probe pods resolve a Service name"
 CONNECTIVITY_CHECK = "probe pods reach each other"
-_NOT_EXECUTABLE = (126, 127)
+_NOT_EXECUTABLE_EXIT_CODES = (126, 127)
 
 Placement = Mapping[str, Sequence[str]]
 """By pod name, the nodes that it may run on."""
@@ -195,7 +195,7 @@ def _run_commands(
             except KubernetesError as error:
                 problem = f"{label}: {redact(context, str(error))}"
                 code = error.exit_status if isinstance(error, CommandFailed) else None
-                if error.status == 403 or code in _NOT_EXECUTABLE:
+                if error.status == 403 or code in _NOT_EXECUTABLE_EXIT_CODES:
                     return VerificationResult.skipped(check, problem)
             if time.monotonic() >= deadline or context.stop.wait(timeouts.poll):
                 if code is not None and (policies := _describe_blocking_policies(context, check)):

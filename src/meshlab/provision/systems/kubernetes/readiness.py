@@ -17,8 +17,8 @@ from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_tal
 
 SKIP_LABEL = "meshlab/skip-workload-wait"
 """A Node label that ends the wait for its workloads. Its value is part of the boot ID, so it applies to one boot."""
-_NOSPACE = 1
-_READ_ONLY = "etcd has a NOSPACE alarm, so Kubernetes cannot record whether nodes and pods are Ready"
+_NOSPACE_ALARM_CODE = 1
+_ETCD_FULL_MESSAGE = "etcd has a NOSPACE alarm, so Kubernetes cannot record whether nodes and pods are Ready"
 
 
 class MachineReady(WaitOperation):
@@ -46,8 +46,10 @@ class MachineReady(WaitOperation):
         if self.settings.get("control_plane") and self._etcd_is_full(context):
             # A larger quota takes effect only at a reboot, so that reboot must be able to finish.
             if self.settings.get("alone"):
-                return Found({"unverified": True, "said": f"not verified: {_READ_ONLY}"})
-            raise StepFailed(f"{_READ_ONLY}: use --defragment, or reboot one machine per run", "needs-you")
+                return Found({"unverified": True, "said": f"not verified: {_ETCD_FULL_MESSAGE}"})
+            raise StepFailed(
+                f"{_ETCD_FULL_MESSAGE}: use --defragment, or reboot one machine per run", "needs-you"
+            )
         if not machine["status"]["ready"]:
             unmet = (
                 f"{entry['name']}: {entry['reason']}"
@@ -71,7 +73,7 @@ class MachineReady(WaitOperation):
         with translate_talos_errors(self.step.title):
             try:
                 with context.connections.talos(self.settings["address"], timeout_s=PROBE_TIMEOUT_S) as client:
-                    return any(alarm.alarm == _NOSPACE for alarm in client.etcd_alarms())
+                    return any(alarm.alarm == _NOSPACE_ALARM_CODE for alarm in client.etcd_alarms())
             except TalosError:  # without a known alarm, all checks apply
                 return False
 
@@ -128,7 +130,7 @@ class WorkloadsRecovered(_WorkloadCheck):
 
     def check(self, context: OperationContext) -> Probe:
         if context.get_result_value(self.settings.get("ready", ""), "unverified"):
-            return Found({"unverified": True, "said": f"not verified: {_READ_ONLY}"})
+            return Found({"unverified": True, "said": f"not verified: {_ETCD_FULL_MESSAGE}"})
         baseline = Baseline(**context.require_result(self.settings["baseline"])["baseline"])
         snapshot, nodes = self.read(context)
         if unregistered := sorted(baseline.boot_ids.keys() - {node.name for node in nodes}):

@@ -11,8 +11,8 @@ from meshlab.live.secret import MASK
 from meshlab.model.errors import InputError
 from meshlab.provision.systems.context import OperationContext
 
-_CONTROL_CHARACTERS = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
-_KEY_MATERIAL = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
+_CONTROL_CHARACTER_PATTERN = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_KEY_MATERIAL_PATTERN = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
 _MIN_SECRET_LENGTH = 16
 
 
@@ -20,7 +20,7 @@ def redact(context: OperationContext, text: str) -> str:
     """Return a text without control characters, the cluster's own secrets, or anything shaped like a secret."""
     from meshlab.model.masking.text import mask_text
 
-    text = _CONTROL_CHARACTERS.sub("", text)
+    text = _CONTROL_CHARACTER_PATTERN.sub("", text)
     for secret in sorted(set(_iter_known_secrets(context)), key=len, reverse=True):
         text = text.replace(secret, MASK)
     return mask_text(text)
@@ -31,7 +31,7 @@ def _iter_known_secrets(context: OperationContext) -> Iterator[str]:
         stored = context.strongbox.require(name).reveal().decode(errors="replace").strip()
         if len(stored) >= _MIN_SECRET_LENGTH:
             yield stored
-            yield from _KEY_MATERIAL.findall(stored)
+            yield from _KEY_MATERIAL_PATTERN.findall(stored)
     with suppress(InputError):
         for login in read_logins(context.target.registry_auth_file).values():
             yield from (login.password.reveal(), login.encoded.reveal())

@@ -22,19 +22,19 @@ STORAGE_CLASS_STEP = "kubernetes/storage-class"
 """The step after which local volumes can be claimed."""
 
 
-def add_kubernetes_steps(draft: PlanBuilder) -> None:
+def add_kubernetes_steps(builder: PlanBuilder) -> None:
     """Add the steps that follow the etcd bootstrap: wait for the API and nodes, and create the StorageClass."""
-    draft.add(
+    builder.add(
         API_READY_STEP,
         "kubernetes.api",
         "Wait for the Kubernetes API",
         "Later steps need at least one ready API server.",
         API_DURATION,
-        "talos/kubeconfig" if draft.mode == "direct" else "omni/kubeconfig",
-        settings={"control_plane": draft.control_plane, "enough": 1},
+        "talos/kubeconfig" if builder.mode == "direct" else "omni/kubeconfig",
+        settings={"control_plane": builder.control_plane, "enough": 1},
         effects=(Effect("kubernetes-api", after=State.UP),),
     )
-    draft.add(
+    builder.add(
         "kubernetes/api-servers",
         "kubernetes.api",
         "Wait for all Kubernetes API servers",
@@ -42,10 +42,10 @@ def add_kubernetes_steps(draft: PlanBuilder) -> None:
         API_DURATION,
         API_READY_STEP,
         "talos/etcd-voters",
-        settings={"control_plane": draft.control_plane},
+        settings={"control_plane": builder.control_plane},
     )
-    network_steps = _add_pod_network_wait(draft)
-    draft.add(
+    network_steps = _add_pod_network_wait(builder)
+    builder.add(
         "kubernetes/nodes",
         "kubernetes.nodes",
         "Wait for all nodes to be Ready",
@@ -53,10 +53,10 @@ def add_kubernetes_steps(draft: PlanBuilder) -> None:
         NODES_READY_DURATION,
         API_READY_STEP,
         *network_steps,
-        settings={"machines": [machine.name for machine in draft.topology.machines]},
+        settings={"machines": [machine.name for machine in builder.topology.machines]},
     )
     add_apply_step(
-        draft,
+        builder,
         "storage-class",
         storage.build_storage_class(),
         "Volumes are on local disks, so binding waits until the pod is scheduled.",
@@ -65,14 +65,14 @@ def add_kubernetes_steps(draft: PlanBuilder) -> None:
     )
 
 
-def _add_pod_network_wait(draft: PlanBuilder) -> list[str]:
+def _add_pod_network_wait(builder: PlanBuilder) -> list[str]:
     """Add a wait for the user to install the CNI plugin, unless it is flannel, which Talos includes."""
-    cni = draft.topology.versions.cni
+    cni = builder.topology.versions.cni
     if cni == "flannel":
         return []
     plugin = cni if cni in ("cilium", "calico") else "a CNI plugin"
     return [
-        draft.add(
+        builder.add(
             "kubernetes/pod-network",
             "kubernetes.pod-network",
             f"Wait for you to install {plugin}",
@@ -85,30 +85,35 @@ def _add_pod_network_wait(draft: PlanBuilder) -> list[str]:
 
 
 def add_apply_step(
-    draft: PlanBuilder, name: str, manifest: vault.Manifest, reason: str, *needs: str, title: str = ""
+    builder: PlanBuilder,
+    name: str,
+    manifest: vault.Manifest,
+    reason: str,
+    *prerequisites: str,
+    title: str = "",
 ) -> str:
     """Add a step that applies a manifest, and return its ID."""
     kind = manifest["kind"]
     object_name = manifest["metadata"]["name"]
-    return draft.add(
+    return builder.add(
         f"kubernetes/{name}",
         "kubernetes.apply",
         title or f"Apply {kind} {object_name}",
         reason,
         APPLY_DURATION,
-        *needs,
+        *prerequisites,
         settings={"manifest": manifest},
         natural_key=f"{kind} {manifest['metadata'].get('namespace', '')}/{object_name}".replace(" /", " "),
     )
 
 
 def add_network_policy_step(
-    draft: PlanBuilder, workload_name: str, policy: vault.Manifest | None, reason: str, *needs: str
+    builder: PlanBuilder, workload_name: str, policy: vault.Manifest | None, reason: str, *prerequisites: str
 ) -> list[str]:
     """Add a step that applies a NetworkPolicy if the CNI enforces it. Return the IDs that its pods must wait for."""
-    if policy is None or not draft.topology.versions.enforces_network_policies:
+    if policy is None or not builder.topology.versions.enforces_network_policies:
         return []
-    return [add_apply_step(draft, f"{workload_name}-network-policy", policy, reason, *needs)]
+    return [add_apply_step(builder, f"{workload_name}-network-policy", policy, reason, *prerequisites)]
 
 
 def get_workload_settings(workload: Workload) -> dict[str, Any]:
@@ -122,9 +127,9 @@ def get_workload_settings(workload: Workload) -> dict[str, Any]:
     }
 
 
-def add_kubernetes_removal(draft: PlanBuilder) -> None:
+def add_kubernetes_removal(builder: PlanBuilder) -> None:
     """Add the step that deletes the AWS load balancers that Kubernetes created. They have no meshlab tags."""
-    draft.add(
+    builder.add(
         "remove/kubernetes/load-balancers",
         "kubernetes.load-balancers",
         "Delete all LoadBalancer Services",
@@ -132,5 +137,5 @@ def add_kubernetes_removal(draft: PlanBuilder) -> None:
         REMOVE_DURATION,
         system="kubernetes",
         intent="remove",
-        settings={"control_plane": draft.control_plane},
+        settings={"control_plane": builder.control_plane},
     )

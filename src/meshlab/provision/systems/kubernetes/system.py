@@ -18,8 +18,8 @@ from meshlab.provision.systems.kubernetes import (
 from meshlab.provision.systems.kubernetes.steps import add_kubernetes_removal, add_kubernetes_steps
 
 
-def _build_expectations(draft: PlanBuilder) -> dict[str, str]:
-    return {"version": draft.topology.versions.kubernetes}
+def _build_expectations(builder: PlanBuilder) -> dict[str, str]:
+    return {"version": builder.topology.versions.kubernetes}
 
 
 SYSTEM = System(

@@ -25,16 +25,16 @@ from meshlab.provision.systems.talos.cluster_operations import tolerate_transien
 from meshlab.provision.systems.talos.images import ImageVersion, retag_image
 from meshlab.provision.systems.talos.rebooting import supports_staged_upgrade
 
-PROXY = "kube-proxy"
+KUBE_PROXY = "kube-proxy"
 IMAGE_CONFIG_PATHS: Mapping[str, str] = {
     "kube-apiserver": "cluster.apiServer.image",
     "kube-controller-manager": "cluster.controllerManager.image",
     "kube-scheduler": "cluster.scheduler.image",
-    PROXY: "cluster.proxy.image",
+    KUBE_PROXY: "cluster.proxy.image",
     "kubelet": "machine.kubelet.image",
 }
 """The machine config path of each component's image, in upgrade order."""
-_PROXY_PERMISSIONS = allow_kubernetes("get patch", "daemonsets.apps", "kube-system", PROXY)
+_PROXY_PERMISSIONS = allow_kubernetes("get patch", "daemonsets.apps", "kube-system", KUBE_PROXY)
 
 
 class UpgradeComponent(ImageVersion):
@@ -47,7 +47,7 @@ class UpgradeComponent(ImageVersion):
 
     def permissions(self) -> set[Permission]:
         by_component = {
-            PROXY: UpgradeKubeProxy(self.step).permissions(),
+            KUBE_PROXY: UpgradeKubeProxy(self.step).permissions(),
             "kubelet": allow_kubernetes("get", "nodes", "", self.settings["node"]),
         }
         return set(by_component.get(self.settings["program"], ()))
@@ -68,7 +68,7 @@ class UpgradeComponent(ImageVersion):
 
     def perform(self, context: OperationContext) -> Result:
         result = super().perform(context)
-        if self.settings["program"] == PROXY:
+        if self.settings["program"] == KUBE_PROXY:
             update_proxy(self.step, context)
         timeout_s = context.target.patience.kubernetes_api
         return result | self.wait_until(
@@ -78,14 +78,14 @@ class UpgradeComponent(ImageVersion):
         )
 
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
-        if self.settings["program"] == PROXY:
+        if self.settings["program"] == KUBE_PROXY:
             return UpgradeKubeProxy(self.step).wait_until(context, check, deadline_s)
         pods = partial(iter_static_pods, context, self.settings["address"], self.settings["program"])
         return wait_for_pods(context, check, deadline_s, self.step.title, pods, log=read_static_pod_log)
 
     def _check_running_version(self, context: OperationContext) -> Probe:
         program, node, desired_version = (str(self.settings[key]) for key in ("program", "node", "version"))
-        if program == PROXY:
+        if program == KUBE_PROXY:
             return check_proxy_version(self.step, context)
         if program == "kubelet":
             with translate_kubernetes_errors(self.step.title):
@@ -120,7 +120,7 @@ class UpgradeKubeProxy(PodWatchingOperation):
         return super().permissions() | _PROXY_PERMISSIONS
 
     def watches(self, pod: Pod) -> bool:
-        return str(pod["metadata"]["name"]).startswith(f"{PROXY}-")
+        return str(pod["metadata"]["name"]).startswith(f"{KUBE_PROXY}-")
 
     def probe(self, context: OperationContext) -> Probe:
         return check_proxy_version(self.step, context)
@@ -137,17 +137,17 @@ def update_proxy(step: Step, context: OperationContext) -> None:
     """Set the image in the kube-proxy DaemonSet. Talos applies its manifests only once, at bootstrap."""
     with translate_kubernetes_errors(step.title):
         api = context.connections.kubernetes
-        daemon_set = api.find("apps/v1", "DaemonSet", PROXY, "kube-system")
+        daemon_set = api.find("apps/v1", "DaemonSet", KUBE_PROXY, "kube-system")
         if daemon_set is not None:
             image = retag_image(_get_proxy_image(daemon_set), str(step.settings["version"]))
-            containers = [{"name": PROXY, "image": image}]
+            containers = [{"name": KUBE_PROXY, "image": image}]
             api.merge(daemon_set, {"spec": {"template": {"spec": {"containers": containers}}}})
 
 
 def check_proxy_version(step: Step, context: OperationContext) -> Probe:
     """Check that every node runs the desired kube-proxy version. A cluster without kube-proxy passes."""
     with translate_kubernetes_errors(step.title):
-        daemon_set = context.connections.kubernetes.find("apps/v1", "DaemonSet", PROXY, "kube-system")
+        daemon_set = context.connections.kubernetes.find("apps/v1", "DaemonSet", KUBE_PROXY, "kube-system")
     desired_version = str(step.settings["version"])
     if daemon_set is None:
         return Found({"said": "this cluster does not run kube-proxy"})
@@ -184,7 +184,7 @@ def read_static_pod_versions(client: Any) -> dict[str, str]:
 
 def _get_proxy_image(daemon_set: Mapping[str, Any]) -> str:
     containers = daemon_set["spec"]["template"]["spec"]["containers"]
-    return str(next((container["image"] for container in containers if container["name"] == PROXY), ""))
+    return str(next((container["image"] for container in containers if container["name"] == KUBE_PROXY), ""))
 
 
 OPERATIONS = (UpgradeComponent, UpgradeKubeProxy)

@@ -72,7 +72,7 @@ def check_nodes(context: OperationContext, subject: VerificationSubject) -> Iter
     )
     node_info = {name: node.get("status", {}).get("nodeInfo", {}) for name, node in nodes_by_name.items()}
     versions = {name: str(info.get("kubeletVersion", "")) for name, info in node_info.items()}
-    yield verify_versions("node", "Kubernetes", str(subject.parts["kubernetes"]["version"]), versions)
+    yield verify_versions("node", "Kubernetes", str(subject.expectations["kubernetes"]["version"]), versions)
 
 
 def _get_label(node: dict[str, Any] | None, label: str) -> str:

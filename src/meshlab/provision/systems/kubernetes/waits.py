@@ -22,7 +22,7 @@ from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S
 
 _API_SERVER = "kube-apiserver"
-_NETWORK_PODS = ("kube-flannel-", "kube-proxy-", "cilium-", "calico-node-")
+_NETWORK_POD_PREFIXES = ("kube-flannel-", "kube-proxy-", "cilium-", "calico-node-")
 
 
 class ApiReady(WaitOperation):
@@ -133,7 +133,7 @@ class PodNetworkReady(PodWatchingOperation, WaitOperation):
 
 
 def _is_network_pod(pod: Pod) -> bool:
-    return str(pod["metadata"]["name"]).startswith(_NETWORK_PODS)
+    return str(pod["metadata"]["name"]).startswith(_NETWORK_POD_PREFIXES)
 
 
 class PodsRunning(PodWatchingOperation, WaitOperation):

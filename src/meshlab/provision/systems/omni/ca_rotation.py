@@ -74,7 +74,7 @@ class RequestCaRotation(Operation):
         kind = types.CA_ROTATION_TYPES[self.settings["of"]]
         # The resource version changes only with the content. omnictl also updates `timestamp`.
         annotations = {"timestamp": str(int(time.time())), "meshlab-after": self.settings["after"]}
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             existing = omni.find(kind, context.cluster)
             if existing is None:
                 omni.create(kind, context.cluster, kind.spec_class(), annotations=annotations)
@@ -97,7 +97,7 @@ class WaitForCaRotation(WaitOperation):
             status = _read_rotation_status(omni, context.cluster, self.step.title)
         if (
             request_version == self.settings["after"]
-            or status.annotations.get(types.ROTATED[component]) != request_version
+            or status.annotations.get(types.ROTATION_VERSION_ANNOTATIONS[component]) != request_version
         ):
             return Absent("Omni has not started the CA rotation yet")
         progress = ", ".join(filter(None, (status.spec.status, status.spec.step, status.spec.error)))

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.errors import NoRouteError
-from meshlab.live.omni.machine_labels import CLUSTER
+from meshlab.live.omni.machine_labels import CLUSTER_LABEL
 from meshlab.provision.systems.aws.instances import find_terminated_instances
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Reaction, StepFailed
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 @contextmanager
 def connect_to_omni(
-    context: OperationContext, action: str, *, changing: bool = False
+    context: OperationContext, action: str, *, mutating: bool = False
 ) -> Iterator[OmniClient]:
-    """Yield an Omni client. Set `changing` for writes, whose outcome is unknown if the response is lost.
+    """Yield an Omni client. Set `mutating` for writes, whose outcome is unknown if the response is lost.
 
     Raises
     ------
@@ -39,7 +39,7 @@ def connect_to_omni(
     except OmniError as error:
         reaction: Reaction = "stop"
         if error.outcome_unknown:
-            reaction = "unknown" if changing else "retry"
+            reaction = "unknown" if mutating else "retry"
         elif error.code in ("FAILED_PRECONDITION", "ABORTED", "RESOURCE_EXHAUSTED"):
             reaction = "retry"  # a concurrent update, or rate limiting
         raise StepFailed(f"{action}: {error}", reaction, silent=error.silent) from None
@@ -53,7 +53,7 @@ def list_eligible_machines(context: OperationContext, omni: OmniClient) -> list[
     return [
         machine
         for machine in omni.machines()
-        if (machine.spec.cluster or machine.labels.get(CLUSTER)) in (None, context.cluster)
+        if (machine.spec.cluster or machine.labels.get(CLUSTER_LABEL)) in (None, context.cluster)
     ]
 
 
@@ -69,13 +69,13 @@ def find_machine(machines: list[Resource], settings: Mapping[str, Any], instance
     """
     candidates = [machine for machine in machines if _matches(machine, settings, instance)]
     candidates = [
-        machine for machine in candidates if machine.spec.connected and CLUSTER in machine.labels
+        machine for machine in candidates if machine.spec.connected and CLUSTER_LABEL in machine.labels
     ] or candidates
     if len(candidates) > 1:
         names = ", ".join(machine.id for machine in candidates)
         raise StepFailed(
             f"Omni has {len(candidates)} machines at {settings['address']}: {names}; delete the stale ones in Omni, or"
-            f" set the label {CLUSTER} to the cluster name on the correct one",
+            f" set the label {CLUSTER_LABEL} to the cluster name on the correct one",
             "needs-you",
         )
     return candidates[0] if candidates else None

@@ -32,9 +32,9 @@ _ACCESS_HINT = (
 )
 
 
-def check_omni(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckResult]:
+def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[CheckResult]:
     """Check the account and the on-premises machines of a bring-up. Yields nothing in direct mode."""
-    if draft.mode != "omni":
+    if builder.mode != "omni":
         return
     try:
         with connect_to_omni(context, "connecting") as omni:
@@ -45,10 +45,10 @@ def check_omni(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckR
         return
     yield CheckResult("omni.access", "pass", "Omni accepts the service account key")
     yield check_version("omni", version)
-    topology = draft.topology
-    versions = draft.topology.versions
+    topology = builder.topology
+    versions = builder.topology.versions
     with connect_to_omni(context, "checking the Omni account") as omni:
-        tokens = (JoinToken(step) for step in draft.steps if step.operation == JoinToken.name)
+        tokens = (JoinToken(step) for step in builder.steps if step.operation == JoinToken.name)
         yield check_role(
             omni, "Admin" if any(token.would_create(context, omni) for token in tokens) else "Operator"
         )
@@ -58,16 +58,16 @@ def check_omni(context: OperationContext, draft: PlanBuilder) -> Iterator[CheckR
         if topology.orchestrator and topology.orchestrator.backup_every:
             yield check_backups(omni)
         for machine in topology.machines:
-            if machine not in draft.cloud_machines:
+            if machine not in builder.cloud_machines:
                 yield from _check_machine(
-                    context, omni, machine.address, build_disk_settings(draft, machine), versions.talos
+                    context, omni, machine.address, build_disk_settings(builder, machine), versions.talos
                 )
 
 
 def _check_machine(
-    context: OperationContext, omni: OmniClient, address: str, needs: Mapping[str, Any], talos: str
+    context: OperationContext, omni: OmniClient, address: str, disk_settings: Mapping[str, Any], talos: str
 ) -> Iterator[CheckResult]:
-    name = needs["hostname"]
+    name = disk_settings["hostname"]
     check_id = f"talos.reachable/{name}"
     try:
         machine = find_machine(list_eligible_machines(context, omni), {"address": address}, "")
@@ -90,7 +90,7 @@ def _check_machine(
     yield check_boot_version(omni, name, machine, talos)
     yield check_image(omni, name, machine, find_stored_token(context, omni))
     try:
-        yield from check_disks(needs, read_machine_disks(context, omni, machine.id))
+        yield from check_disks(disk_settings, read_machine_disks(context, omni, machine.id))
     except StepFailed as error:
         fix = "check that it is in maintenance mode and that the account is at least an Operator"
         yield CheckResult(f"disk.install/{name}", "unknown", str(error), fix)

@@ -141,7 +141,7 @@ class SyncOmniCluster(Operation):
         from meshlab.live.omni import clusters
 
         context.require_present(*self.settings["joined_by"].values())
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             current_uuids = {get_machine_uuid(context, step) for step in self.settings["joined_by"].values()}
             self._unlink_replaced_instances(context, omni, current_uuids)
             changes = self._compute_changes(context, omni)
@@ -304,7 +304,7 @@ class SyncOmniCluster(Operation):
 
         skipped_addresses = self.settings.get("left_out", ())
         cloud_addresses = self.settings.get("cloud", ())
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             machines = [machine for machine in omni.machines() if machine.spec.cluster == context.cluster]
             instances = [
                 machine

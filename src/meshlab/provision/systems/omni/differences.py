@@ -16,23 +16,23 @@ if TYPE_CHECKING:
     from meshlab.live.omni.template import DesiredResource
     from meshlab.live.talos.resources import Resource
 
-_SECRET_PATH = re.compile(
+_SECRET_PATH_PATTERN = re.compile(
     r"token|secret|passw|passphrase|credential|auth|username|key\b|headers"
     r"|\b(?:env|environment|variables|contents?|extraKernelArgs|pods|manifest|configuration)\b",
     re.IGNORECASE,
 )
 """Settings that hold credentials, or free text that often does."""
-_SECRET_VALUE = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]", re.IGNORECASE)
+_SECRET_VALUE_PATTERN = re.compile(r"://\S*[@?]|\n|(?:token|secret|password)\S*\s*[=:]", re.IGNORECASE)
 
 
 def diff_resource(change: TemplateChange) -> list[FieldDiff]:
     """Return one edit for each setting that differs, or one for a resource that is created or deleted."""
     name = f"{change.kind.plural} {change.id}"
     current_settings = _extract_settings(change.existing)
-    desired_settings = _extract_settings(change.wanted)
+    desired_settings = _extract_settings(change.desired)
     if change.existing is None:
         return [FieldDiff(name, None, _format_settings(desired_settings), f"{name} is missing")]
-    if change.wanted is None:
+    if change.desired is None:
         return [FieldDiff(name, _format_settings(current_settings), None, f"{name} is not in the plan")]
     edits = [
         FieldDiff(
@@ -79,7 +79,7 @@ def _flatten(value: Any, path: str) -> Iterator[tuple[str, Any]]:
 
 
 def _mask_if_secret(path: str, value: Any) -> Any:
-    if value is not None and (_SECRET_PATH.search(path) or _SECRET_VALUE.search(str(value))):
+    if value is not None and (_SECRET_PATH_PATTERN.search(path) or _SECRET_VALUE_PATTERN.search(str(value))):
         return Secret(str(value), name="a setting in Omni")
     return '""' if value == "" else value
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.resources import Resource
 
 # Infrastructure providers use encoded tokens, which start with a version and are not listed.
-_PLAIN_TOKEN = re.compile(r"jointoken=(?!v\d+:)")
+_PLAIN_TOKEN_PATTERN = re.compile(r"jointoken=(?!v\d+:)")
 BOOT_MEDIA_HINT = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
 
 
@@ -59,12 +59,13 @@ def read_machine_disks(
 
 
 def check_image(
-    omni: OmniClient, name: str, machine: Resource, renewed: Resource | None = None
+    omni: OmniClient, name: str, machine: Resource, renewed_token: Resource | None = None
 ) -> CheckResult:
     """Check that a machine can reconnect after the reboot that follows its installation.
 
     From Talos 1.13 it reboots unconfigured, with only the kernel arguments of its schematic (Omni v1.10.4,
-    ``GetSchematicInfo`` and ``talos/lifecycle/decide.go``). `renewed` is a join token that the run will make valid.
+    ``GetSchematicInfo`` and ``talos/lifecycle/decide.go``). `renewed_token` is a join token that the run will
+    make valid.
     """
     check_id = f"omni.image/{name}"
     schematic = machine.spec.schematic
@@ -72,10 +73,10 @@ def check_image(
         return CheckResult(check_id, "pass", f"Talos is already installed on {name}")
     tokens = [token for token in omni.resources(types.JOIN_TOKEN) if boots_with(machine, token)]
     token_deleted = not tokens and any(
-        _PLAIN_TOKEN.search(unquote(argument)) for argument in schematic.kernel_args
+        _PLAIN_TOKEN_PATTERN.search(unquote(argument)) for argument in schematic.kernel_args
     )
     if token_deleted or any(
-        not is_valid(token) and (renewed is None or token.id != renewed.id) for token in tokens
+        not is_valid(token) and (renewed_token is None or token.id != renewed_token.id) for token in tokens
     ):
         detail = f"the join token in the image of {name} is no longer valid, but is needed after installation"
         return CheckResult(
@@ -149,7 +150,11 @@ def _is_schematic_known(machine: Resource) -> bool:
 
 
 def inspect_machine(
-    context: OperationContext, omni: OmniClient, machine: Resource, needs: Mapping[str, Any], talos: str
+    context: OperationContext,
+    omni: OmniClient,
+    machine: Resource,
+    disk_settings: Mapping[str, Any],
+    talos: str,
 ) -> str:
     """Return a description of an unallocated machine's install disk, if Talos may be installed on it.
 
@@ -159,20 +164,20 @@ def inspect_machine(
         It is the wrong machine, its image or a disk is unsuitable, or no approval names an occupied install disk.
     """
     if not _is_schematic_known(machine):
-        raise StepFailed(f"Omni has not read the schematic of {needs['hostname']} yet", "retry")
-    name = needs["hostname"]
+        raise StepFailed(f"Omni has not read the schematic of {disk_settings['hostname']} yet", "retry")
+    name = disk_settings["hostname"]
     version = check_boot_version(omni, name, machine, talos) if talos else None
     for result in (check_identity(context, name, machine), version, check_image(omni, name, machine)):
         if result and result.status == "fail":
             raise StepFailed(str(result), "needs-you")
         if result and result.status == "unknown":
             context.say(f"warning: {result}")
-    _refuse_other_disk(context, omni, machine.id, needs)
-    return guard_disks(context, needs, read_machine_disks(context, omni, machine.id))
+    _refuse_other_disk(context, omni, machine.id, disk_settings)
+    return guard_disks(context, disk_settings, read_machine_disks(context, omni, machine.id))
 
 
 def _refuse_other_disk(
-    context: OperationContext, omni: OmniClient, uuid: str, needs: Mapping[str, Any]
+    context: OperationContext, omni: OmniClient, uuid: str, disk_settings: Mapping[str, Any]
 ) -> None:
     """Up to Omni 1.10, someone else's patch can override the disk that was inspected."""
     for patch in [] if install_disks.uses_resources(omni) else omni.resources(types.CONFIG_PATCH):
@@ -180,22 +185,22 @@ def _refuse_other_disk(
         applies = scope in ((context.cluster, ""), (context.cluster, uuid), ("", uuid))
         is_managed = (
             patch.id == f"000-cm-{uuid}-install-disk"
-            or patch.labels.get(machine_labels.CLUSTER) == context.cluster
+            or patch.labels.get(machine_labels.CLUSTER_LABEL) == context.cluster
         )
         if applies and not is_managed and patch.spec.compressed_data:
             raise StepFailed(
                 f"config patch {patch.id} is compressed, so meshlab cannot tell whether it selects another install"
-                f" disk for {needs['hostname']}: delete the patch in Omni until Talos is installed",
+                f" disk for {disk_settings['hostname']}: delete the patch in Omni until Talos is installed",
                 "needs-you",
             )
         if (
             applies
             and not is_managed
-            and install_disks.get_disk_selection(patch) not in ("", needs["install_disk"])
+            and install_disks.get_disk_selection(patch) not in ("", disk_settings["install_disk"])
         ):
             raise StepFailed(
-                f"config patch {patch.id} would install {needs['hostname']} on a disk other than"
-                f" {needs['install_disk']}: delete the patch in Omni",
+                f"config patch {patch.id} would install {disk_settings['hostname']} on a disk other than"
+                f" {disk_settings['install_disk']}: delete the patch in Omni",
                 "needs-you",
             )
 
@@ -223,11 +228,11 @@ def guard_installation(
         if (
             uuid not in names
             and not machine.spec.cluster
-            and machine.labels.get(machine_labels.CLASS) in classes
+            and machine.labels.get(machine_labels.CLASS_LABEL) in classes
         ):
             raise StepFailed(
                 f"machine {uuid} is not in the spec, but a machine class of this cluster would take and wipe it:"
-                f" remove its label {machine_labels.CLASS} in Omni",
+                f" remove its label {machine_labels.CLASS_LABEL} in Omni",
                 "needs-you",
             )
     nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
@@ -258,17 +263,17 @@ def guard_installation(
 
 
 def _changes_volumes(change: TemplateChange, uuid: str) -> bool:
-    if change.wanted is None or install_disks.get_patch_machine(change.wanted) != uuid:
+    if change.desired is None or install_disks.get_patch_machine(change.desired) != uuid:
         return False
-    existing_volumes = install_disks.user_volumes(change.existing) if change.existing else []
-    return any(volume not in existing_volumes for volume in install_disks.user_volumes(change.wanted))
+    existing_volumes = install_disks.get_user_volumes(change.existing) if change.existing else []
+    return any(volume not in existing_volumes for volume in install_disks.get_user_volumes(change.desired))
 
 
 def _changes_disk(change: TemplateChange, uuid: str) -> bool:
-    if change.wanted is None or uuid not in (change.id, install_disks.get_patch_machine(change.wanted)):
+    if change.desired is None or uuid not in (change.id, install_disks.get_patch_machine(change.desired)):
         return False
     current_disk = install_disks.get_disk_selection(change.existing) if change.existing else ""
-    return install_disks.get_disk_selection(change.wanted) not in ("", current_disk)
+    return install_disks.get_disk_selection(change.desired) not in ("", current_disk)
 
 
 class InspectMachine(WaitOperation):

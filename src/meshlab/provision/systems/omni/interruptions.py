@@ -30,10 +30,10 @@ def affects(change: TemplateChange, node: Resource) -> bool:
     """Return whether a change reconfigures, reinstalls or removes the machine of a ``MachineSetNode``."""
     if change.kind is types.CONFIG_PATCH:
         return any(
-            _applies_to(patch, node) for patch in (change.wanted, change.existing) if patch is not None
+            _applies_to(patch, node) for patch in (change.desired, change.existing) if patch is not None
         )
     if change.kind is types.MACHINE_SET:
-        return change.wanted is None and change.id == node.labels[types.LABEL_MACHINE_SET]
+        return change.desired is None and change.id == node.labels[types.LABEL_MACHINE_SET]
     return change.kind is types.EXTENSIONS or change.id == node.id
 
 
@@ -54,7 +54,7 @@ def find_interrupted_nodes(change: TemplateChange, nodes: Mapping[str, Resource]
         return None if patch.spec.compressed_data else str(patch.spec.data)
 
     by_node = {
-        name: (get_patch_text(change.wanted, node), get_patch_text(change.existing, node))
+        name: (get_patch_text(change.desired, node), get_patch_text(change.existing, node))
         for name, node in nodes.items()
     }
     disruptive = {

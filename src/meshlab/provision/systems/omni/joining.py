@@ -101,7 +101,7 @@ class JoinToken(Operation):
         )
 
     def perform(self, context: OperationContext) -> Result:
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             token = find_stored_token(context, omni)
             if token is not None and self._should_renew(context, omni, token):
                 omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), TOKEN_LIFETIME)
@@ -117,7 +117,7 @@ class JoinToken(Operation):
         return {"kept": JOIN_TOKEN}
 
     def undo(self, context: OperationContext) -> Result:
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             _revoke_owned_tokens(context, omni)
         return {}
 
@@ -142,7 +142,7 @@ class RevokeJoinToken(Operation):
         context.wait_until(
             lambda: self._check_installed(context), context.target.patience.machine_running, self.step.title
         )
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             _revoke_owned_tokens(context, omni)
         return {}
 

@@ -28,12 +28,12 @@ def read_locks(context: OperationContext) -> OmniLocks:
     with connect_to_omni(context, "reading the locks in Omni") as omni:
         for name in get_cluster_names(context):
             cluster = omni.find(types.CLUSTER, name)
-            if cluster is not None and types.CLUSTER_LOCKED in cluster.annotations:
+            if cluster is not None and types.ANNOTATION_CLUSTER_LOCKED in cluster.annotations:
                 return OmniLocks(
                     f"cluster {name} is locked in Omni: to change it, run `omnictl cluster unlock {name}`"
                 )
             nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name})
-            locked |= {node.id for node in nodes if types.LOCKED in node.annotations}
+            locked |= {node.id for node in nodes if types.ANNOTATION_LOCKED in node.annotations}
         networks = {machine.id: machine.spec.network for machine in omni.machines()} if locked else {}
     locks = OmniLocks()
     for uuid in locked:

@@ -45,7 +45,7 @@ class OmniClusterMember(Operation):
         is_deletable = partial(may_delete, context.ownership)
 
         def try_release() -> Probe:
-            with connect_to_omni(context, self.step.title, changing=True) as omni:
+            with connect_to_omni(context, self.step.title, mutating=True) as omni:
                 if self.settings["lost"]:
                     for uuid in ids:
                         omni.remove(types.LINK, uuid)
@@ -99,7 +99,7 @@ class StaleOmniMachines(Operation):
 
         def try_unlink() -> Probe:
             remaining = self._find_stale_uuids(context)
-            with connect_to_omni(context, self.step.title, changing=True) as omni:
+            with connect_to_omni(context, self.step.title, mutating=True) as omni:
                 remaining = [uuid for uuid in remaining if not omni.remove(types.LINK, uuid)]
             return Absent(f"Omni still lists {', '.join(remaining)}") if remaining else Found()
 

@@ -82,7 +82,7 @@ def find_template_resources(
     if "extensions" in settings:
         keys.append((types.EXTENSIONS, f"schematic-{name}"))
     resources = [omni.find(kind, id) for kind, id in keys]
-    for label in (types.LABEL_CLUSTER, machine_labels.CLUSTER):
+    for label in (types.LABEL_CLUSTER, machine_labels.CLUSTER_LABEL):
         patches = omni.resources(types.CONFIG_PATCH, {label: name})
         resources += [patch for patch in patches if machine_labels.is_generated_patch(patch)]
     ownership = context.ownership
@@ -93,28 +93,28 @@ def preserve_unmanaged(
     context: OperationContext, changes: Iterable[TemplateChange]
 ) -> Iterator[TemplateChange]:
     """Reduce a template's changes so that other people's resources, labels, annotations and settings are kept."""
-    from meshlab.live.omni.clusters import matches
+    from meshlab.live.omni.clusters import is_up_to_date
 
     ownership = context.ownership
     for change in changes:
         live = change.existing
         if live is None or change.kind is types.MACHINE_LABELS:
             yield change
-        elif change.wanted is None:
+        elif change.desired is None:
             if may_delete(ownership, live):
                 yield change
-        elif change.kind is not types.INSTALL_DISK or live.spec != change.wanted.spec:
-            merged = _merge_resource(change.wanted, live)
-            if not matches(merged, live):
-                yield replace(change, wanted=merged)
+        elif change.kind is not types.INSTALL_DISK or live.spec != change.desired.spec:
+            merged = _merge_resource(change.desired, live)
+            if not is_up_to_date(merged, live):
+                yield replace(change, desired=merged)
 
 
 def add_owner_annotation(change: TemplateChange, owner: str) -> TemplateChange:
     """Return a change that also writes the owner id. An adopted resource keeps the id of the state that created it."""
-    if change.wanted is None or change.kind.name not in OWNED_TYPES:
+    if change.desired is None or change.kind.name not in OWNED_TYPES:
         return change
-    annotations = {OWNER_ANNOTATION: owner, **change.wanted.annotations}
-    return replace(change, wanted=replace(change.wanted, annotations=annotations))
+    annotations = {OWNER_ANNOTATION: owner, **change.desired.annotations}
+    return replace(change, desired=replace(change.desired, annotations=annotations))
 
 
 def may_delete(ownership: Ownership, item: Resource) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.live.omni import machine_labels
-from meshlab.live.registry_auth import auth_documents
+from meshlab.live.registry_auth import render_auth_documents
 from meshlab.provision.systems.context import OperationContext
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ _SUFFIX = "-registries"
 
 def build_patches(context: OperationContext, machines: Iterable[str]) -> list[DesiredResource]:
     """Return a patch with the target's registry logins for each machine UUID; none without logins."""
-    documents = auth_documents(context.target.registry_auth_file)
+    documents = render_auth_documents(context.target.registry_auth_file)
     machine_patches = (
         machine_labels.build_patch(context.cluster, uuid, documents.reveal())
         for uuid in machines

@@ -9,11 +9,11 @@ from meshlab.live import yaml_text
 from meshlab.live.omni import machine_labels
 from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.machine_config import (
+    build_etcd_config,
     build_kubespan_config,
     build_node_documents,
     build_shared_documents,
-    etcd_settings,
-    taint_settings,
+    build_taint_config,
 )
 from meshlab.provision.systems.talos.configuration import parse_cluster_settings, parse_node_settings
 
@@ -104,7 +104,8 @@ def build_extra_resources(settings: Mapping[str, Any], machines: Mapping[str, st
     cluster = settings["cluster"]["name"]
     classes = settings.get("classes", {})
     resources = [
-        machine_labels.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))
+        machine_labels.build_machine_class(cluster, f"{cluster}-{group}")
+        for group in sorted(set(classes.values()))
     ]
     for name, uuid in machines.items():
         if name in classes:
@@ -129,7 +130,7 @@ def build_cluster_patch(cluster: ClusterSettings) -> list[Document]:
     """Return the config documents that apply to every machine."""
     service = {"endpoint": cluster.discovery_endpoint} if cluster.discovery_endpoint else {}
     machine: Document = {}
-    if cluster.kubespan is not None and not get_minor(cluster.talos_version).mesh_document:
+    if cluster.kubespan is not None and not get_minor(cluster.talos_version).has_kubespan_document:
         machine["network"] = {"kubespan": build_kubespan_config(cluster.kubespan)}
     if cluster.time_servers:
         machine["time"] = {"servers": list(cluster.time_servers)}
@@ -149,7 +150,7 @@ def build_cluster_patch(cluster: ClusterSettings) -> list[Document]:
 def build_control_plane_patch(cluster: ClusterSettings) -> list[Document]:
     """Return the user's control-plane settings, if any. Workers would reject them."""
     content: Document = {}
-    if etcd := etcd_settings(cluster):
+    if etcd := build_etcd_config(cluster):
         content["etcd"] = etcd
     if cluster.api_cert_sans:
         content["apiServer"] = {"certSANs": list(cluster.api_cert_sans)}
@@ -160,7 +161,7 @@ def build_control_plane_patch(cluster: ClusterSettings) -> list[Document]:
 
 def build_machine_patch(node: NodeSettings) -> list[Document]:
     """Return the config documents that are specific to one machine."""
-    machine: Document = {"nodeLabels": dict(node.labels), **taint_settings(node)}
+    machine: Document = {"nodeLabels": dict(node.labels), **build_taint_config(node)}
     if node.sysctls:
         machine["sysctls"] = dict(node.sysctls)
     return [{"machine": machine}, *build_node_documents(node)]

@@ -26,23 +26,23 @@ JOIN_TOKEN_STEP = "omni/join-token"
 KUBECONFIG_STEP = "omni/kubeconfig"
 
 
-def add_omni_steps(draft: PlanBuilder) -> None:
+def add_omni_steps(builder: PlanBuilder) -> None:
     """Add the steps from the account check to a ready cluster. Does nothing in direct mode."""
-    if draft.mode != "omni":
+    if builder.mode != "omni":
         return
-    topology = draft.topology
+    topology = builder.topology
     if not all(letter.isalnum() or letter in "-_" for letter in topology.name):
         raise CannotPlan(
             f"Omni does not accept the cluster name {topology.name!r}: use letters, digits, '-' and '_' in `name`"
         )
-    add_join_token_steps(draft)
-    join_steps = {machine.name: _add_join_wait(draft, machine) for machine in topology.machines}
+    add_join_token_steps(builder)
+    join_steps = {machine.name: _add_join_wait(builder, machine) for machine in topology.machines}
     inspection_steps = [
-        _add_inspection(draft, machine, join_steps[machine.name])
+        _add_inspection(builder, machine, join_steps[machine.name])
         for machine in topology.machines
-        if machine not in draft.cloud_machines
+        if machine not in builder.cloud_machines
     ]
-    cluster_step = draft.add(
+    cluster_step = builder.add(
         "omni/cluster",
         "omni.cluster",
         f"Create the cluster {topology.name} in Omni",
@@ -54,16 +54,16 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         settings={
             "joined_by": join_steps,
             # Omni adds the machines and its proxy to the API server's certificate.
-            "cluster": build_cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
+            "cluster": build_cluster_settings(builder) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
             **_get_omni_options(topology.orchestrator),
             **_get_class_settings(topology),
-            "nodes": {machine.name: _build_node_settings(draft, machine) for machine in topology.machines},
-            "cloud": [machine.address for machine in draft.cloud_machines],
+            "nodes": {machine.name: _build_node_settings(builder, machine) for machine in topology.machines},
+            "cloud": [machine.address for machine in builder.cloud_machines],
         },
         natural_key=f"the cluster {topology.name} in Omni",
     )
-    ready_step = draft.add(
+    ready_step = builder.add(
         "omni/running",
         "omni.running",
         "Wait for the cluster to be ready in Omni",
@@ -74,7 +74,7 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         settings={"joined_by": join_steps},
         effects=tuple(Effect(machine.name, after=State.UP) for machine in topology.machines),
     )
-    draft.add(
+    builder.add(
         "omni/token-revoked",
         "omni.token-revoked",
         "Revoke the join token",
@@ -85,7 +85,7 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         reads=(JOIN_TOKEN_STEP,),
         natural_key="token name in Omni",
     )
-    talosconfig_step = draft.add(
+    talosconfig_step = builder.add(
         "omni/talosconfig",
         "omni.talosconfig",
         "Fetch the talosconfig",
@@ -94,7 +94,7 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         cluster_step,
         natural_key="secret store",
     )
-    draft.add(
+    builder.add(
         KUBECONFIG_STEP,
         "omni.kubeconfig",
         "Fetch the kubeconfig",
@@ -103,13 +103,13 @@ def add_omni_steps(draft: PlanBuilder) -> None:
         cluster_step,
         natural_key="secret store",
     )
-    _add_etcd_and_mesh_waits(draft, ready_step, talosconfig_step)
+    _add_etcd_and_mesh_waits(builder, ready_step, talosconfig_step)
 
 
-def add_join_token_steps(draft: PlanBuilder, *, media: bool = False) -> None:
+def add_join_token_steps(builder: PlanBuilder, *, media: bool = False) -> None:
     """Add the account check and the join token. With `media`, a token is needed even if every machine has joined."""
-    topology = draft.topology
-    account = draft.add(
+    topology = builder.topology
+    account = builder.add(
         "omni/account",
         "omni.account",
         "Check the Omni account",
@@ -123,7 +123,7 @@ def add_join_token_steps(draft: PlanBuilder, *, media: bool = False) -> None:
             "backups": not media and "backup_every" in _get_omni_options(topology.orchestrator),
         },
     )
-    draft.add(
+    builder.add(
         JOIN_TOKEN_STEP,
         "omni.join-token",
         "Create an Omni join token for this cluster",
@@ -132,9 +132,9 @@ def add_join_token_steps(draft: PlanBuilder, *, media: bool = False) -> None:
         OMNI_CALL_DURATION,
         account,
         settings={
-            "cloud": [machine.address for machine in draft.cloud_machines],
+            "cloud": [machine.address for machine in builder.cloud_machines],
             "racked": [
-                machine.address for machine in topology.machines if machine not in draft.cloud_machines
+                machine.address for machine in topology.machines if machine not in builder.cloud_machines
             ],
             **({"media": True} if media else {}),
         },
@@ -142,19 +142,19 @@ def add_join_token_steps(draft: PlanBuilder, *, media: bool = False) -> None:
     )
 
 
-def _add_inspection(draft: PlanBuilder, machine: Machine, joined: str) -> str:
-    return draft.add(
+def _add_inspection(builder: PlanBuilder, machine: Machine, join_step: str) -> str:
+    return builder.add(
         f"omni/{machine.name}-inspected",
         "omni.inspected",
         f"Inspect the disks and boot image of {machine.name}",
         "Omni wipes the install disk whatever it holds, and keeps only the kernel arguments built into the image.",
         OMNI_CALL_DURATION,
-        joined,
-        reads=(joined,),
+        join_step,
+        reads=(join_step,),
         settings={
             "address": machine.address,
-            "disks": build_disk_settings(draft, machine),
-            "talos": draft.topology.versions.talos,
+            "disks": build_disk_settings(builder, machine),
+            "talos": builder.topology.versions.talos,
         },
     )
 
@@ -182,15 +182,15 @@ def _get_class_settings(topology: Topology) -> dict[str, Any]:
     return {"classes": classes} if classes else {}
 
 
-def _build_node_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
-    return build_node_settings(draft, machine) | (
-        {"install_disk": ""} if machine in draft.cloud_machines else {}
+def _build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
+    return build_node_settings(builder, machine) | (
+        {"install_disk": ""} if machine in builder.cloud_machines else {}
     )
 
 
-def _add_join_wait(draft: PlanBuilder, machine: Machine) -> str:
-    launch_steps = (f"aws/{machine.name}",) if machine in draft.cloud_machines else ()
-    return draft.add(
+def _add_join_wait(builder: PlanBuilder, machine: Machine) -> str:
+    launch_steps = (f"aws/{machine.name}",) if machine in builder.cloud_machines else ()
+    return builder.add(
         f"omni/{machine.name}-joined",
         "omni.joined",
         f"Wait for {machine.name} to join Omni",
@@ -199,39 +199,39 @@ def _add_join_wait(draft: PlanBuilder, machine: Machine) -> str:
         else "Boot the machine from Omni media; see `meshlab media`.",
         BOOT_DURATION if launch_steps else INSTALL_DURATION,
         JOIN_TOKEN_STEP,
-        *draft.get_launch_steps(machine),
+        *builder.get_launch_steps(machine),
         reads=launch_steps,
         settings={
             "address": machine.address,
             "made_by": list(launch_steps),
-            "disk": _build_node_settings(draft, machine)["install_disk"],
+            "disk": _build_node_settings(builder, machine)["install_disk"],
         },
         natural_key=f"instance ID in Omni; {machine.address}" if launch_steps else machine.address,
         effects=() if launch_steps else (Effect(machine.name, after=State.BOOTING),),
     )
 
 
-def _add_etcd_and_mesh_waits(draft: PlanBuilder, *after: str) -> None:
+def _add_etcd_and_mesh_waits(builder: PlanBuilder, *prerequisites: str) -> None:
     """Add waits for the etcd voters and the KubeSpan mesh. Omni's readiness covers neither."""
-    machines = draft.topology.machines
-    draft.add(
+    machines = builder.topology.machines
+    builder.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
-        f"Wait for {len(draft.control_plane)} etcd voters",
+        f"Wait for {len(builder.control_plane)} etcd voters",
         "etcd members join as learners, one at a time. Until promoted to voters, they add no fault tolerance.",
         ETCD_VOTERS_DURATION,
-        *after,
+        *prerequisites,
         reads=("omni/talosconfig",),
-        settings={"control_plane": draft.control_plane, "reached_by": ["omni/talosconfig"]},
+        settings={"control_plane": builder.control_plane, "reached_by": ["omni/talosconfig"]},
         effects=(Effect("etcd", after=State.UP),),
     )
-    draft.add(
+    builder.add(
         "talos/mesh",
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
         f"Each node needs a WireGuard tunnel to every other node ({len(machines) - 1} per node).",
         MESH_DURATION,
-        *after,
+        *prerequisites,
         reads=("omni/talosconfig",),
         settings={
             "machines": {machine.name: machine.address for machine in machines},
@@ -241,18 +241,18 @@ def _add_etcd_and_mesh_waits(draft: PlanBuilder, *after: str) -> None:
     )
 
 
-def add_omni_removal(draft: PlanBuilder) -> None:
+def add_omni_removal(builder: PlanBuilder) -> None:
     """Add the step that deletes the cluster in Omni, which resets its machines."""
-    if draft.mode != "omni":
+    if builder.mode != "omni":
         return
-    prerequisites = [step.id for step in draft.steps]
+    prerequisites = [step.id for step in builder.steps]
     skipped_addresses = [
-        machine.address for machine in draft.topology.machines if machine.name in draft.left_out
+        machine.address for machine in builder.topology.machines if machine.name in builder.left_out
     ]
-    draft.add(
+    builder.add(
         "remove/omni/cluster",
         "omni.cluster",
-        f"Delete the cluster {draft.topology.name} in Omni and wipe its nodes",
+        f"Delete the cluster {builder.topology.name} in Omni and wipe its nodes",
         "Destroys etcd data, cluster keys and system data on every node. User volumes (blockchain data) are kept.",
         RESET_DURATION,
         *prerequisites,
@@ -260,38 +260,38 @@ def add_omni_removal(draft: PlanBuilder) -> None:
         intent="remove",
         settings={
             "left_out": skipped_addresses,
-            "cloud": [machine.address for machine in draft.cloud_machines],
+            "cloud": [machine.address for machine in builder.cloud_machines],
         },
-        natural_key=f"the cluster {draft.topology.name} in Omni",
+        natural_key=f"the cluster {builder.topology.name} in Omni",
         effects=tuple(
             Effect(machine.name, during=State.BOOTING, after=State.DOWN)
-            for machine in draft.topology.machines
-            if machine.name not in draft.left_out
+            for machine in builder.topology.machines
+            if machine.name not in builder.left_out
         ),
     )
 
 
-def describe_omni_leftovers(draft: PlanBuilder) -> list[str]:
+def describe_omni_leftovers(builder: PlanBuilder) -> list[str]:
     """Return what a destroy that skips Omni may leave behind. Makes no call."""
-    if draft.mode != "omni":
+    if builder.mode != "omni":
         return []
-    instances = ", ".join(machine.name for machine in draft.cloud_machines)
+    instances = ", ".join(machine.name for machine in builder.cloud_machines)
     on_premises_names = ", ".join(
-        machine.name for machine in draft.topology.machines if machine not in draft.cloud_machines
+        machine.name for machine in builder.topology.machines if machine not in builder.cloud_machines
     )
     return [
-        f"the cluster {draft.topology.name} in Omni, and its join token if that is still valid",
+        f"the cluster {builder.topology.name} in Omni, and its join token if that is still valid",
         *([f"Omni's records of {instances}"] if instances else []),
         *([f"the machine config and cluster keys on {on_premises_names}"] if on_premises_names else []),
     ]
 
 
-def add_omni_cleanup(draft: PlanBuilder) -> None:
+def add_omni_cleanup(builder: PlanBuilder) -> None:
     """Add the steps that revoke the remaining join tokens and remove terminated instances from Omni."""
-    if draft.mode != "omni":
+    if builder.mode != "omni":
         return
-    prerequisites = draft.leaf_steps
-    draft.add(
+    prerequisites = builder.leaf_steps
+    builder.add(
         "remove/omni/join-token",
         "omni.join-token",
         "Revoke remaining join tokens",
@@ -302,8 +302,8 @@ def add_omni_cleanup(draft: PlanBuilder) -> None:
         intent="remove",
         natural_key="token name in Omni",
     )
-    if draft.cloud_machines:
-        draft.add(
+    if builder.cloud_machines:
+        builder.add(
             "remove/omni/machines",
             "omni.forgotten",
             "Remove the terminated instances from Omni",
@@ -312,5 +312,5 @@ def add_omni_cleanup(draft: PlanBuilder) -> None:
             *prerequisites,
             system="omni",
             intent="remove",
-            settings={"addresses": [machine.address for machine in draft.cloud_machines]},
+            settings={"addresses": [machine.address for machine in builder.cloud_machines]},
         )

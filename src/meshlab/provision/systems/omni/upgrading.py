@@ -28,7 +28,7 @@ STRATEGY_ROLLING = 1
 """The only machine set strategy that can upgrade several machines at once."""
 MAX_ROLLBACKS = 2
 """After this many reboots into the old Talos version, the new one is considered unbootable."""
-NOT_FROM_FACTORY = (
+NON_FACTORY_IMAGE_MESSAGE = (
     "Omni upgrades an image that was not built by Image Factory with the stock installer, which has no extensions."
     " Reinstall the machine from an Image Factory image first"
 )
@@ -73,7 +73,7 @@ class SetOmniVersion(Operation):
         for member in members:
             name = member.spec.network.hostname or member.id
             if member.spec.schematic.invalid:
-                yield f"{name}: {NOT_FROM_FACTORY}"
+                yield f"{name}: {NON_FACTORY_IMAGE_MESSAGE}"
             elif not member.spec.schematic.full_id:
                 yield f"Omni has not read the system extensions of {name}"
 
@@ -99,7 +99,7 @@ class SetOmniVersion(Operation):
     def perform(self, context: OperationContext) -> Result:
         cluster = self._read_cluster(context)
         setattr(cluster.spec, self._field, str(self.settings["version"]).removeprefix("v"))
-        with connect_to_omni(context, self.step.title, changing=True) as omni:
+        with connect_to_omni(context, self.step.title, mutating=True) as omni:
             omni.update(cluster, cluster.spec)
         return {"version": self.settings["version"]}
 

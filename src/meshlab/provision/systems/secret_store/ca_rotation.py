@@ -124,7 +124,7 @@ class UpdateMachineCas(Operation):
         if desired is not None:
             old_process_ids = self._identify_processes(context) if self._ca_name == "kubernetes" else {}
             with (
-                translate_talos_errors(self.step.title, changing=True),
+                translate_talos_errors(self.step.title, mutating=True),
                 self._connect_talos(context) as client,
             ):
                 client.apply_configuration(desired, mode="no-reboot")
@@ -159,14 +159,19 @@ class UpdateMachineCas(Operation):
             return None
         return with_entries(config, CONFIG_SECTION_BY_CA[self._ca_name], {"acceptedCAs": None, **desired})
 
-    def _check_in_effect(self, context: OperationContext, before: Mapping[str, str]) -> Probe:
-        """Check that the machine uses its configured CAs. `before` identifies the processes that must restart."""
+    def _check_in_effect(self, context: OperationContext, old_process_ids: Mapping[str, str]) -> Probe:
+        """Check that the machine uses its configured CAs.
+
+        `old_process_ids` identifies the processes that must restart.
+        """
         if self._ca_name == "os":
             return self._check_talos_api(context)
         process_ids = self._identify_processes(context)
         programs = ("kubelet", "kube-apiserver") if self.settings["master"] else ("kubelet",)
         pending = [
-            program for program in programs if process_ids.get(program, "") in ("", before.get(program))
+            program
+            for program in programs
+            if process_ids.get(program, "") in ("", old_process_ids.get(program))
         ]
         if pending:
             return Absent(f"waiting for {' and '.join(pending)} to restart")
@@ -201,7 +206,7 @@ class UpdateMachineCas(Operation):
             with context.connections.reach.talos(address, config, timeout_s=PROBE_TIMEOUT_S) as client:
                 return Found({"version": client.talos_version()})
         except TalosError as error:
-            if error.distrust:
+            if error.certificate_rejected:
                 return Absent("the Talos API is not using the new certificates yet")
             return Absent(str(error))
 

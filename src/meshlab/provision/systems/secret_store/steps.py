@@ -8,11 +8,11 @@ from meshlab.provision.plan.durations import StepDuration
 SECRET_STORE_DURATION = StepDuration(0.5, 0.3, 0.5)
 
 
-def add_secret_store_steps(draft: PlanBuilder) -> None:
+def add_secret_store_steps(builder: PlanBuilder) -> None:
     """Add the steps that generate the CAs and an admin talosconfig. In Omni mode, Omni manages both."""
-    if draft.mode == "omni":
+    if builder.mode == "omni":
         return
-    secrets_step = draft.add(
+    secrets_step = builder.add(
         "strongbox/talos-secrets",
         "strongbox.talos-secrets",
         "Generate the cluster's CAs and tokens",
@@ -20,27 +20,27 @@ def add_secret_store_steps(draft: PlanBuilder) -> None:
         SECRET_STORE_DURATION,
         natural_key="secret store",
     )
-    draft.add(
+    builder.add(
         "strongbox/talosconfig",
         "strongbox.talosconfig",
         "Issue an admin talosconfig",
         "Configured nodes accept only client certificates signed by the cluster's Talos CA.",
         SECRET_STORE_DURATION,
         secrets_step,
-        settings={"endpoints": draft.control_plane},
+        settings={"endpoints": builder.control_plane},
         natural_key="secret store",
     )
 
 
-def add_archive_step(draft: PlanBuilder) -> None:
+def add_archive_step(builder: PlanBuilder) -> None:
     """Add the step that archives the secrets, after every step that may need them."""
-    draft.add(
+    builder.add(
         "remove/strongbox",
         "strongbox.retire",
         "Archive the cluster's secrets",
         "The destroyed cluster's secrets stay archived in the secret store; the next bring-up generates new ones.",
         SECRET_STORE_DURATION,
-        *draft.leaf_steps,
+        *builder.leaf_steps,
         system="strongbox",
         intent="remove",
     )

@@ -20,22 +20,22 @@ PROBE_TIMEOUT_S = 4.0
 
 
 @contextmanager
-def translate_talos_errors(action: str, *, changing: bool = False) -> Iterator[None]:
-    """Convert Talos errors to `StepFailed`. Set `changing` for writes, whose outcome a lost response leaves unknown."""
+def translate_talos_errors(action: str, *, mutating: bool = False) -> Iterator[None]:
+    """Convert Talos errors to `StepFailed`. Set `mutating` for writes, whose outcome a lost response leaves unknown."""
     from meshlab.live.talos.errors import TalosError
 
     try:
         yield
     except NoRouteError as error:
-        raise StepFailed(f"{action}: {error}", "unknown" if changing else "retry", silent=True) from None
+        raise StepFailed(f"{action}: {error}", "unknown" if mutating else "retry", silent=True) from None
     except TalosError as error:
         reaction: Reaction = "stop"
         if error.outcome_unknown:
-            reaction = "unknown" if changing else "retry"
+            reaction = "unknown" if mutating else "retry"
         elif error.code in ("FAILED_PRECONDITION", "RESOURCE_EXHAUSTED", "ABORTED"):
             reaction = "retry"
         unresponsive = error.code in UNRESPONSIVE_CODES
-        message = f"no response from {error.node}" if unresponsive and not changing else f"{action}: {error}"
+        message = f"no response from {error.node}" if unresponsive and not mutating else f"{action}: {error}"
         raise StepFailed(message, reaction, silent=unresponsive) from None
 
 
@@ -63,7 +63,7 @@ def query_version(context: OperationContext, address: str, *, maintenance: bool)
     except NoRouteError as error:
         raise StepFailed(str(error), "retry", silent=True) from None
     except TalosError as error:
-        return VersionReply(refusal=error.message if error.distrust else "")
+        return VersionReply(refusal=error.message if error.certificate_rejected else "")
 
 
 def explain_unreachable(

@@ -89,7 +89,7 @@ class BootstrapEtcd(Operation):
 
         node = str(self.settings["node"])
         with (
-            translate_talos_errors(self.step.title, changing=True),
+            translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(node) as client,
         ):
             try:
@@ -217,7 +217,7 @@ class RemoveEtcdMember(Operation):
         if member is None:
             return {}
         with (
-            translate_talos_errors(self.step.title, changing=True),
+            translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(peer_address) as client,
         ):
             client.etcd_remove_member(member.id)
@@ -245,7 +245,7 @@ class RejoinEtcd(RemoveEtcdMember):
             # Remove the member first, so that it cannot be promoted between the check and the wipe.
             self._remove_member(context, peer_address, member)
             with (
-                translate_talos_errors(self.step.title, changing=True),
+                translate_talos_errors(self.step.title, mutating=True),
                 context.connections.talos(address) as client,
             ):
                 client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))

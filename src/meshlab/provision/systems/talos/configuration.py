@@ -104,13 +104,13 @@ class ApplyConfiguration(Operation):
         )
         notice: Result = {}
         if not state["configured"]:
-            self._send(context, maintenance=True)
+            self._send_config(context, maintenance=True)
         elif diffs := read_config_diffs(context, self.settings):
             address = str(self.settings["address"])
             if any(edit.path == "machine.install.disk" for edit in diffs) and is_installing(context, address):
                 problem = f"{address} is installing Talos on another disk, and the new one was not inspected"
                 raise StepFailed(f"{problem}: let it finish, or reboot it into maintenance mode", "needs-you")
-            if self._send(context, maintenance=False):
+            if self._send_config(context, maintenance=False):
                 name = self.settings["node"]["hostname"]
                 notice = {
                     "staged": True,
@@ -151,7 +151,7 @@ class ApplyConfiguration(Operation):
             )
         return Absent(f"the Talos API on {address} is unreachable (the node may be rebooting)")
 
-    def _send(self, context: OperationContext, *, maintenance: bool) -> bool:
+    def _send_config(self, context: OperationContext, *, maintenance: bool) -> bool:
         """Send the configuration, and return whether it was only staged for the next boot."""
         address = str(self.settings["address"])
         fingerprint = ""
@@ -164,7 +164,7 @@ class ApplyConfiguration(Operation):
         elif self.settings["node"]["user_volumes"]:
             guard_data_disks(self.settings["node"], read_member_disks(context, address))
         with (
-            translate_talos_errors(self.step.title, changing=True),
+            translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(address, maintenance=maintenance, fingerprint=fingerprint) as client,
         ):
             config = render_desired_config(context, self.settings)
@@ -189,7 +189,7 @@ class ApplyConfiguration(Operation):
                     if is_installing(context, address):  # there are no partitions to reset yet
                         return Absent(f"Talos is being installed on {address}", _INSTALL_HINT)
                     with (
-                        translate_talos_errors(self.step.title, changing=True),
+                        translate_talos_errors(self.step.title, mutating=True),
                         context.connections.talos(address) as client,
                     ):
                         client.reset(graceful=False, reboot=True, wipe=("STATE", "EPHEMERAL"))

@@ -53,16 +53,16 @@ def read_member_disks(context: OperationContext, address: str) -> tuple[BlockDev
         return read_disks(client)
 
 
-def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
+def check_disks(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
     """Check an unconfigured machine's disks against `build_disk_settings`. The install disk's result is first."""
-    machine = str(needs["hostname"])
-    path = str(needs["install_disk"])
+    machine = str(disk_settings["hostname"])
+    path = str(disk_settings["install_disk"])
     check_id = f"disk.install/{machine}"
     if system_disk := next((disk for disk in disks if disk.system), None):
         installed_result = CheckResult(
             check_id, "pass", f"Talos is already installed on {system_disk}; no disk is wiped"
         )
-        return [installed_result, *_check_volumes(needs, disks)]
+        return [installed_result, *_check_volumes(disk_settings, disks)]
     disk = next((disk for disk in disks if path in (disk.path, *disk.symlinks)), None)
     min_size_bytes = layout.INSTALLED_SIZE + layout.MIN_EPHEMERAL
     if disk is None:
@@ -76,7 +76,11 @@ def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[
             layout.predict_installed_disk(device) if device is disk else device for device in disks
         ]
         install_result = CheckResult(check_id, "pass", f"Talos will be installed on {disk}")
-        return [install_result, _check_contents(machine, disk), *_check_volumes(needs, disks_after_install)]
+        return [
+            install_result,
+            _check_contents(machine, disk),
+            *_check_volumes(disk_settings, disks_after_install),
+        ]
     return [
         CheckResult(check_id, "fail", problem, f"correct the `system: true` disk of {machine} in the spec")
     ]
@@ -93,13 +97,13 @@ def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
     return OccupiedDisk(check_id, "fail", f"{disk} {state}, and installing Talos would erase it", fix, name)
 
 
-def _check_overwrite(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> CheckResult | None:
+def _check_overwrite(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> CheckResult | None:
     """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
     if not any(disk.system for disk in disks):
-        disks = [disk for disk in disks if needs["install_disk"] not in (disk.path, *disk.symlinks)]
+        disks = [disk for disk in disks if disk_settings["install_disk"] not in (disk.path, *disk.symlinks)]
     disk_predicates = [
         layout.SELECTORS[volume["disk_match"]][1]
-        for volume in needs.get("user_volumes", ())
+        for volume in disk_settings.get("user_volumes", ())
         if not any(f"u-{volume['name']}" in disk.contents for disk in disks)
     ]
     problems = [
@@ -113,32 +117,32 @@ def _check_overwrite(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
         return None
     detail = f"{'; '.join(problems)}; creating a user volume could overwrite them"
     fix = "remove the disk, or destroy its data with `talosctl wipe disk`"
-    return CheckResult(f"disk.data/{needs['hostname']}", "fail", detail, fix)
+    return CheckResult(f"disk.data/{disk_settings['hostname']}", "fail", detail, fix)
 
 
 def _is_still_probing(disks: Sequence[BlockDevice]) -> bool:
     return any(disk.partitions and disk.signature is None for disk in disks)
 
 
-def guard_data_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> None:
+def guard_data_disks(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> None:
     """Raise `StepFailed` if configuring the user volumes could overwrite partitions on a data disk."""
-    if failed := _check_overwrite(needs, disks):
+    if failed := _check_overwrite(disk_settings, disks):
         raise StepFailed(
-            f"{needs['hostname']}: {failed}", "retry" if _is_still_probing(disks) else "needs-you"
+            f"{disk_settings['hostname']}: {failed}", "retry" if _is_still_probing(disks) else "needs-you"
         )
 
 
-def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
-    if failed := _check_overwrite(needs, disks):
+def _check_volumes(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
+    if failed := _check_overwrite(disk_settings, disks):
         return [failed]
-    check_id = f"disk.data/{needs['hostname']}"
-    disk_by_volume = layout.allocate(needs, disks)
+    check_id = f"disk.data/{disk_settings['hostname']}"
+    disk_by_volume = layout.allocate(disk_settings, disks)
     details = []
     missing = []
     undersized = False
     fix = "correct `disks` or `storage` in the spec"
     erasable_disks: list[BlockDevice] = []
-    for volume in needs.get("user_volumes", ()):
+    for volume in disk_settings.get("user_volumes", ()):
         name = volume["name"]
         size = layout.parse_size(volume["min_size"])
         if (disk := disk_by_volume[name]) is None:
@@ -160,7 +164,7 @@ def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> li
     if spare_disk := next((disk for disk in erasable_disks if disk not in disk_by_volume.values()), None):
         fix += f", or destroy the data on {spare_disk.path} with `talosctl wipe disk {spare_disk.name} --insecure`"
     if missing:
-        return [CheckResult(check_id, "fail", "; ".join([*missing, *map(_describe, disks)]), fix)]
+        return [CheckResult(check_id, "fail", "; ".join([*missing, *map(_describe_disk, disks)]), fix)]
     if undersized:
         fix = "Talos does not grow it to the spec's size: delete the partition, or reduce `storage`"
         return [CheckResult(check_id, "unknown", "; ".join(details), fix)]
@@ -169,17 +173,19 @@ def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> li
     return [CheckResult(check_id, "pass", "; ".join(details))] if details else []
 
 
-def _describe(disk: BlockDevice) -> str:
+def _describe_disk(disk: BlockDevice) -> str:
     if disk.system:
         return f"{disk} is the system disk and also holds EPHEMERAL"
     kind = f"{'read-only ' * disk.readonly}{'rotational ' * disk.rotational}{disk.transport or 'virtual'}"
     if disk.signature not in (None, "", "gpt"):
         return f"{disk} is {kind}, formatted as {disk.signature}"
     contents = f" beside {', '.join(disk.contents)}" if disk.contents else ""
-    return f"{disk} is {kind}, with {max(disk.gaps) / GIB:,.0f} GiB unpartitioned{contents}"
+    return f"{disk} is {kind}, with {max(disk.free_range_sizes) / GIB:,.0f} GiB unpartitioned{contents}"
 
 
-def guard_disks(context: OperationContext, needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> str:
+def guard_disks(
+    context: OperationContext, disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]
+) -> str:
     """Return a description of the install disk if it is safe to configure the machine.
 
     Raises
@@ -187,7 +193,7 @@ def guard_disks(context: OperationContext, needs: Mapping[str, Any], disks: Sequ
     StepFailed
         A disk is missing or unusable, or the install disk is occupied and the run's approval does not name it.
     """
-    results = check_disks(needs, disks)
+    results = check_disks(disk_settings, disks)
     approved = context.journal.approved_wipes() if context.journal else ()
     failed = [
         str(result)
@@ -197,10 +203,10 @@ def guard_disks(context: OperationContext, needs: Mapping[str, Any], disks: Sequ
     if failed:
         # The API is up before Talos has probed the disks.
         not_probed = not disks or any(
-            device.signature is None and device.path == needs["install_disk"] for device in disks
+            device.signature is None and device.path == disk_settings["install_disk"] for device in disks
         )
         raise StepFailed(
-            f"{needs['hostname']}: {'. '.join(failed)}",
+            f"{disk_settings['hostname']}: {'. '.join(failed)}",
             "retry" if not_probed or _is_still_probing(disks) else "needs-you",
         )
     return results[0].detail

@@ -50,7 +50,7 @@ class ImageVersion(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         path = str(self.settings["place"])
-        with translate_talos_errors(self.step.title, changing=True), self._connect(context) as client:
+        with translate_talos_errors(self.step.title, mutating=True), self._connect(context) as client:
             config = client.machine_configuration()
             image = read_config_value(client, path, config)
             if not image:
@@ -69,7 +69,7 @@ def read_config_value(client: Any, path: str, config: Secret[str] | None = None)
 
     text = config or client.machine_configuration()
     documents = [document for document in yaml_text.load_all(text.reveal()) if document]
-    return str(ConfigView(documents).at(path) or "")
+    return str(ConfigView(documents).get_value(path) or "")
 
 
 def retag_image(image: str, version: str) -> str:

@@ -12,7 +12,7 @@ from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions, parse_schema
 from meshlab.provision.systems.talos.images import INSTALLER_IMAGE_PATH, read_config_value, retag_image
 
 STOCK_INSTALLER = "ghcr.io/siderolabs/installer"
-FACTORY = "factory.talos.dev"
+IMAGE_FACTORY_HOST = "factory.talos.dev"
 
 
 @dataclass(frozen=True)
@@ -20,7 +20,7 @@ class Installation:
     """The extensions that a machine runs, and the installer image in its configuration."""
 
     extensions: Extensions
-    configured: str = ""
+    configured_image: str = ""
 
     @classmethod
     def read(cls, client: Any) -> Installation:
@@ -29,11 +29,11 @@ class Installation:
 
     def select_image(self, version: str) -> str | None:
         """Return an installer of this version that is known to keep the extensions; None if there is none."""
-        if self.configured and self.is_preserved_by(self.configured):
-            return retag_image(self.configured, version)
-        stock = self.configured.partition(":")[0] in ("", STOCK_INSTALLER)
+        if self.configured_image and self.is_preserved_by(self.configured_image):
+            return retag_image(self.configured_image, version)
+        stock = self.configured_image.partition(":")[0] in ("", STOCK_INSTALLER)
         if stock and self.extensions.schematic == OFFICIAL_AMI.schematic:
-            return f"{FACTORY}/aws-installer/{OFFICIAL_AMI.schematic}:{version}"
+            return f"{IMAGE_FACTORY_HOST}/aws-installer/{OFFICIAL_AMI.schematic}:{version}"
         return None
 
     def is_preserved_by(self, image: str) -> bool:
@@ -45,14 +45,15 @@ class Installation:
     @property
     def refusal(self) -> str:
         """Why `select_image` finds no installer, and which image to specify instead."""
-        if not self.configured:
+        if not self.configured_image:
             problem = "the machine config names no installer image"
         else:
             problem = (
-                f"upgrading with the configured installer ({self.configured}) could remove {self.extensions}"
+                f"upgrading with the configured installer"
+                f" ({self.configured_image}) could remove {self.extensions}"
             )
         if self.extensions.schematic:
-            image = f"{FACTORY}/installer/{self.extensions.schematic}"
+            image = f"{IMAGE_FACTORY_HOST}/installer/{self.extensions.schematic}"
             return (
                 f"{problem}. To keep the running schematic, use --installer-image {image}"
                 " (adjust it for Secure Boot or your own Image Factory)"

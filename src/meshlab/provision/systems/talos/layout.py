@@ -30,39 +30,41 @@ DEFAULT_EBS_SIZE = 50 * GIB
 DEFAULT_EPHEMERAL = 40 * GIB
 """The maximum size of EPHEMERAL on a bare-metal system disk of unknown size that also holds user volumes."""
 
-SYSTEM = "system_disk"
-NVME = 'disk.transport == "nvme" && !system_disk'
+SYSTEM_DISK_SELECTOR = "system_disk"
+NVME_SELECTOR = 'disk.transport == "nvme" && !system_disk'
 # Device-mapper and loop devices have no transport.
-_NOT_LOCAL = ("", "usb", "iscsi")
-LOCAL = " && ".join([*(f'disk.transport != "{name}"' for name in _NOT_LOCAL), "!disk.cdrom", "!system_disk"])
-SSD = f"!disk.rotational && {LOCAL}"
-HDD = f"disk.rotational && {LOCAL}"
+_NON_LOCAL_TRANSPORTS = ("", "usb", "iscsi")
+LOCAL_DISK_SELECTOR = " && ".join(
+    [*(f'disk.transport != "{name}"' for name in _NON_LOCAL_TRANSPORTS), "!disk.cdrom", "!system_disk"]
+)
+SSD_SELECTOR = f"!disk.rotational && {LOCAL_DISK_SELECTOR}"
+HDD_SELECTOR = f"disk.rotational && {LOCAL_DISK_SELECTOR}"
 
 
 def _is_local_data_disk(disk: BlockDevice) -> bool:
-    return not disk.system and disk.transport not in _NOT_LOCAL
+    return not disk.system and disk.transport not in _NON_LOCAL_TRANSPORTS
 
 
 SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
-    SYSTEM: ("the system disk", lambda disk: disk.system),
-    NVME: ("an NVMe data disk", lambda disk: _is_local_data_disk(disk) and disk.transport == "nvme"),
-    SSD: ("an SSD data disk", lambda disk: _is_local_data_disk(disk) and not disk.rotational),
-    HDD: ("a rotational data disk", lambda disk: _is_local_data_disk(disk) and disk.rotational),
-    LOCAL: ("a data disk", _is_local_data_disk),
+    SYSTEM_DISK_SELECTOR: ("the system disk", lambda disk: disk.system),
+    NVME_SELECTOR: ("an NVMe data disk", lambda disk: _is_local_data_disk(disk) and disk.transport == "nvme"),
+    SSD_SELECTOR: ("an SSD data disk", lambda disk: _is_local_data_disk(disk) and not disk.rotational),
+    HDD_SELECTOR: ("a rotational data disk", lambda disk: _is_local_data_disk(disk) and disk.rotational),
+    LOCAL_DISK_SELECTOR: ("a data disk", _is_local_data_disk),
 }
 """Each CEL disk selector that plans use, fastest medium first, with a description and the equivalent predicate."""
 
 
-def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
+def build_disk_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
     """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap."""
     system_disk = next((disk for disk in machine.disks if disk.system), None)
     hosted_workloads = [
         workload
-        for workload in draft.topology.workloads
+        for workload in builder.topology.workloads
         if machine.name in workload.machines and workload.volume == "local"
     ]
     sizes = {name: size for workload in hosted_workloads for name, size in workload.volumes.items()}
-    selectors = _choose_selectors(draft, machine, sizes)
+    selectors = _choose_selectors(builder, machine, sizes)
     volumes = [
         {
             "name": name,
@@ -78,9 +80,9 @@ def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
         "user_volumes": volumes,
         "extra_documents": [],
     }
-    if SYSTEM in selectors.values():
+    if SYSTEM_DISK_SELECTOR in selectors.values():
         # EPHEMERAL is created first and would otherwise take the whole disk.
-        size = _get_system_disk_bytes(draft, machine)
+        size = _get_system_disk_bytes(builder, machine)
         remaining_bytes = size - sum(sizes.values())
         cap = (
             max(MIN_EPHEMERAL, min(0.9 * remaining_bytes, remaining_bytes - BOOT_RESERVE))
@@ -99,50 +101,52 @@ def build_disk_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
             for volume in volumes
         ]
     }
-    fits = len(volumes) == 1 or all(allocate(uncapped_settings, _build_data_disks(draft, machine)).values())
+    fits = len(volumes) == 1 or all(allocate(uncapped_settings, _build_data_disks(builder, machine)).values())
     return uncapped_settings if fits else disk_settings
 
 
-def _choose_selectors(draft: PlanBuilder, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
+def _choose_selectors(builder: PlanBuilder, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
     """Select, largest volume first, the fastest medium in the spec that still has space."""
     data_disks = [disk for disk in machine.disks if not disk.system]
     if not data_disks:
-        return dict.fromkeys(sizes, SYSTEM)
-    data_disks.sort(key=lambda disk: list(SELECTORS).index(_get_selector(draft, machine, disk)))
+        return dict.fromkeys(sizes, SYSTEM_DISK_SELECTOR)
+    data_disks.sort(key=lambda disk: list(SELECTORS).index(_get_selector(builder, machine, disk)))
     free_sizes = [disk.size for disk in data_disks]
     selectors = {}
     for name in sorted(sizes, key=lambda name: -sizes[name]):
         index = next((index for index, free_bytes in enumerate(free_sizes) if free_bytes >= sizes[name]), 0)
         free_sizes[index] -= sizes[name]
-        selectors[name] = _get_selector(draft, machine, data_disks[index])
+        selectors[name] = _get_selector(builder, machine, data_disks[index])
     return selectors
 
 
-def _get_selector(draft: PlanBuilder, machine: Machine, disk: Disk) -> str:
+def _get_selector(builder: PlanBuilder, machine: Machine, disk: Disk) -> str:
     # Nitro instances attach every disk over NVMe.
     return (
-        NVME
-        if machine in draft.cloud_machines
-        else {"nvme": NVME, "ssd": SSD, "hdd": HDD}.get(disk.medium, LOCAL)
+        NVME_SELECTOR
+        if machine in builder.cloud_machines
+        else {"nvme": NVME_SELECTOR, "ssd": SSD_SELECTOR, "hdd": HDD_SELECTOR}.get(
+            disk.medium, LOCAL_DISK_SELECTOR
+        )
     )
 
 
-def _build_data_disks(draft: PlanBuilder, machine: Machine) -> list[BlockDevice]:
-    data_disks = [(disk, _get_selector(draft, machine, disk)) for disk in machine.disks if not disk.system]
+def _build_data_disks(builder: PlanBuilder, machine: Machine) -> list[BlockDevice]:
+    data_disks = [(disk, _get_selector(builder, machine, disk)) for disk in machine.disks if not disk.system]
     return [
         BlockDevice(
             disk.name,
             int(disk.size),
-            transport="nvme" if selector == NVME else "sata",
-            rotational=selector == HDD,
+            transport="nvme" if selector == NVME_SELECTOR else "sata",
+            rotational=selector == HDD_SELECTOR,
         )
         for disk, selector in data_disks
     ]
 
 
-def _get_system_disk_bytes(draft: PlanBuilder, machine: Machine) -> float:
+def _get_system_disk_bytes(builder: PlanBuilder, machine: Machine) -> float:
     size = next((disk.size for disk in machine.disks if disk.system), 0.0)
-    return (size // GIB * GIB or DEFAULT_EBS_SIZE) if machine in draft.cloud_machines else size
+    return (size // GIB * GIB or DEFAULT_EBS_SIZE) if machine in builder.cloud_machines else size
 
 
 def _format_mib(size: float) -> str:
@@ -159,10 +163,10 @@ def predict_installed_disk(disk: BlockDevice) -> BlockDevice:
     return replace(disk, system=True, signature="gpt", partitions=(Partition("STATE", MIB, INSTALLED_SIZE),))
 
 
-def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str, BlockDevice | None]:
+def allocate(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str, BlockDevice | None]:
     """Return the disk on which Talos will find or create each user volume; None where no disk qualifies."""
     usable_disks = [disk for disk in disks if not disk.readonly and disk.signature in (None, "", "gpt")]
-    free_regions = {disk.path: disk.gaps for disk in usable_disks}
+    free_regions = {disk.path: disk.free_range_sizes for disk in usable_disks}
 
     def place(label: str, selector: str, min_bytes: int, max_bytes: int) -> BlockDevice | None:
         if existing := next((disk for disk in disks if label in disk.contents), None):
@@ -177,13 +181,13 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
 
     caps = [
         document["provisioning"]["maxSize"]
-        for document in needs.get("extra_documents", ())
+        for document in disk_settings.get("extra_documents", ())
         if document["name"] == "EPHEMERAL"
     ]
-    place("STATE", SYSTEM, 100 * MIB, 100 * MIB)
-    place("EPHEMERAL", SYSTEM, MIN_EPHEMERAL, parse_size(caps[0]) if caps else 0)
+    place("STATE", SYSTEM_DISK_SELECTOR, 100 * MIB, 100 * MIB)
+    place("EPHEMERAL", SYSTEM_DISK_SELECTOR, MIN_EPHEMERAL, parse_size(caps[0]) if caps else 0)
     volumes = sorted(
-        needs.get("user_volumes", ()),
+        disk_settings.get("user_volumes", ()),
         key=lambda volume: (parse_size(volume["max_size"]) or 2**64, volume["name"]),
     )
     return {
@@ -197,16 +201,16 @@ def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str
     }
 
 
-def check_volume_sizes(draft: PlanBuilder, machine: Machine) -> CheckResult | None:
+def check_volume_sizes(builder: PlanBuilder, machine: Machine) -> CheckResult | None:
     """Check that a machine's user volumes fit on the disks in the spec; None if it has no user volumes."""
-    disk_settings = build_disk_settings(draft, machine)
-    data_disks = _build_data_disks(draft, machine)
+    disk_settings = build_disk_settings(builder, machine)
+    data_disks = _build_data_disks(builder, machine)
     if not disk_settings["user_volumes"]:
         return None
     check_id = f"volume.size/{machine.name}"
     if unsized := [
         workload.name
-        for workload in draft.topology.workloads
+        for workload in builder.topology.workloads
         if machine.name in workload.machines and not workload.storage
     ]:
         return CheckResult(
@@ -218,7 +222,7 @@ def check_volume_sizes(draft: PlanBuilder, machine: Machine) -> CheckResult | No
     total = sum(parse_size(volume["min_size"]) for volume in disk_settings["user_volumes"])
     volume_names = ", ".join(volume["name"] for volume in disk_settings["user_volumes"])
     volumes = f"{total / GIB:,.0f} GiB of volumes ({volume_names})"
-    sizes = [disk.size for disk in data_disks] or [int(_get_system_disk_bytes(draft, machine))]
+    sizes = [disk.size for disk in data_disks] or [int(_get_system_disk_bytes(builder, machine))]
     if not all(sizes):
         fix = f"list the `disks` of {machine.name} with their sizes"
         return CheckResult(check_id, "unknown", f"the spec has no disk size for {volumes}", fix)

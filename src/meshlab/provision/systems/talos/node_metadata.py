@@ -11,12 +11,14 @@ import re
 from meshlab.model import Machine, Topology
 from meshlab.model.observed import without_observed_values
 
-_RESERVED = re.compile(r"(?:[^/]*\.)?(?:kubernetes|k8s)\.io/")
-_KUBELET_MAY_SET = re.compile(
+_RESERVED_LABEL_PATTERN = re.compile(r"(?:[^/]*\.)?(?:kubernetes|k8s)\.io/")
+_KUBELET_LABEL_PATTERN = re.compile(
     r"(?:[^/]*\.)?(?:node|kubelet)\.kubernetes\.io/|(?:topology|failure-domain\.beta)\.kubernetes\.io/(?:zone|region)$"
 )
-_SYSTEM_LABEL = re.compile(r"node-role\.kubernetes\.io/|(?:beta\.)?kubernetes\.io/(?:hostname|os|arch)$")
-_SYSTEM_TAINT = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
+_SYSTEM_LABEL_PATTERN = re.compile(
+    r"node-role\.kubernetes\.io/|(?:beta\.)?kubernetes\.io/(?:hostname|os|arch)$"
+)
+_SYSTEM_TAINT_PREFIXES = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
 
 
 def select_labels(machine: Machine) -> dict[str, str]:
@@ -24,8 +26,12 @@ def select_labels(machine: Machine) -> dict[str, str]:
     return {
         key: value
         for key, value in without_observed_values(machine).labels
-        if not _SYSTEM_LABEL.match(key)
-        and (machine.role == "control-plane" or not _RESERVED.match(key) or _KUBELET_MAY_SET.match(key))
+        if not _SYSTEM_LABEL_PATTERN.match(key)
+        and (
+            machine.role == "control-plane"
+            or not _RESERVED_LABEL_PATTERN.match(key)
+            or _KUBELET_LABEL_PATTERN.match(key)
+        )
     }
 
 
@@ -38,6 +44,7 @@ def select_taints(machine: Machine, topology: Topology) -> list[str]:
     by_key = {
         re.split("[=:]", taint)[0]: taint
         for taint in without_observed_values(machine).taints
-        if not taint.startswith(_SYSTEM_TAINT) and (not hosts_workload or taint.endswith(":PreferNoSchedule"))
+        if not taint.startswith(_SYSTEM_TAINT_PREFIXES)
+        and (not hosts_workload or taint.endswith(":PreferNoSchedule"))
     }
     return list(by_key.values())

@@ -7,7 +7,7 @@ from typing import Any
 
 from meshlab.live.talos.config_schema.minors import explain_unmanaged_version
 from meshlab.provision.plan.step import Step
-from meshlab.provision.state.records import SETTLED, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
@@ -47,7 +47,11 @@ class RebootMachine(Operation):
                 continue
             if row.kind is RecordKind.PROGRESS and row.text.startswith(self.BOOT_ID_PREFIX):
                 boot_id = row.text.removeprefix(self.BOOT_ID_PREFIX)
-            elif row.kind in SETTLED or row.kind is RecordKind.REFUSED or row.text == self.ROLLBACK_NOTE:
+            elif (
+                row.kind in COMPLETION_KINDS
+                or row.kind is RecordKind.REFUSED
+                or row.text == self.ROLLBACK_NOTE
+            ):
                 boot_id = ""
         return boot_id
 
@@ -67,7 +71,7 @@ class RebootMachine(Operation):
     def perform(self, context: OperationContext) -> Result:
         old_boot_id = self._read_boot_id(context)
         context.say(f"{self.BOOT_ID_PREFIX}{old_boot_id}")
-        with translate_talos_errors(self.step.title, changing=True), self._connect(context) as client:
+        with translate_talos_errors(self.step.title, mutating=True), self._connect(context) as client:
             self.trigger_reboot(client)
         started_at = time.monotonic()
 
@@ -138,7 +142,7 @@ class StageTalosUpgrade(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         with (
-            translate_talos_errors(self.step.title, changing=True),
+            translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(str(self.settings["address"])) as client,
         ):
             image = _select_installer(self.step, client)

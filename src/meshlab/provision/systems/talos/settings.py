@@ -16,16 +16,16 @@ KUBESPAN_PORT = 51820
 """Talos 1.13, pkg/machinery/constants."""
 
 
-def build_cluster_settings(draft: PlanBuilder) -> dict[str, Any]:
+def build_cluster_settings(builder: PlanBuilder) -> dict[str, Any]:
     """Return the settings that all machine configs share."""
-    topology = draft.topology
-    overlay = draft.topology.overlay
+    topology = builder.topology
+    overlay = builder.topology.overlay
     addresses = [machine.address for machine in topology.control_plane]
     endpoint = topology.networks.endpoint or f"https://{addresses[0]}:6443"
     names = [
         urlsplit(endpoint).hostname or "",
         *addresses,
-        *(draft.target.dial(address) for address in addresses),
+        *(builder.target.dial(address) for address in addresses),
     ]
     if overlay and overlay.port != KUBESPAN_PORT:
         raise CannotPlan(f"{overlay.name}: the KubeSpan port must be {KUBESPAN_PORT}, got {overlay.port}")
@@ -35,7 +35,7 @@ def build_cluster_settings(draft: PlanBuilder) -> dict[str, Any]:
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
         "etcd_extra_args": _build_etcd_flags(topology),
         "time_servers": list(topology.networks.time_servers),
-        "registry_logins": list(read_logins(draft.target.registry_auth_file)),
+        "registry_logins": list(read_logins(builder.target.registry_auth_file)),
         "flannel_policies": _validate_flannel_policies(topology.versions),
     }
     return {
@@ -88,19 +88,19 @@ def _build_etcd_flags(topology: Topology) -> dict[str, str]:
     return {flag: value for flag, (value, default) in flags.items() if value != default}
 
 
-def build_node_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
+def build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
     """Return one machine's settings: role, certificate SANs, labels, taints, sysctls and disks."""
-    sans = list(dict.fromkeys([machine.address, draft.target.dial(machine.address)]))
-    site = next(candidate for candidate in draft.topology.sites if candidate.name == machine.site)
+    sans = list(dict.fromkeys([machine.address, builder.target.dial(machine.address)]))
+    site = next(candidate for candidate in builder.topology.sites if candidate.name == machine.site)
     labels = {
         "topology.kubernetes.io/region": site.region or site.name,
         "topology.kubernetes.io/zone": machine.zone or site.name,
     }
-    taints = select_taints(machine, draft.topology)
+    taints = select_taints(machine, builder.topology)
     sysctls = {}
     if any(
         workload.role == "solana" and machine.name in workload.machines
-        for workload in draft.topology.workloads
+        for workload in builder.topology.workloads
     ):
         # The documented minimums for a Solana validator.
         sysctls = {
@@ -115,7 +115,7 @@ def build_node_settings(draft: PlanBuilder, machine: Machine) -> dict[str, Any]:
         "cert_sans": sans,
         "labels": labels | select_labels(machine),
         "sysctls": sysctls,
-        **build_disk_settings(draft, machine),
+        **build_disk_settings(builder, machine),
         **({"taints": taints} if taints else {}),
     }
 

@@ -20,17 +20,17 @@ from meshlab.provision.systems.talos.layout import (
 )
 
 
-def require_volume_sizes(draft: PlanBuilder) -> None:
+def require_volume_sizes(builder: PlanBuilder) -> None:
     """Raise `CannotPlan` if a volume has no size, or one that cannot be created."""
-    if unsized := [workload.name for workload in draft.topology.workloads if not workload.storage]:
+    if unsized := [workload.name for workload in builder.topology.workloads if not workload.storage]:
         raise CannotPlan(
             f"{join_truncated(unsized)}: the data volume has no size."
             " Set `storage` on the workload, such as 10GiB for Vault"
         )
-    for machine in draft.cloud_machines:
+    for machine in builder.cloud_machines:
         if any(disk.system and disk.size < GIB for disk in machine.disks):
             raise CannotPlan(f"{machine.name}: an EBS volume has at least 1 GiB; correct `size` in `disks`")
-    for workload in draft.topology.workloads:
+    for workload in builder.topology.workloads:
         if tiny := [name for name, size in workload.volumes.items() if size < MIB]:
             raise CannotPlan(
                 f"{workload.name}: volume {join_truncated(tiny)} is smaller than 1 MiB; check the unit of its size"

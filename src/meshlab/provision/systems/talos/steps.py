@@ -21,7 +21,7 @@ INSTALL_DURATION = StepDuration(180.0, 0.4, 3.0)
 REBOOT_DURATION = StepDuration(90.0, 0.35, 3.0)
 
 
-def add_talos_steps(draft: PlanBuilder) -> None:
+def add_talos_steps(builder: PlanBuilder) -> None:
     """Add the steps from maintenance mode to a bootstrapped etcd and a full mesh. With Omni, add only volume waits.
 
     Raises
@@ -29,30 +29,30 @@ def add_talos_steps(draft: PlanBuilder) -> None:
     CannotPlan
         The topology lacks a control-plane node, addresses or usable volume sizes, or has unsupported versions.
     """
-    _validate_topology(draft.topology)
-    require_volume_sizes(draft)
-    for machine in draft.cloud_machines:
+    _validate_topology(builder.topology)
+    require_volume_sizes(builder)
+    for machine in builder.cloud_machines:
         # Bare-metal disks are inspected instead; the AWS preflight checks instance storage.
-        if (sizes := check_volume_sizes(draft, machine)) and sizes.status == "fail":
+        if (sizes := check_volume_sizes(builder, machine)) and sizes.status == "fail":
             raise CannotPlan(f"{machine.name}: {sizes}")
-    if draft.mode == "omni":
-        return _add_volume_waits(draft)
-    topology = draft.topology
-    control_plane = draft.control_plane
+    if builder.mode == "omni":
+        return _add_volume_waits(builder)
+    topology = builder.topology
+    control_plane = builder.control_plane
     credentials = "strongbox/talosconfig"
     control_plane_steps = [
-        _add_config_steps(draft, machine, credentials) for machine in topology.control_plane
+        _add_config_steps(builder, machine, credentials) for machine in topology.control_plane
     ]
     # A worker gets its certificate from a control-plane node, so those must be configured first.
     worker_steps = [
-        _add_config_steps(draft, machine, credentials, *control_plane_steps) for machine in topology.workers
+        _add_config_steps(builder, machine, credentials, *control_plane_steps) for machine in topology.workers
     ]
     config_steps = [*control_plane_steps, *worker_steps]
     etcd_settings = {
         "control_plane": control_plane,
         "configured_by": dict(zip(control_plane, control_plane_steps, strict=True)),
     }
-    ready_step = draft.add(
+    ready_step = builder.add(
         "talos/ready",
         "talos.ready-to-bootstrap",
         "Wait for etcd to be ready for bootstrap",
@@ -63,7 +63,7 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         settings=etcd_settings,
     )
     bootstrap_node = topology.control_plane[0]
-    bootstrap = draft.add(
+    bootstrap = builder.add(
         "talos/bootstrap",
         "talos.bootstrap",
         f"Bootstrap etcd on {bootstrap_node.name}",
@@ -77,7 +77,7 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         preconditions=("etcd is Preparing on every control-plane node", "no node lists an etcd member"),
         irreversible=True,
     )
-    draft.add(
+    builder.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
         f"Wait for {len(control_plane)} etcd voters",
@@ -88,7 +88,7 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         settings=etcd_settings,
         effects=(Effect("etcd", after=State.UP),),
     )
-    draft.add(
+    builder.add(
         "talos/kubeconfig",
         "talos.kubeconfig",
         "Fetch the kubeconfig",
@@ -97,7 +97,7 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         bootstrap,
         settings={"node": bootstrap_node.address},
     )
-    draft.add(
+    builder.add(
         "talos/mesh",
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
@@ -111,29 +111,29 @@ def add_talos_steps(draft: PlanBuilder) -> None:
         },
         effects=(Effect("mesh", after=State.UP),),
     )
-    return _add_volume_waits(draft)
+    return _add_volume_waits(builder)
 
 
-def _add_volume_waits(draft: PlanBuilder) -> None:
-    for machine in draft.topology.machines:
-        if names := [volume["name"] for volume in build_disk_settings(draft, machine)["user_volumes"]]:
+def _add_volume_waits(builder: PlanBuilder) -> None:
+    for machine in builder.topology.machines:
+        if names := [volume["name"] for volume in build_disk_settings(builder, machine)["user_volumes"]]:
             prerequisites = (f"talos/{machine.name}-config",)
             omni_prerequisites = (f"omni/{machine.name}-joined", "omni/talosconfig", "omni/running")
-            draft.add(
+            builder.add(
                 f"talos/{machine.name}-volumes",
                 "talos.volumes",
                 f"Wait for the user volumes of {machine.name}",
                 "A pod whose volume Talos cannot provision would wait for its mount indefinitely.",
                 FETCH_DURATION,
-                *(omni_prerequisites if draft.mode == "omni" else prerequisites),
-                reads=omni_prerequisites if draft.mode == "omni" else prerequisites,
+                *(omni_prerequisites if builder.mode == "omni" else prerequisites),
+                reads=omni_prerequisites if builder.mode == "omni" else prerequisites,
                 settings={"address": machine.address, "volumes": names},
             )
 
 
-def find_volume_wait_steps(draft: PlanBuilder, machine: str) -> list[str]:
+def find_volume_wait_steps(builder: PlanBuilder, machine: str) -> list[str]:
     """Return the ID of the step that waits for a machine's user volumes, if the plan has one."""
-    return [step.id for step in draft.steps if step.id == f"talos/{machine}-volumes"]
+    return [step.id for step in builder.steps if step.id == f"talos/{machine}-volumes"]
 
 
 def _validate_topology(topology: Topology) -> None:
@@ -152,23 +152,23 @@ def _validate_topology(topology: Topology) -> None:
         raise CannotPlan(f"{reason}: set `versions.kubernetes` to a supported version")
 
 
-def _add_config_steps(draft: PlanBuilder, machine: Machine, credentials: str, *after: str) -> str:
-    in_cloud = machine in draft.cloud_machines
+def _add_config_steps(builder: PlanBuilder, machine: Machine, credentials: str, *prerequisites: str) -> str:
+    in_cloud = machine in builder.cloud_machines
     launch_steps = (f"aws/{machine.name}",) if in_cloud else ()
-    maintenance_step = draft.add(
+    maintenance_step = builder.add(
         f"talos/{machine.name}-waits",
         "talos.waits-for-config",
         f"Wait for {machine.name} to enter maintenance mode",
         "An unconfigured Talos node boots into maintenance mode and listens on port 50000."
         + ("" if in_cloud else " Its disks are inspected before anything is installed."),
         BOOT_DURATION,
-        *draft.get_launch_steps(machine),
+        *builder.get_launch_steps(machine),
         reads=launch_steps,
         settings={"address": machine.address, "made_by": list(launch_steps)}
-        | ({} if in_cloud else {"disks": build_disk_settings(draft, machine)}),
+        | ({} if in_cloud else {"disks": build_disk_settings(builder, machine)}),
         effects=() if in_cloud else (Effect(machine.name, after=State.BOOTING),),
     )
-    return draft.add(
+    return builder.add(
         f"talos/{machine.name}-config",
         "talos.config",
         f"Configure {machine.name}",
@@ -177,13 +177,13 @@ def _add_config_steps(draft: PlanBuilder, machine: Machine, credentials: str, *a
         BOOT_DURATION if in_cloud else INSTALL_DURATION,
         maintenance_step,
         credentials,
-        *after,
+        *prerequisites,
         reads=launch_steps,
         settings={
             "address": machine.address,
             "made_by": list(launch_steps),
-            "cluster": build_cluster_settings(draft),
-            "node": build_node_settings(draft, machine),
+            "cluster": build_cluster_settings(builder),
+            "node": build_node_settings(builder, machine),
         },
         natural_key=f"{machine.address} accepts the cluster's client certificate",
         preconditions=(
@@ -195,7 +195,7 @@ def _add_config_steps(draft: PlanBuilder, machine: Machine, credentials: str, *a
     )
 
 
-def add_talos_removal(draft: PlanBuilder) -> None:
+def add_talos_removal(builder: PlanBuilder) -> None:
     """Add the steps that wipe on-premises machines. EC2 instances are terminated, and Omni wipes its machines
     itself.
 
@@ -204,18 +204,18 @@ def add_talos_removal(draft: PlanBuilder) -> None:
     CannotPlan
         `--leave-out` names something other than an on-premises machine.
     """
-    prerequisites = [step.id for step in draft.steps]
-    on_premises = [node for node in draft.topology.machines if node not in draft.cloud_machines]
-    for name in draft.left_out:
+    prerequisites = [step.id for step in builder.steps]
+    on_premises = [node for node in builder.topology.machines if node not in builder.cloud_machines]
+    for name in builder.left_out:
         if name not in [node.name for node in on_premises]:
             valid_names = ", ".join(node.name for node in on_premises) or "none"
             raise CannotPlan(
                 f"cannot skip {name}: --leave-out applies only to non-EC2 machines ({valid_names})"
             )
-    if draft.mode == "omni":
+    if builder.mode == "omni":
         return
-    for machine in (node for node in on_premises if node.name not in draft.left_out):
-        draft.add(
+    for machine in (node for node in on_premises if node.name not in builder.left_out):
+        builder.add(
             f"remove/talos/{machine.name}",
             "talos.config",
             f"Wipe {machine.name} and reboot it into maintenance mode",

@@ -16,8 +16,8 @@ from meshlab.provision.systems.talos.maintenance import etcd_recovery, etcd_spac
 from meshlab.provision.systems.talos.steps import add_talos_removal, add_talos_steps
 
 
-def _build_expectations(draft: PlanBuilder) -> dict[str, str]:
-    return {"version": draft.topology.versions.talos}
+def _build_expectations(builder: PlanBuilder) -> dict[str, str]:
+    return {"version": builder.topology.versions.talos}
 
 
 SYSTEM = System(

@@ -62,7 +62,7 @@ def check_talos_api(context: OperationContext, subject: VerificationSubject) -> 
     else:
         yield _check_certificate_required(context, subject, responding)
     running = {name: reply.version for name, reply in replies.items()}
-    yield verify_versions("machine", "Talos", str(subject.parts["talos"]["version"]), running)
+    yield verify_versions("machine", "Talos", str(subject.expectations["talos"]["version"]), running)
 
 
 def _check_certificate_required(

@@ -10,7 +10,7 @@ from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.plan.field_diff import FieldDiff
 from meshlab.provision.state.connections import TALOS_SECRETS
 from meshlab.provision.state.ownership import LiveResource
-from meshlab.provision.state.records import SETTLED, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.outcome import (
@@ -61,7 +61,9 @@ class ConfigureVault(VaultOperation):
         # A CA rotation repeats a bring-up step under another id.
         steps = (self.step.id, self.name.replace(".", "/"))
         written = any(
-            row.step in steps and row.kind in (RecordKind.INTENT, *SETTLED) and "note" not in row.data
+            row.step in steps
+            and row.kind in (RecordKind.INTENT, *COMPLETION_KINDS)
+            and "note" not in row.data
             for row in ownership.current_rows
         )
         return [ownership.classify(uid, uid, legacy=written) for uid in existing]

@@ -86,13 +86,13 @@ def _list_entry_names(store: SecretStore) -> list[str]:
     return [name for name in (INIT_REPLY, PENDING_KEYS, *previous_names) if name in store]
 
 
-def store_pending_keys(store: SecretStore, keys: Sequence[Secret[str]], made_by: str) -> None:
-    """Store new shares next to the current ones. `made_by` is the client token of the rekey attempt."""
+def store_pending_keys(store: SecretStore, keys: Sequence[Secret[str]], rekey_token: str) -> None:
+    """Store new shares next to the current ones. `rekey_token` is the client token of the rekey attempt."""
     reply = _load_json(store, INIT_REPLY)
     encoded = [key.reveal() for key in keys]
     hex_keys = [base64.b64decode(key).hex() for key in encoded]
     field = "recovery_keys" if reply.get("recovery_keys_base64") else "keys"
-    new_reply = reply | {field: hex_keys, f"{field}_base64": encoded, "made_by": made_by}
+    new_reply = reply | {field: hex_keys, f"{field}_base64": encoded, "made_by": rekey_token}
     store.update({PENDING_KEYS: Secret(json.dumps(new_reply), name=PENDING_KEYS)})
 
 

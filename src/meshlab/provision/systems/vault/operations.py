@@ -10,7 +10,7 @@ from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.state.journal import JournalError
-from meshlab.provision.state.records import SETTLED, RecordKind, find_open_intent
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind, find_open_intent
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation, WaitOperation
 from meshlab.provision.systems.kubernetes.calls import is_transient_status, translate_kubernetes_errors
@@ -255,7 +255,7 @@ class InitializeVault(WaitsOnVault):
             return False
         generation = journal.read_generation()
         rows = [row for row in journal.records() if row.step == self.step.id and row.life == generation]
-        if any(row.kind in SETTLED for row in rows):
+        if any(row.kind in COMPLETION_KINDS for row in rows):
             return False
         loss_recorded = any(
             row.kind is RecordKind.NEVER_HAPPENED and row.text == _INIT_REPLY_LOST_MESSAGE for row in rows
@@ -274,13 +274,16 @@ class InitializeVault(WaitsOnVault):
             for pod in self.pods:
                 api.delete("v1", "Pod", pod, manifests.NAMESPACE)
 
-    def _wait_for_init_state(self, context: OperationContext, *, empty: bool = False) -> bool:
-        """Wait until all pods respond and, with `empty`, none is initialised. Return whether any is initialised."""
+    def _wait_for_init_state(self, context: OperationContext, *, require_empty: bool = False) -> bool:
+        """Wait until all pods respond and, with `require_empty`, none is initialised.
+
+        Return whether any is initialised.
+        """
 
         def check() -> Probe:
             states, connection_error = self._fetch_init_states(context)
             initialized = any(states.values())
-            if connection_error or (empty and initialized):
+            if connection_error or (require_empty and initialized):
                 return Absent(connection_error or "Vault pods are restarting with an empty data directory")
             return Found({"initialised": initialized})
 
@@ -295,7 +298,7 @@ class InitializeVault(WaitsOnVault):
             if not reinitialize:
                 raise StepFailed(f"{self.step.title}: {_EXTERNAL_INIT_MESSAGE}", "needs-you")
             self._switch_data_directory(context)
-            self._wait_for_init_state(context, empty=True)
+            self._wait_for_init_state(context, require_empty=True)
 
         def store_keys(reply: Secret[bytes]) -> None:
             # discard the keys if another runner took over, but not if the disk is full

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.secret import Secret
-from meshlab.provision.state.records import SETTLED, RecordKind
+from meshlab.provision.state.records import COMPLETION_KINDS, RecordKind
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_vault
@@ -119,7 +119,9 @@ class Rekey(VaultOperation):
         open_intents = 0
         for row in context.journal.records():
             if row.step == self.step.id and row.life == generation:
-                open_intents = 0 if row.kind in SETTLED else open_intents + (row.kind is RecordKind.INTENT)
+                open_intents = (
+                    0 if row.kind in COMPLETION_KINDS else open_intents + (row.kind is RecordKind.INTENT)
+                )
         return open_intents > 1  # this attempt has an open intent too
 
 

@@ -29,9 +29,9 @@ def check_kms_support(workload: Workload) -> CheckResult:
     return CheckResult("vault.seal", "unknown", detail, _FIX)
 
 
-def run_seal_checks(context: OperationContext, draft: PlanBuilder) -> list[CheckResult]:
+def run_seal_checks(context: OperationContext, builder: PlanBuilder) -> list[CheckResult]:
     """Check the seal of the spec's Vault, if it has one."""
-    workload = draft.find_vault()
+    workload = builder.find_vault()
     if workload is None:
         return []
     if workload.seal == "awskms":

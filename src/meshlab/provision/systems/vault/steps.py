@@ -39,7 +39,7 @@ _IMAGE_NEEDING_IPC_LOCK = ("vault", (2, 0, 1))
 """The only image whose binary has `cap_ipc_lock` set (hashicorp/vault issue 31919; reverted in 2.0.2)."""
 
 
-def is_openbao(draft: PlanBuilder, workload: Workload) -> bool:
+def is_openbao(builder: PlanBuilder, workload: Workload) -> bool:
     """Return whether the pods run OpenBao, which is the default unless the image or `versions` names Vault.
 
     Raises
@@ -48,7 +48,7 @@ def is_openbao(draft: PlanBuilder, workload: Workload) -> bool:
         `versions` names HashiCorp Vault, but the image is OpenBao.
     """
     name = parse_image(workload.image)[0]
-    product = draft.topology.versions.vault
+    product = builder.topology.versions.vault
     if "bao" in name and product != "openbao":
         raise CannotPlan(f"`versions.vault` is {product}, but {workload.image} is OpenBao: make them match")
     return "bao" in name or ("vault" not in name and product == "openbao")
@@ -61,48 +61,48 @@ def find_kms_problem(workload: Workload) -> str:
 
 
 def build_server_config_map(
-    draft: PlanBuilder, workload: Workload, *, leaves_kms: bool = False
+    builder: PlanBuilder, workload: Workload, *, migrates_from_kms: bool = False
 ) -> vault.Manifest:
     """Return the ConfigMap with the server configuration."""
-    group = _find_raft_group(draft, workload)
+    group = _find_raft_group(builder, workload)
     text = vault.render_server_config(
         workload.replicas,
         seal=workload.seal,
-        openbao=is_openbao(draft, workload),
+        openbao=is_openbao(builder, workload),
         audit_file=bool(workload.audit_storage),
-        region=next((site.region for site in draft.topology.sites if site.region), ""),
-        key=f"alias/{draft.topology.name}-vault",
+        region=next((site.region for site in builder.topology.sites if site.region), ""),
+        key=f"alias/{builder.topology.name}-vault",
         multiplier=compute_performance_multiplier(group) if group else vault.DEFAULT_MULTIPLIER,
-        leaves_kms=leaves_kms,
+        migrates_from_kms=migrates_from_kms,
     )
     return vault.build_config_map(text, VaultMaintenance.from_workload(workload))
 
 
-def build_server_stateful_set(draft: PlanBuilder, workload: Workload) -> vault.Manifest:
+def build_server_stateful_set(builder: PlanBuilder, workload: Workload) -> vault.Manifest:
     """Return the StatefulSet of the Vault servers."""
-    openbao = is_openbao(draft, workload)
+    openbao = is_openbao(builder, workload)
     maintenance = VaultMaintenance.from_workload(workload)
     return vault.build_stateful_set(
         workload.replicas, openbao=openbao, keeper=maintenance, **get_workload_settings(workload)
     )
 
 
-def _find_raft_group(draft: PlanBuilder, workload: Workload) -> RaftGroup | None:
-    return next((group for group in draft.topology.raft_groups if group.name == workload.group), None)
+def _find_raft_group(builder: PlanBuilder, workload: Workload) -> RaftGroup | None:
+    return next((group for group in builder.topology.raft_groups if group.name == workload.group), None)
 
 
 def add_unseal_steps(
-    draft: PlanBuilder, pods: list[str], reason: str, *needs: str, id_suffix: str = ""
+    builder: PlanBuilder, pods: list[str], reason: str, *prerequisites: str, id_suffix: str = ""
 ) -> list[str]:
     """Add a step for each pod that unseals it if needed, and return their ids."""
     return [
-        draft.add(
+        builder.add(
             f"vault/unseal-{pod}{id_suffix}",
             "vault.unseal",
             f"Unseal {pod} if it is sealed",
             reason,
             UNSEAL_DURATION,
-            *needs,
+            *prerequisites,
             settings={"pods": [pod]},
         )
         for pod in pods
@@ -139,14 +139,14 @@ def compute_performance_multiplier(group: RaftGroup) -> int:
     )
 
 
-def _add_maintenance_volumes(draft: PlanBuilder, workload: Workload) -> list[str]:
+def _add_maintenance_volumes(builder: PlanBuilder, workload: Workload) -> list[str]:
     """Add the audit and snapshot volumes and their storage classes. Return the volumes' step ids."""
     volume_steps = []
     for name, size_mib in VaultMaintenance.from_workload(workload).volumes.items():
         class_name = vault.get_storage_class_name(name)
         prefix = f"{workload.role}-{name}"
         class_step = add_apply_step(
-            draft,
+            builder,
             f"{prefix}-class",
             storage.build_storage_class(class_name),
             "A dedicated StorageClass keeps other PersistentVolumeClaims off these volumes.",
@@ -154,30 +154,30 @@ def _add_maintenance_volumes(draft: PlanBuilder, workload: Workload) -> list[str
         )
         volume_steps += [
             add_apply_step(
-                draft,
+                builder,
                 f"{prefix}-{machine}",
                 storage.build_local_volume(
                     f"{prefix}-{machine}",
                     machine=machine,
                     path=f"/var/mnt/{prefix}",
-                    storage=size_mib,
+                    storage_mib=size_mib,
                     class_name=class_name,
                 ),
                 "Uses a separate volume so that filling it cannot affect Vault's Raft data or etcd.",
                 class_step,
-                *find_volume_wait_steps(draft, machine),
+                *find_volume_wait_steps(builder, machine),
             )
             for machine in workload.machines
         ]
     return volume_steps
 
 
-def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str) -> list[str]:
+def _add_snapshot_steps(builder: PlanBuilder, workload: Workload, audit_step: str) -> list[str]:
     """Add the steps for scheduled snapshots, if specified. Return the ids of those that need a Vault token."""
     if not workload.snapshot_storage:
         return []
     pods = vault.list_pod_names(workload.replicas)
-    permission_step = draft.add(
+    permission_step = builder.add(
         "vault/may-save",
         "vault.may-save",
         "Allow Vault pods to take snapshots",
@@ -187,7 +187,7 @@ def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str)
         audit_step,
         settings={"pods": pods},
     )
-    draft.add(
+    builder.add(
         "vault/saved",
         "vault.saved",
         "Wait for each Vault pod to take a snapshot",
@@ -199,9 +199,9 @@ def _add_snapshot_steps(draft: PlanBuilder, workload: Workload, audit_step: str)
     return [permission_step]
 
 
-def add_vault_steps(draft: PlanBuilder) -> None:
+def add_vault_steps(builder: PlanBuilder) -> None:
     """Add the steps that deploy, initialise, unseal and configure Vault, if the spec has one."""
-    workload = draft.find_vault()
+    workload = builder.find_vault()
     if workload is None:
         return
     if len(set(workload.machines)) < len(workload.machines):
@@ -225,7 +225,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
     pods = vault.list_pod_names(replicas)
     sizes = get_workload_settings(workload)
     namespace_step = add_apply_step(
-        draft,
+        builder,
         "vault-namespace",
         vault.build_namespace(),
         "Sets the Pod Security level explicitly instead of relying on the cluster default.",
@@ -233,7 +233,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
     )
     rbac_steps = [
         add_apply_step(
-            draft,
+            builder,
             f"vault-{manifest['kind'].lower()}-{manifest['metadata']['name']}",
             manifest,
             "Lets Vault review service account tokens and label its active pod.",
@@ -241,7 +241,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         )
         for manifest in vault.build_rbac()
     ]
-    tls_step = draft.add(
+    tls_step = builder.add(
         "kubernetes/vault-tls",
         "kubernetes.vault-tls",
         "Create Vault's TLS certificate and Secret",
@@ -257,16 +257,16 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         },
         natural_key=f"Secret {vault.NAMESPACE}/{vault.TLS_SECRET}",
     )
-    group = _find_raft_group(draft, workload)
+    group = _find_raft_group(builder, workload)
     dead_server_after_s = group.dead_server_after if group else 0.0
     config_step = add_apply_step(
-        draft,
+        builder,
         "vault-config",
-        build_server_config_map(draft, workload),
+        build_server_config_map(builder, workload),
         "Configures Vault's Raft storage, TLS and the peers to join. Contains no secrets.",
         namespace_step,
     )
-    directory_step = draft.add(
+    directory_step = builder.add(
         "kubernetes/vault-storage",
         "vault.storage",
         "Set Vault's data directory",
@@ -279,16 +279,16 @@ def add_vault_steps(draft: PlanBuilder) -> None:
     )
     service_steps = [
         add_apply_step(
-            draft,
+            builder,
             f"vault-service-{manifest['metadata']['name']}",
             manifest,
             "Gives Vault pods DNS names for their peers and routes clients only to pods that can serve.",
             namespace_step,
         )
-        for manifest in vault.build_services(openbao=is_openbao(draft, workload))
+        for manifest in vault.build_services(openbao=is_openbao(builder, workload))
     ]
     budget_step = add_apply_step(
-        draft,
+        builder,
         "vault-budget",
         vault.build_disruption_budget(),
         "Limits node drains to evicting one Vault pod at a time.",
@@ -296,31 +296,31 @@ def add_vault_steps(draft: PlanBuilder) -> None:
     )
     volume_steps = [
         add_apply_step(
-            draft,
+            builder,
             f"vault-volume-{machine}",
             storage.build_local_volume(
                 f"vault-{machine}",
                 machine=machine,
                 path=f"/var/mnt/{get_volume_name(workload)}",
-                storage=sizes["storage"],
+                storage_mib=sizes["storage"],
             ),
             "A local volume, which pins its Vault pod to this control-plane node.",
             STORAGE_CLASS_STEP,
-            *find_volume_wait_steps(draft, machine),
+            *find_volume_wait_steps(builder, machine),
         )
         for machine in workload.machines
     ]
     stateful_set_step = add_apply_step(
-        draft,
+        builder,
         "vault-statefulset",
-        build_server_stateful_set(draft, workload),
+        build_server_stateful_set(builder, workload),
         "Runs each Vault pod on a separate node and zone. Updates are rolled out manually, standbys first.",
         tls_step,
         config_step,
         directory_step,
         budget_step,
         *add_network_policy_step(
-            draft,
+            builder,
             workload.name,
             policies.build_vault_policy(),
             "Allows Raft traffic only between Vault pods.",
@@ -329,9 +329,9 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         *rbac_steps,
         *service_steps,
         *volume_steps,
-        *_add_maintenance_volumes(draft, workload),
+        *_add_maintenance_volumes(builder, workload),
     )
-    pods_step = draft.add(
+    pods_step = builder.add(
         "kubernetes/vault-pods",
         "kubernetes.pods",
         "Wait for the Vault pods to start",
@@ -340,7 +340,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         stateful_set_step,
         settings={"namespace": vault.NAMESPACE, "pods": dict.fromkeys(pods, ""), "anywhere": True},
     )
-    listening_step = draft.add(
+    listening_step = builder.add(
         "vault/listening",
         "vault.listening",
         "Wait for each Vault pod to respond",
@@ -352,7 +352,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
     )
     previous_step = listening_step
     for pod in pods:
-        previous_step = draft.add(
+        previous_step = builder.add(
             f"vault/certificate-{pod}",
             "vault.certificate",
             f"Ensure {pod} serves the latest certificate",
@@ -362,7 +362,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
             previous_step,
             settings={"pods": [pod]},
         )
-    init_step = draft.add(
+    init_step = builder.add(
         "vault/init",
         "vault.init",
         "Initialise Vault",
@@ -381,7 +381,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         irreversible=True,
     )
     unseal_steps = [
-        draft.add(
+        builder.add(
             f"vault/unseal-{pod}",
             "vault.unseal",
             f"Unseal {pod}",
@@ -392,7 +392,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         )
         for pod in pods
     ]
-    autopilot_step = draft.add(
+    autopilot_step = builder.add(
         "vault/autopilot",
         "vault.autopilot",
         "Configure Vault autopilot",
@@ -407,7 +407,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
             **({"dead_server_after": dead_server_after_s} if dead_server_after_s else {}),
         },
     )
-    voters_step = draft.add(
+    voters_step = builder.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {replicas} Vault voters",
@@ -417,7 +417,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         settings={"pods": pods},
         effects=(Effect("vault", after=State.UP),),
     )
-    audit_step = draft.add(
+    audit_step = builder.add(
         "vault/audit",
         "vault.audit",
         "Enable Vault audit logging",
@@ -427,7 +427,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
     )
     pod_settings = {"pods": pods}
-    policy_step = draft.add(
+    policy_step = builder.add(
         "vault/policy",
         "vault.policy",
         "Write the Vault policy for chain nodes",
@@ -436,7 +436,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         audit_step,
         settings=pod_settings | {"name": "chains", "policy": _CHAINS_POLICY},
     )
-    engine_step = draft.add(
+    engine_step = builder.add(
         "vault/kv",
         "vault.kv",
         "Enable the KV secrets engine",
@@ -445,7 +445,7 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         audit_step,
         settings=pod_settings,
     )
-    auth_step = draft.add(
+    auth_step = builder.add(
         "vault/kubernetes-auth",
         "vault.kubernetes-auth",
         "Enable Vault's Kubernetes auth method",
@@ -454,9 +454,9 @@ def add_vault_steps(draft: PlanBuilder) -> None:
         policy_step,
         settings=build_kubernetes_auth_settings(pods),
     )
-    snapshot_steps = _add_snapshot_steps(draft, workload, audit_step)
-    if draft.revoke_root:
-        draft.add(
+    snapshot_steps = _add_snapshot_steps(builder, workload, audit_step)
+    if builder.revoke_root:
+        builder.add(
             "vault/revoke-root",
             "vault.revoke-root",
             "Revoke Vault's root token",

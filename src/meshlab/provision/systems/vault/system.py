@@ -21,8 +21,8 @@ from meshlab.provision.systems.vault import (
 from meshlab.provision.systems.vault.steps import add_vault_steps
 
 
-def _list_vault_pods(draft: PlanBuilder) -> Any:
-    workload = draft.find_vault()
+def _list_vault_pods(builder: PlanBuilder) -> Any:
+    workload = builder.find_vault()
     return list_pod_names(workload.replicas) if workload else []
 
 

@@ -28,9 +28,9 @@ _NO_TOKEN = Secret("", name="no token")
 
 def check_raft_group(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """Every Vault replica is an unsealed voter on a separate control-plane node."""
-    if not subject.parts["vault"]:
+    if not subject.expectations["vault"]:
         return
-    states = {pod: fetch_health(context, pod) for pod in subject.parts["vault"]}
+    states = {pod: fetch_health(context, pod) for pod in subject.expectations["vault"]}
     yield VerificationResult(
         f"Vault: {len(states)} pods unsealed, one of them active",
         ", ".join(f"{pod} {status.code}" for pod, status in states.items()),
@@ -56,14 +56,14 @@ def check_raft_group(context: OperationContext, subject: VerificationSubject) ->
         yield VerificationResult.skipped("all Vault replicas vote", reason)
         yield VerificationResult.skipped("Vault audit logging is enabled", reason)
         return
-    state = fetch_autopilot_state(context, subject.parts["vault"])
+    state = fetch_autopilot_state(context, subject.expectations["vault"])
     tolerance = (len(states) - 1) // 2
     yield VerificationResult(
         f"all Vault replicas in the spec ({len(states)}) vote, with a failure tolerance of {tolerance}",
         f"voters {', '.join(state.voters)}; failure tolerance {state.failure_tolerance}",
         len(state.voters) == len(states) and state.failure_tolerance >= tolerance and state.healthy,
     )
-    with connect_to_active(context, subject.parts["vault"]) as client:
+    with connect_to_active(context, subject.expectations["vault"]) as client:
         devices = client.audit_devices()
     yield VerificationResult(
         "Vault audit logging is enabled", f"devices: {', '.join(devices) or 'none'}", bool(devices)
@@ -74,7 +74,7 @@ def check_disruption_budget(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
     """A drain evicts one Vault pod at a time."""
-    if not subject.parts["vault"]:
+    if not subject.expectations["vault"]:
         return
     with translate_kubernetes_errors("reading the disruption budget"):
         budget = context.connections.kubernetes.find(
@@ -92,7 +92,7 @@ def check_active_service(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
     """The Service vault-active points to the Vault leader."""
-    if not subject.parts["vault"]:
+    if not subject.expectations["vault"]:
         return
     with translate_kubernetes_errors("reading the vault-active endpoints"):
         slices = context.connections.kubernetes.list(
@@ -116,7 +116,7 @@ def check_kubernetes_login(
     context: OperationContext, subject: VerificationSubject
 ) -> Iterator[VerificationResult]:
     """A chain node's service account can log in to Vault."""
-    if not subject.parts["vault"] or not subject.parts["chains"]:
+    if not subject.expectations["vault"] or not subject.expectations["chains"]:
         return
     api = context.connections.kubernetes
     token_request = {
@@ -132,7 +132,7 @@ def check_kubernetes_login(
         )
     # Send no Vault token, so that only the service account's credentials are tested.
     with (
-        connect_to_active(context, subject.parts["vault"], _NO_TOKEN) as client,
+        connect_to_active(context, subject.expectations["vault"], _NO_TOKEN) as client,
         translate_vault_errors("Vault login"),
     ):
         response = client.request_secret(

@@ -48,22 +48,22 @@ class RaftHost:
     writing: bool = False
     applied: int = 0
     backlog: list[Callable[[float], None]] = field(default_factory=list)
-    alarm: int = 0
+    alarm_generation: int = 0
     due_tick: int = -1
     last_tick: int = 0
-    asleep: bool = False
-    asleep_since: float = 0.0
+    campaign_suspended: bool = False
+    suspended_since: float = 0.0
     steady_leader: RaftHost | None = None
     steady_since: float = 0.0
     steady_term: int = 1
-    contact: float = 0.0
-    responding: set[int] = field(default_factory=set)
+    last_contact: float = 0.0
+    responders: set[int] = field(default_factory=set)
     last_response: dict[int, float] = field(default_factory=dict)
     lacks_quorum: bool = False
-    fresh: bool = False
+    in_startup: bool = False
     timer_end: float = 0.0
-    seeking: set[int] = field(default_factory=set)
-    lease: int = 0
+    reconnecting_followers: set[int] = field(default_factory=set)
+    lease_generation: int = 0
     checkpoints: list[tuple[float, int]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
@@ -97,11 +97,11 @@ class RaftHost:
         return self.member.term
 
     def store(
-        self, hard: HardState | None, snapshot: RaftSnapshot | None, entries: tuple[RaftEntry, ...]
+        self, hard_state: HardState | None, snapshot: RaftSnapshot | None, entries: tuple[RaftEntry, ...]
     ) -> None:
         """Persist one batch."""
-        if hard is not None:
-            self.storage.hard = hard
+        if hard_state is not None:
+            self.storage.hard_state = hard_state
         if snapshot is not None:
             self.storage.apply_snapshot(snapshot)
             self.applied = snapshot.index
@@ -130,7 +130,7 @@ class RaftHost:
         log.accept_applying(entry.index, 0, True)
         log.applied_to(entry.index, 0)
         self.applied = entry.index
-        self.storage.hard = self.member.hard_state
+        self.storage.hard_state = self.member.hard_state
         self.node.sync_state()
 
     def compact(self, index: int) -> None:

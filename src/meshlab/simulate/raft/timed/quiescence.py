@@ -96,13 +96,13 @@ def is_in_sync(leader: RaftHost, host: RaftHost) -> bool:
 
 def record_contact(group: QuiescentGroup, host: RaftHost, leader: RaftHost, now: float) -> None:
     """Record a message from the leader and mark the follower as steady."""
-    host.contact = now
+    host.last_contact = now
     group.on_leader_found(host)
     if host.steady_leader is not leader:
         group.dirty = True
         host.steady_leader, host.steady_since, host.steady_term = leader, now, leader.member.term
         group.disarm(host)
-        host.asleep = False
+        host.campaign_suspended = False
 
 
 def build_heartbeat(leader: RaftHost, host: RaftHost) -> RaftMessage:
@@ -121,7 +121,7 @@ def lose_contact(group: QuiescentGroup, host: RaftHost, now: float) -> None:
     host.steady_leader = None
     if not host.up:
         return
-    last_contact = host.contact
+    last_contact = host.last_contact
     message = build_heartbeat(leader, host)
     message.term = host.steady_term
     tick = group.tick_at(leader, now)
@@ -132,7 +132,7 @@ def lose_contact(group: QuiescentGroup, host: RaftHost, now: float) -> None:
             break
         group.schedule_delivery(leader, host, message, arrival)
         tick -= 1
-    host.contact = last_contact
+    host.last_contact = last_contact
     member = host.member
     if (
         member.role is RaftRole.FOLLOWER
@@ -150,13 +150,13 @@ def update_responders(group: QuiescentGroup, leader: RaftHost, now: float) -> No
         if host is leader:
             continue
         if leader.is_active and host.steady_leader is leader and group.reaches(host, leader):
-            leader.responding.add(host.member_id)
-        elif host.member_id in leader.responding:
-            leader.responding.discard(host.member_id)
+            leader.responders.add(host.member_id)
+        elif host.member_id in leader.responders:
+            leader.responders.discard(host.member_id)
             if group.settings.check_quorum:
                 leader.last_response[host.member_id] = _draw_last_response(group, leader, host, now)
     voters = leader.member.configuration.voters
-    verdict = voters.tally({m: m in leader.responding or m == leader.member_id for m in voters.ids})
+    verdict = voters.tally({m: m in leader.responders or m == leader.member_id for m in voters.ids})
     lacks_quorum = verdict is not VoteResult.WON
     if lacks_quorum and not leader.lacks_quorum:
         group.recorder.leader_lost_at = now
@@ -172,7 +172,7 @@ def update_leader(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
         if host is leader or not host.is_active or host.member_id not in member.followers:
             continue
         if group.reaches(leader, host):
-            responds = host.member_id in leader.responding
+            responds = host.member_id in leader.responders
             heartbeat_needed = (
                 heartbeat_needed
                 or host.steady_leader is not leader
@@ -205,7 +205,7 @@ def mark_active(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
     """Before a quorum check, mark the followers that responded within the last election timeout."""
     since = now - group.settings.election * group.tick
     for member_id, progress in leader.member.followers.items():
-        if member_id in leader.responding or leader.last_response.get(member_id, -1.0) > since:
+        if member_id in leader.responders or leader.last_response.get(member_id, -1.0) > since:
             progress.active = True
 
 

@@ -43,8 +43,8 @@ from meshlab.simulate.raft.timed.host import RaftHost
 if TYPE_CHECKING:
     import numpy as np
 
-_FROM_LEADER = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
-_EPS = 1e-9
+_LEADER_MESSAGE_TYPES = frozenset({MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP})
+_TICK_TOLERANCE = 1e-9
 
 
 class TimedGroup:
@@ -64,7 +64,7 @@ class TimedGroup:
         Ticks that a restarted member skips if it has an active peer.
     retention_s
         How long entries are retained for a lagging follower before it needs a snapshot.
-    transfer
+    snapshot_transfer_s
         Seconds to send a snapshot, in addition to the message delay.
     """
 
@@ -84,7 +84,7 @@ class TimedGroup:
         fast_forward: int = 0,
         phases: dict[str, float] | None = None,
         retention_s: float = math.inf,
-        transfer: float = 0.0,
+        snapshot_transfer_s: float = 0.0,
     ) -> None:
         self.environment = environment
         self.settings = settings
@@ -92,7 +92,7 @@ class TimedGroup:
         self.rng = rng
         self.fast_forward = min(fast_forward, settings.election - 1)
         self.retention_s = retention_s  # log retention in seconds
-        self.transfer = transfer
+        self.snapshot_transfer_s = snapshot_transfer_s
         self.queue = ActionQueue()
         self.recorder = ElectionRecorder()
         self.hosts: dict[int, RaftHost] = {}
@@ -122,7 +122,7 @@ class TimedGroup:
         for name, member_id in self._ids.items():
             storage = RaftStorage()
             storage.apply_snapshot(snapshot)
-            storage.hard = HardState(1, NOBODY, 1)
+            storage.hard_state = HardState(1, NOBODY, 1)
             phase = phases.get(name, float(self.rng.random()) * self.tick)
             node = RawNode(RaftMember(member_id, self.settings, storage, self._draw_timeout, applied=1))
             host = RaftHost(member_id, name, phase, storage, node, applied=1)
@@ -242,7 +242,7 @@ class TimedGroup:
         host.up = False
         host.incarnation += 1
         self.disarm(host)
-        host.writing = host.asleep = False
+        host.writing = host.campaign_suspended = False
         host.backlog.clear()
         host.steady_leader = None
 
@@ -275,7 +275,7 @@ class TimedGroup:
             )
         )
         host.last_tick = self.tick_at(host, now)
-        host.responding.clear()
+        host.responders.clear()
         host.last_response.clear()
         peers = (p for p in self.environment.voters_at(now) if p != host.name)
         if any(self.environment.are_connected(peer, host.name, now) for peer in peers):
@@ -340,8 +340,8 @@ class TimedGroup:
                 self.update_leader(host, now)
             elif not host.is_active:
                 continue
-            elif host.asleep and self.is_worth_campaigning(host):
-                self._wake(host, now)
+            elif host.campaign_suspended and self.is_worth_campaigning(host):
+                self._resume_campaigning(host, now)
 
     def is_worth_campaigning(self, host: RaftHost) -> bool:
         """Return whether a campaign by `host` needs to be simulated.
@@ -364,10 +364,10 @@ class TimedGroup:
         """Return whether a voter would vote for a candidate whose log is up to date."""
         return not self.settings.check_quorum or (host.steady_leader is None and not host.is_leader)
 
-    def _wake(self, host: RaftHost, now: float) -> None:
+    def _resume_campaigning(self, host: RaftHost, now: float) -> None:
         """Resume a member's timer as if it had campaigned every `timeout` ticks while its campaigns were suspended."""
-        host.asleep = False
-        elapsed_ticks = self.tick_at(host, now) - self.tick_at(host, host.asleep_since)
+        host.campaign_suspended = False
+        elapsed_ticks = self.tick_at(host, now) - self.tick_at(host, host.suspended_since)
         host.member.election_elapsed = elapsed_ticks % host.member.timeout
         host.last_tick = self.tick_at(host, now)
         self.arm(host, now)
@@ -392,7 +392,7 @@ class TimedGroup:
 
     def tick_at(self, host: RaftHost, time: float) -> int:
         """Return the number of the host's last tick at `time`."""
-        return math.floor((time - host.phase) / self.tick + _EPS)
+        return math.floor((time - host.phase) / self.tick + _TICK_TOLERANCE)
 
     def advance_clock(self, host: RaftHost, now: float) -> None:
         """Account for the uneventful ticks up to `now`."""
@@ -427,19 +427,19 @@ class TimedGroup:
         )
 
     def disarm(self, host: RaftHost) -> None:
-        host.alarm += 1
+        host.alarm_generation += 1
         host.due_tick = -1
 
     def set_alarm(self, host: RaftHost, tick: int, action: Callable[[RaftHost, float], None]) -> None:
         """Run `action` at the given tick of the host's clock, unless the alarm is replaced first."""
         if host.due_tick == tick:
             return
-        host.alarm += 1
+        host.alarm_generation += 1
         host.due_tick = tick
-        generation = host.alarm
+        generation = host.alarm_generation
 
         def fire(now: float) -> None:
-            if host.alarm != generation:
+            if host.alarm_generation != generation:
                 return
             host.due_tick = -1
             if host.is_active:
@@ -454,8 +454,8 @@ class TimedGroup:
         if not self.is_worth_campaigning(host):
             member.become_pre_candidate()
             host.node.sync_state()
-            host.asleep = True
-            host.asleep_since = now
+            host.campaign_suspended = True
+            host.suspended_since = now
             self.dirty = True
             member.election_elapsed = 0
             return
@@ -492,7 +492,7 @@ class TimedGroup:
             return
         arrival = now + self.environment.delay(sender.name, host.name, now)
         if message.kind is MessageType.SNAP:
-            arrival += self.transfer
+            arrival += self.snapshot_transfer_s
         pair = (sender.member_id, host.member_id)
         arrival = self._last_arrival[pair] = max(arrival, self._last_arrival.get(pair, 0.0))
         self.queue.add(arrival, self._make_delivery(sender, host, message))
@@ -509,7 +509,9 @@ class TimedGroup:
                 host.backlog.append(deliver)
             else:
                 self.step(host, message, now)
-                if message.kind in _FROM_LEADER and quiescence.receives_heartbeats(self, host, sender):
+                if message.kind in _LEADER_MESSAGE_TYPES and quiescence.receives_heartbeats(
+                    self, host, sender
+                ):
                     quiescence.record_contact(self, host, sender, now)
 
         return deliver
@@ -538,7 +540,7 @@ class TimedGroup:
         if (
             host.due_tick < 0
             and host.steady_leader is None
-            and not host.asleep
+            and not host.campaign_suspended
             and host.member.role is not RaftRole.LEADER
         ):
             self.arm(host, now)
@@ -555,12 +557,12 @@ class TimedGroup:
             self.dirty = True
             self.recorder.record_changes(host, before, now)
             if role is not before[0] or member.term != before[1]:
-                host.asleep = False
+                host.campaign_suspended = False
                 if role is not before[0] or not self.timer_survives_term:
                     self.disarm(host)
                 if role is RaftRole.LEADER:
                     host.steady_leader = None
-                    host.responding.clear()
+                    host.responders.clear()
                     host.last_response.clear()
                     self.on_leader_found(host)
 
@@ -608,7 +610,7 @@ class TimedGroup:
         host.node.advance()
         self._handle_transition(host, before, now)
         if host.member.role is not RaftRole.LEADER:
-            if host.steady_leader is None and not host.asleep:
+            if host.steady_leader is None and not host.campaign_suspended:
                 self.arm(host, now)
         elif membership_changed or before[0] is not RaftRole.LEADER or batch.committed:
             self._reconcile_voters(host, now)

@@ -8,7 +8,7 @@ from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.plan.plan import Plan
 
-_MODES = {"omni": "Omni configures the machines", "direct": "meshlab calls the Talos API"}
+_MODE_DESCRIPTIONS = {"omni": "Omni configures the machines", "direct": "meshlab calls the Talos API"}
 
 
 def describe_aws_account(plan: Plan, topology: Topology, target: Target) -> str:
@@ -32,7 +32,7 @@ def render_destination(plan: Plan, target: Target, account: str) -> str:
         "Plan": plan.name if plan.name.endswith(f" {plan.cluster}") else f"{plan.name} ({plan.cluster})",
         "Target": f"{target.name} ({'▲ real infrastructure' if target.real else 'emulated, nothing is billed'})",
         "AWS account": account,
-        "Mode": f"{plan.mode} ({_MODES[plan.mode]})",
+        "Mode": f"{plan.mode} ({_MODE_DESCRIPTIONS[plan.mode]})",
     }
     cells = "".join(f"<b>{name}</b> <span>{escape(value)}</span> " for name, value in rows.items())
     return f'<div class="meshlab-target{" real" if target.real else ""}">{cells}</div>'

@@ -22,7 +22,7 @@ class FaultOption:
     body: Mapping[str, object] = field(hash=False)
 
 
-def list_fault_options(topology: Topology, victim: str) -> tuple[FaultOption, ...]:
+def list_fault_options(topology: Topology, machine_name: str) -> tuple[FaultOption, ...]:
     """Return the faults available for a machine and for each inter-site link.
 
     Raises
@@ -30,19 +30,19 @@ def list_fault_options(topology: Topology, victim: str) -> tuple[FaultOption, ..
     UnknownComponent
         There is no such machine.
     """
-    topology.machine(victim)
+    topology.machine(machine_name)
     options = [
         FaultOption(
-            f"{victim} loses power",
-            f"power off {victim}",
-            f"{victim} is powered off",
-            {"fault": "fail", "component": victim},
+            f"{machine_name} loses power",
+            f"power off {machine_name}",
+            f"{machine_name} is powered off",
+            {"fault": "fail", "component": machine_name},
         ),
         FaultOption(
-            f"{victim} restarts",
-            f"restart {victim}",
-            f"{victim} was restarted",
-            {"fault": "restart", "component": victim},
+            f"{machine_name} restarts",
+            f"restart {machine_name}",
+            f"{machine_name} was restarted",
+            {"fault": "restart", "component": machine_name},
         ),
     ]
     slowdown = f"{humanize_duration(ADDED_LATENCY_S)} slower"

@@ -26,13 +26,13 @@ STEP_STATE_BY_RECORD = {
 }
 """The state of a step after a journal record."""
 COMPLETED_STATES = ("done", "adopted")
-FAILURES = {
+FAILURE_HEADLINES = {
     "failed": "Failed",
     "needs-you": "Blocked, manual action required",
     "refused": "Refused by the quorum guard",
     "check-failed": "Verification failed",
 }
-_HEADLINES = FAILURES | {
+_HEADLINES = FAILURE_HEADLINES | {
     "running": "Running",
     "pausing": "Pausing after the current steps",
     "paused": "Paused",
@@ -54,7 +54,7 @@ def describe_status(status: RunStatus) -> list[str]:
         titles = [status.plan[name].title for name, state in status.steps.items() if state == "working"]
         suffix = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
         return [headline, f"Now: {titles[0]}{suffix}"] if titles else [headline]
-    if status.state in FAILURES:
+    if status.state in FAILURE_HEADLINES:
         return [
             headline,
             status.text,
@@ -73,9 +73,9 @@ def describe_status(status: RunStatus) -> list[str]:
     ]
 
 
-def describe_next_step(plan: Plan, settled: Collection[str]) -> list[str]:
+def describe_next_step(plan: Plan, completed_steps: Collection[str]) -> list[str]:
     """Describe what the Next step button would run."""
-    steps = next_steps(plan, settled)
+    steps = next_steps(plan, completed_steps)
     if not steps:
         return []
     lines = [f"Next: {steps[0].title}"]

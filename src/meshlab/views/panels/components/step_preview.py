@@ -77,9 +77,9 @@ class StepImpacts:
         return [str(margin) for margin in self._verdicts[step.id].margins]
 
     def _compare_states(
-        self, before: frozenset[str], down_after: frozenset[str]
+        self, down_before: frozenset[str], down_after: frozenset[str]
     ) -> tuple[StateTransition, ...]:
-        old = compute_steady_state(self._topology, before)
+        old = compute_steady_state(self._topology, down_before)
         new = compute_steady_state(self._topology, down_after)
         # Planned work does not wait for evictions, so `drains` covers ordinary workloads instead.
         services = new.keys() - {workload.name for workload in self._topology.applications}
@@ -101,7 +101,7 @@ _HIDDEN_SETTINGS = ("part", "machine")
 MAX_SETTINGS_SHOWN = 8
 
 
-def render_step_preview(plan: Plan, step: Step, consequences: StepImpacts, topology: Topology) -> str:
+def render_step_preview(plan: Plan, step: Step, impacts: StepImpacts, topology: Topology) -> str:
     """Return a step's preview as an HTML definition list."""
     reason = plan.reasons.get(step.id, "")
     action = str(plan.actions.get(step.id, "not compared yet"))
@@ -112,9 +112,9 @@ def render_step_preview(plan: Plan, step: Step, consequences: StepImpacts, topol
         ("Settings", describe_settings(plan, step)),
         ("Cost", [format_step_cost(step)]),
         ("Duration", [format_step_duration(step)]),
-        ("Simulated impact", _describe_impact(consequences, step, topology)),
-        ("Pods", [str(drain) for drain in consequences.drains if step.id in drain.steps]),
-        ("Quorum", consequences.describe_quorum_margins(step)),
+        ("Simulated impact", _describe_impact(impacts, step, topology)),
+        ("Pods", [str(drain) for drain in impacts.drains if step.id in drain.steps]),
+        ("Quorum", impacts.describe_quorum_margins(step)),
         (
             "Components affected",
             describe_effects(_resolve_effects(plan.resolve_effects(step), topology)) or ["none"],
@@ -185,9 +185,9 @@ def _format_value(value: object) -> str:
     return text if len(text) <= 120 else f"{text[:119]}…"
 
 
-def _describe_impact(consequences: StepImpacts, step: Step, topology: Topology) -> list[str]:
-    lines = [f"during the step, {_format_transition(change)}" for change in consequences.predict_during(step)]
-    lines += [f"afterwards, {_format_transition(change)}" for change in consequences.predict_after(step)]
+def _describe_impact(impacts: StepImpacts, step: Step, topology: Topology) -> list[str]:
+    lines = [f"during the step, {_format_transition(change)}" for change in impacts.predict_during(step)]
+    lines += [f"afterwards, {_format_transition(change)}" for change in impacts.predict_after(step)]
     if lines:
         return lines
     affected = [effect.component for effect in resolve_effects(step, topology)]

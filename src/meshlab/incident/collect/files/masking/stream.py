@@ -32,7 +32,7 @@ _MIN_PREFILTER_BYTES = 1 << 15
 _MASK_TABLE = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
 
 
-def mask_secrets(parts: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes]:
+def mask_secrets(chunks: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes]:
     """Yield the stream with secrets masked, regardless of chunk boundaries.
 
     Update `counts` with the number of masked secrets by type.
@@ -40,7 +40,7 @@ def mask_secrets(parts: Iterable[bytes], counts: Counter[str]) -> Iterator[bytes
     buffer, begin = b"", 0  # bytes before `begin` were already yielded and serve as line context
     pending: list[bytes] = []
     size = 0
-    for chunk in parts:
+    for chunk in chunks:
         pending.append(chunk)
         size += len(chunk)
         if len(buffer) + size - begin < _SCAN_BATCH_BYTES:

@@ -41,7 +41,7 @@ from meshlab.incident.parse.timestamps import (
     parse_time_of_day,
 )
 
-MESSAGES = MessageClassifier("ethereum.clients", parse_field_value)
+MESSAGE_CLASSIFIER = MessageClassifier("ethereum.clients", parse_field_value)
 ERROR_SUBSTRINGS = (
     ("o space left on device", "nospace", "critical"),
     ("orrupt", "corrupt", "critical"),
@@ -89,56 +89,56 @@ _REQUEST_TARGET = re.compile(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), por
 _PLACEHOLDER_TEXT = "what stands below"
 """Used when the message starts on the next line."""
 _PADDING = re.compile("  +")
-_GETH = re.compile(
+_GETH_LINE_PATTERN = re.compile(
     r"\[?(TRACE|DEBUG|INFO|WARN|ERROR|CRIT|EROR|DBUG|TRCE)\]? *"
     r"\[(\d\d)-(\d\d)\|(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?\] ?(.*)",
     re.S,
 )
 _GETH_CONTINUATION = re.compile(r"(?!\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||\$ |\{|\d)")
 _GETH_LOGFMT = re.compile(r"t=(\S+) lvl=(\w+) msg=(\"(?:[^\"\\]|\\.)*\"|\S*) ?(.*)", re.S)
-_LIGHTHOUSE = re.compile(
+_LIGHTHOUSE_LINE_PATTERN = re.compile(
     r"([A-Z][a-z]{2}) ([ \d]\d) (\d\d):(\d\d):(\d\d)\.(\d{1,9}) "
     r"(TRCE|DEBG|INFO|WARN|ERRO|CRIT|TRACE|DEBUG|ERROR) +(.*)",
     re.S,
 )
-_TRACING = re.compile(
+_RUST_TRACING_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z) ( INFO| WARN|ERROR|DEBUG|TRACE) (?:([a-z_]\w*(?:::\w+)*): )?(.*)",
     re.S,
 )
-_SPANS = re.compile(r"(?:[^{}=]{1,80}\{[^}]{0,2000}\}:? ?){1,9}(?:([a-z_]\w*(?:::\w+)*): )?")
+_TRACING_SPANS_PATTERN = re.compile(r"(?:[^{}=]{1,80}\{[^}]{0,2000}\}:? ?){1,9}(?:([a-z_]\w*(?:::\w+)*): )?")
 """Tracing spans before a message: ``make_canonical{block_hash=0x31…}: blockchain_tree: …``."""
-_RETH = re.compile(
+_RETH_TARGET_PATTERN = re.compile(
     r"(?:op_)?reth|(?:engine|sync|net|rpc|consensus|providers|storage|trie|blockchain_tree|pruner|payload_builder|txpool)(?:::|$)"
 )
 """Prefixes of Reth's tracing targets. Other programs use the same format with other targets."""
-_NETHERMIND = re.compile(
+_NETHERMIND_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{4})\|(?:(TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\|\d*\|)?(.*)", re.S
 )
 _NETHERMIND_CONSOLE = re.compile(r"(\d\d) ([A-Z][a-z]{2}) (\d\d):(\d\d):(\d\d) \| (.*)", re.S)
-_BESU = re.compile(
+_BESU_LINE_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}[+-]\d\d:?\d\d) \| ([^|]*) \| (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *\| "
     r"([\w$.-]+) *\| ?(.*)",
     re.S,
 )
 _BESU_CONTINUATION = re.compile("#")
-_TEKU = re.compile(
+_TEKU_LINE_PATTERN = re.compile(
     r"(?:(\d{4}-\d\d-\d\d) )?(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *- (.*)", re.S
 )
-_PRYSM = re.compile(
+_PRYSM_LINE_PATTERN = re.compile(
     r"\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?)\] +(TRACE|DEBUG|INFO|WARN|ERROR|FATAL|PANIC) (?:([\w./-]+): )?(.*)",
     re.S,
 )
 _PRYSM_LOGFMT = re.compile(
     r'time="(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?)" level=(\w+) msg=("(?:[^"\\]|\\.)*"|\S*) ?(.*)', re.S
 )
-_NIMBUS = re.compile(
+_NIMBUS_LINE_PATTERN = re.compile(
     r"(TRC|DBG|INF|NTC|NOT|WRN|ERR|FAT) (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)) (.*)",
     re.S,
 )
 
 
 def _parse_geth(text: str) -> LogRecord | None:
-    match = _GETH.match(text)
+    match = _GETH_LINE_PATTERN.match(text)
     if match is None:
         return None
     level, month, day, hours, minutes, seconds, fraction, message = match.groups()
@@ -161,7 +161,7 @@ def _parse_logfmt(text: str) -> LogRecord | None:
 
 
 def _parse_lighthouse(text: str) -> LogRecord | None:
-    match = _LIGHTHOUSE.match(text)
+    match = _LIGHTHOUSE_LINE_PATTERN.match(text)
     if match is None:
         return None
     month, day, hours, minutes, seconds, fraction, level, message = match.groups()
@@ -179,24 +179,24 @@ def _parse_lighthouse(text: str) -> LogRecord | None:
 
 def _parse_dated_line(text: str) -> LogRecord | None:
     """Parse a line that starts with a digit: Reth, Besu, Nethermind or Teku."""
-    match = _TRACING.match(text)
+    match = _RUST_TRACING_LINE_PATTERN.match(text)
     if match:
         target = match[3]
         message = match[4]
-        if "{" in message and (spans := _SPANS.match(message)):
+        if "{" in message and (spans := _TRACING_SPANS_PATTERN.match(message)):
             target = spans[1]
             message = message[spans.end() :]
-        program = "reth" if target is None or _RETH.match(target) else target.split("::")[0]
+        program = "reth" if target is None or _RETH_TARGET_PATTERN.match(target) else target.split("::")[0]
         return _make_record(
             program, parse_iso_timestamp(match[1]), normalize_level(match[2].strip()), message
         )
-    match = _BESU.match(text)
+    match = _BESU_LINE_PATTERN.match(text)
     if match:
         # Teku's log file uses Besu's layout, but most of its logger names start with "teku".
         program = "teku" if match[4].startswith("teku") else "besu"
         record = _make_record(program, parse_iso_timestamp(match[1]), normalize_level(match[3]), match[5])
         return record if match[5] else record._replace(text=_PLACEHOLDER_TEXT, more=_BESU_CONTINUATION)
-    match = _NETHERMIND.match(text)
+    match = _NETHERMIND_LINE_PATTERN.match(text)
     if match:
         return _make_record(
             "nethermind", parse_iso_timestamp(match[1]), normalize_level(match[2] or ""), match[3]
@@ -205,7 +205,7 @@ def _parse_dated_line(text: str) -> LogRecord | None:
 
 
 def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
-    match = _TEKU.match(text)
+    match = _TEKU_LINE_PATTERN.match(text)
     if match:
         day, hours, minutes, seconds, fraction, level, message = match.groups()
         time_of_day_s = parse_time_of_day(hours, minutes, seconds, fraction)
@@ -223,14 +223,14 @@ def _parse_teku_or_nethermind(text: str) -> LogRecord | None:
 
 
 def _parse_bracketed_line(text: str) -> LogRecord | None:
-    match = _PRYSM.match(text)
+    match = _PRYSM_LINE_PATTERN.match(text)
     if match:
         return _make_record("prysm", parse_iso_timestamp(match[1]), normalize_level(match[2]), match[4])
     return _parse_geth(text)
 
 
 def _parse_nimbus(text: str) -> LogRecord | None:
-    match = _NIMBUS.match(text)
+    match = _NIMBUS_LINE_PATTERN.match(text)
     return (
         _make_record("nimbus", parse_iso_timestamp(match[2]), normalize_level(match[1]), match[3])
         if match
@@ -275,7 +275,7 @@ class EthereumParser(LogParser):
 
 def _make_record(
     program: str,
-    stamp: ParsedTimestamp | None,
+    timestamp: ParsedTimestamp | None,
     level: str,
     text: str,
     parse_fields: Callable[[str], Mapping[str, Any]] = parse_equals_pairs,
@@ -283,7 +283,7 @@ def _make_record(
     if "  " in text:
         text = _PADDING.sub(" ", text)
     text = text.strip()
-    kind, severity, fields = MESSAGES.classify(text)
+    kind, severity, fields = MESSAGE_CLASSIFIER.classify(text)
     if not kind and level in ("warning", "error", "critical", ""):
         kind, severity = next(
             (
@@ -296,7 +296,7 @@ def _make_record(
         if not kind and level == "critical" and program in _EXITS_ON_CRITICAL:
             kind = "crash"
     if not kind:
-        return LogRecord(text, stamp, level, program, fields=fields)
+        return LogRecord(text, timestamp, level, program, fields=fields)
     values = {_FIELD_NAMES.get(key, key): value for key, value in parse_fields(text).items()}
     if "age" in values:
         values["behind_s" if kind == "chain-behind" else "age_s"] = (
@@ -315,7 +315,7 @@ def _make_record(
         if missing:
             values["lacks"] = missing
     duration_s = parse_log_duration(str(values.get("elapsed", ""))) or 0.0
-    return LogRecord(text, stamp, severity or level, program, "", kind, {**values, **fields}, duration_s)
+    return LogRecord(text, timestamp, severity or level, program, "", kind, {**values, **fields}, duration_s)
 
 
 def _parse_lighthouse_fields(text: str) -> Mapping[str, Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-_LIMITS = (
+_LIMIT_BY_SUBSTRING = (
     ("oo many open files", "open files"),
     ("OpenFileDescriptorLimit", "open files"),
     ("ap the data file", "vm.max_map_count"),
@@ -18,4 +18,4 @@ With too many mappings, the kernel reports "Cannot allocate memory" regardless o
 
 def find_exceeded_limit(text: str) -> str:
     """Return the name of the limit in an error message, or an empty string."""
-    return next((name for substring, name in _LIMITS if substring in text), "")
+    return next((name for substring, name in _LIMIT_BY_SUBSTRING if substring in text), "")

@@ -6,25 +6,25 @@ import re
 
 FieldValue = str | int | float | bool
 
-_PAIR = re.compile(
+_EQUALS_PAIR_PATTERN = re.compile(
     r'(?:^|[\s,])([A-Za-z_][\w.%/-]*)=("(?:[^"\\]|\\.)*"|\S*(?:[ \t]+(?![A-Za-z_][\w.%/-]*=)\S+)*)'
 )
-_DELIMITER = re.compile(r'"(?:[^"\\]|\\.)*"|[(\[{]|[)\]}]|, *(?=[\w.]+: )')
-_KEY = re.compile(r" *([\w.]+): (.*)", re.S)
-_INTEGER = re.compile(r"-?\d{1,18}i?$|-?\d{1,3}(?:,\d{3})+$", re.ASCII)
-_DECIMAL = re.compile(r"-?\d{1,18}\.\d{1,18}$", re.ASCII)
-_ESCAPED = re.compile(r'\\(["\\])')
+_DELIMITER_PATTERN = re.compile(r'"(?:[^"\\]|\\.)*"|[(\[{]|[)\]}]|, *(?=[\w.]+: )')
+_COLON_PAIR_PATTERN = re.compile(r" *([\w.]+): (.*)", re.S)
+_INTEGER_PATTERN = re.compile(r"-?\d{1,18}i?$|-?\d{1,3}(?:,\d{3})+$", re.ASCII)
+_DECIMAL_PATTERN = re.compile(r"-?\d{1,18}\.\d{1,18}$", re.ASCII)
+_ESCAPE_PATTERN = re.compile(r'\\(["\\])')
 
 
 def parse_field_value(text: str) -> FieldValue:
     """Unquote a value and convert booleans and numbers, including ``17,120,441`` and ``123i``."""
     text = text.strip()
     if text[:1].isdigit() or text[:1] == "-":
-        if _INTEGER.match(text):
+        if _INTEGER_PATTERN.match(text):
             return int(text.rstrip("i").replace(",", ""))
-        return float(text) if _DECIMAL.match(text) else text
+        return float(text) if _DECIMAL_PATTERN.match(text) else text
     if text[:1] == '"' == text[-1:] and len(text) > 1:
-        inner = _ESCAPED.sub(r"\1", text[1:-1])
+        inner = _ESCAPE_PATTERN.sub(r"\1", text[1:-1])
         return parse_field_value(inner) if inner[:1] != '"' else inner
     return text if text not in ("true", "false") else text == "true"
 
@@ -39,7 +39,7 @@ def parse_api_integer(value: object) -> int:
 
 def parse_equals_pairs(text: str) -> dict[str, FieldValue]:
     """Parse ``key=value`` pairs. An unquoted value extends to the next key."""
-    return {key: parse_field_value(value) for key, value in _PAIR.findall(text)}
+    return {key: parse_field_value(value) for key, value in _EQUALS_PAIR_PATTERN.findall(text)}
 
 
 def parse_colon_pairs(text: str) -> dict[str, FieldValue]:
@@ -47,7 +47,7 @@ def parse_colon_pairs(text: str) -> dict[str, FieldValue]:
     pair_texts = []
     begin = 0
     depth = 0
-    for match in _DELIMITER.finditer(text):
+    for match in _DELIMITER_PATTERN.finditer(text):
         delimiter = match[0][0]
         if delimiter in "([{":
             depth += 1
@@ -58,5 +58,7 @@ def parse_colon_pairs(text: str) -> dict[str, FieldValue]:
             begin = match.end()
     pair_texts.append(text[begin:])
     return {
-        pair[1]: parse_field_value(pair[2]) for pair_text in pair_texts if (pair := _KEY.match(pair_text))
+        pair[1]: parse_field_value(pair[2])
+        for pair_text in pair_texts
+        if (pair := _COLON_PAIR_PATTERN.match(pair_text))
     }

@@ -20,19 +20,19 @@ from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_spelled
 _CLASSIFIER = MessageClassifier("solana.validator", parse_field_value)
 _DATAPOINT_CLASSIFIER = MessageClassifier("solana.datapoints", parse_field_value)
 """Classifies metrics (``datapoint: name[,tag=…] key=value …``), which make up most of a validator's log."""
-_LINE = re.compile(
+_LOG_LINE_PATTERN = re.compile(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
     re.S,
 )
-_PANIC = re.compile(
+_PANIC_PATTERN = re.compile(
     r"(?:\n?thread '(?P<thread>[^'\n]*)'(?: \(\d+\))? (?:panicked at |(?=has overflowed its stack)))"
     r"(?P<said>.*)",
     re.S,
 )
-_TRACE = re.compile(r"stack backtrace:|note: .*RUST_BACKTRACE")
+_BACKTRACE_PATTERN = re.compile(r"stack backtrace:|note: .*RUST_BACKTRACE")
 """Parts of a panic that other threads' output can separate from it."""
 _SOURCE_LOCATION = re.compile(r"(?P<place>[\w./-]+\.rs:\d+:\d+):?\n?")
-_CRATES = re.compile(
+_VALIDATOR_CRATE_PATTERN = re.compile(
     r"(?:accounts-db|core|gossip|ledger|local-cluster|poh|rpc|runtime|svm|turbine|validator)/src/"
 )
 """Source directories that identify a validator panic if the thread name does not."""
@@ -62,12 +62,12 @@ class SolanaParser(LogParser):
     def line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character == "[":
-            match = _LINE.match(text)
+            match = _LOG_LINE_PATTERN.match(text)
             return _parse_log_line(*match.groups()) if match else None
         if first_character == "t":
-            match = _PANIC.match(text)
+            match = _PANIC_PATTERN.match(text)
             return _parse_panic(match["thread"], match["said"]) if match else None
-        if first_character in ("n", "s") and _TRACE.match(text):
+        if first_character in ("n", "s") and _BACKTRACE_PATTERN.match(text):
             return LogRecord(text, None, "info")
         if "(us:" in text:
             return _parse_catchup(text)
@@ -80,7 +80,7 @@ class SolanaParser(LogParser):
         return None if record is None else (record,)
 
 
-def _parse_log_line(stamp: str, level: str, module: str, text: str) -> LogRecord:
+def _parse_log_line(timestamp: str, level: str, module: str, text: str) -> LogRecord:
     program = "solana" if module.startswith(("solana", "agave", "jito")) else module.split("::")[0]
     is_datapoint = text.startswith("datapoint: ")
     if is_datapoint:
@@ -104,7 +104,7 @@ def _parse_log_line(stamp: str, level: str, module: str, text: str) -> LogRecord
     text = text or "what stands below"
     return LogRecord(
         text,
-        parse_iso_timestamp(stamp),
+        parse_iso_timestamp(timestamp),
         severity or normalize_level(level),
         program,
         "",
@@ -123,7 +123,9 @@ def _parse_panic(thread: str, body: str) -> LogRecord:
     fields = {"thread": thread, "error": message, **({"place": location["place"]} if location else {})}
     if limit_name := find_exceeded_limit(message):
         fields["limit"] = limit_name
-    is_validator = thread.startswith("sol") or (location is not None and _CRATES.match(location["place"]))
+    is_validator = thread.startswith("sol") or (
+        location is not None and _VALIDATOR_CRATE_PATTERN.match(location["place"])
+    )
     program = "solana" if is_validator else ""
     text = f"panic in {thread}: {message}"
     return LogRecord(

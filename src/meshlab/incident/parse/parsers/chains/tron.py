@@ -29,16 +29,16 @@ _ERROR_SUBSTRINGS = (
 """Substrings of a stack trace that classify an error regardless of its message."""
 _UNKNOWN_RULE_ERROR = re.compile(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
 """Errors of a release that predates an approved network proposal (ProposalUtil.java)."""
-_LINE = re.compile(
+_LOG_LINE_PATTERN = re.compile(
     r"(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR) +\[([^\]]*)\] \[([\w.$]+)\]"
     r"\((\w+\.java:\d+|\?:\?)\) ?(.*)",
     re.S,
 )
 _CONTINUATION = re.compile(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
-_FRAMES = re.compile(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
-_CAUSE = re.compile(r"\nCaused by: ([^\n]+)")
-_PEERS = re.compile(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
-_REMAINING = re.compile(r"\nremainNum:(\d+)")
+_STACK_FRAME_PATTERN = re.compile(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
+_CAUSED_BY_PATTERN = re.compile(r"\nCaused by: ([^\n]+)")
+_PEER_STATS_PATTERN = re.compile(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
+_REMAINING_BLOCKS_PATTERN = re.compile(r"\nremainNum:(\d+)")
 
 
 class TronParser(LogParser):
@@ -47,12 +47,14 @@ class TronParser(LogParser):
     name = "tron"
 
     def line(self, text: str) -> LogRecord | None:
-        match = _LINE.match(text) if text[2:3] == ":" else None
+        match = _LOG_LINE_PATTERN.match(text) if text[2:3] == ":" else None
         if match is None:
             return None
         hours, minutes, seconds, fraction, level, _, _, location, message = match.groups()
         timestamp = make_dateless_timestamp(parse_time_of_day(hours, minutes, seconds, fraction), fraction)
-        if location.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
+        if location.startswith(("PeerManager", "SyncPool")) and (
+            peers := _PEER_STATS_PATTERN.search(message)
+        ):
             return _parse_peer_stats(timestamp, peers, message)
         return _make_record(timestamp, normalize_level(level), message.strip())
 
@@ -65,9 +67,9 @@ class TronParser(LogParser):
         return None
 
 
-def _make_record(stamp: ParsedTimestamp | None, level: str, text: str) -> LogRecord:
+def _make_record(timestamp: ParsedTimestamp | None, level: str, text: str) -> LogRecord:
     kind, severity, fields = _CLASSIFIER.classify(text)
-    causes = _CAUSE.findall(text) if "\n" in text else []
+    causes = _CAUSED_BY_PATTERN.findall(text) if "\n" in text else []
     if level in ("warning", "error") and kind in ("", "bad-block"):
         for substring, error_kind, error_severity in _ERROR_SUBSTRINGS:
             if substring in text:
@@ -81,8 +83,8 @@ def _make_record(stamp: ParsedTimestamp | None, level: str, text: str) -> LogRec
     if kind == "overload" and (limit_name := find_exceeded_limit(text)):
         fields = {**fields, "limit": limit_name}
     return LogRecord(
-        _FRAMES.sub("", text) or "what stands below",
-        stamp,
+        _STACK_FRAME_PATTERN.sub("", text) or "what stands below",
+        timestamp,
         severity or level,
         "tron",
         "",
@@ -92,17 +94,17 @@ def _make_record(stamp: ParsedTimestamp | None, level: str, text: str) -> LogRec
     )
 
 
-def _parse_peer_stats(stamp: ParsedTimestamp | None, stats: re.Match[str], message: str) -> LogRecord:
+def _parse_peer_stats(timestamp: ParsedTimestamp | None, stats: re.Match[str], message: str) -> LogRecord:
     """Summarize a peer list as the peer count and the largest block lag."""
     peers = int(stats[1])
-    behind = max((int(remaining) for remaining in _REMAINING.findall(message)), default=0)
+    behind = max((int(remaining) for remaining in _REMAINING_BLOCKS_PATTERN.findall(message)), default=0)
     kind = "chain-behind" if behind else ""
     if not peers:
         kind = "chain-stands"
     text = f"{peers} peers ({stats[2]} active)" + (f", {behind} blocks behind them" if behind else "")
     level = "warning" if kind else "info"
     fields: dict[str, Any] = {"peers": peers, "behind": behind, **({} if peers else {"lacks": "peers"})}
-    return LogRecord(text, stamp, level, "tron", "", kind, fields, more=_CONTINUATION)
+    return LogRecord(text, timestamp, level, "tron", "", kind, fields, more=_CONTINUATION)
 
 
 def _parse_node_info(item: Item) -> LogRecord:

@@ -11,35 +11,35 @@ from collections.abc import Mapping
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import parse_ctime
 
-_UNITS = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40, "P": 1 << 50}
-_SIZE = re.compile(r"([\d.]+) ?([KMGTP]?)i?B?$")
+_BYTES_PER_UNIT = {"": 1, "K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40, "P": 1 << 50}
+_SIZE_PATTERN = re.compile(r"([\d.]+) ?([KMGTP]?)i?B?$")
 _FULL_PERCENT = 100
 
-_FREE = re.compile(r" +total +used +free +shared ")
+_FREE_HEADER_PATTERN = re.compile(r" +total +used +free +shared ")
 _FREE_CONTINUATION = re.compile(r"(?:Mem|Swap|Low|High|Total|-/\+ buffers/cache):")
 _FREE_ROW = re.compile(r"\n(Mem|Swap): +(\S+) +(\S+) +(\S+)(?: +\S+ +\S+ +(\S+))?")
 
-_SYSSTAT = re.compile(
+_IOSTAT_HEADER_PATTERN = re.compile(
     r"Linux \S+ \((\S+)\)\s+(\d\d(?:/\d\d/\d\d(?:\d\d)?)|\d{4}-\d\d-\d\d)\s+_\w+_\s+\(\d+ CPU\)"
 )
-_CPU = re.compile(
+_CPU_SUMMARY_PATTERN = re.compile(
     r"avg-cpu: +%user .*?%iowait +%steal +%idle"
     r"(?:\n +[\d.,]+ +[\d.,]+ +[\d.,]+ +(?P<iowait>[\d.,]+) +(?P<steal>[\d.,]+) +(?P<idle>[\d.,]+))?",
     re.S,
 )
 
-_SMART = re.compile(r"smartctl \d+\.\d+ ")
+_SMARTCTL_HEADER_PATTERN = re.compile(r"smartctl \d+\.\d+ ")
 _SMART_CONTINUATION = re.compile(
     r"(?![A-Z][a-z]{2} [ \d]\d \d\d:|Smart Log)(?:[A-Z][\w ./()#&-]*(?::|$)|=== |- |ID# |Copyright |No |Num "
     r"|St +Op |Id +Fmt |SMART |# *\d|\d+ +[+-] |(?:If |Selective |General |Supported |Device )\S)"
 )
-_HEALTH = re.compile(r"(?:self-assessment test result|SMART Health Status): *([^\n]+)")
-_ATTRIBUTE = re.compile(
+_SMART_VERDICT_PATTERN = re.compile(r"(?:self-assessment test result|SMART Health Status): *([^\n]+)")
+_SMART_ATTRIBUTE_PATTERN = re.compile(
     r"\n *(?:5|187|197|198|199) (\w+) +0x[0-9a-f]{4} +\d+ +\d+ +\S+ +\S+ +\S+ +(\S+) +(\d+)"
 )
-_NVME = re.compile(r"Smart Log for NVME device:? ?(\S+)")
+_NVME_HEADER_PATTERN = re.compile(r"Smart Log for NVME device:? ?(\S+)")
 _NVME_CONTINUATION = re.compile(r"[\w ]+\s*: ")
-_VALUE = re.compile(r"(?:^|\n)([A-Za-z][\w \t]*+): +(0x[0-9a-fA-F]+|[\d,]+)")
+_NUMERIC_FIELD_PATTERN = re.compile(r"(?:^|\n)([A-Za-z][\w \t]*+): +(0x[0-9a-fA-F]+|[\d,]+)")
 _HEALTH_FIELDS = {
     "critical warning": "critical_warning",
     "media and data integrity errors": "media_errors",
@@ -49,14 +49,14 @@ _HEALTH_FIELDS = {
     "unsafe shutdowns": "unsafe_shutdowns",
 }
 
-_FIO = re.compile(
+_FIO_JOB_PATTERN = re.compile(
     r"(?P<job>[\w.-]+): \(groupid=\d+, jobs=\d+\): err= *(?P<err>\d+)(?:[^:]*): pid=\d+: (?P<when>[^\n]*)"
 )
 _FIO_SYNC = re.compile(r"sync percentiles \((?P<unit>[num]?sec)\):(?P<rows>(?:\n +\|.*)+)")
 _FIO_OTHER_LINE = re.compile(
     r"[\w.-]+: \(g=\d+\): rw=|fio-\d+\.|Starting \d+ (?:process|thread)|Run status group |Jobs: \d+ \(f=|Disk stats \("
 )
-_PER_SECOND = {"nsec": 1e9, "usec": 1e6, "msec": 1e3, "sec": 1.0}
+_UNITS_PER_SECOND = {"nsec": 1e9, "usec": 1e6, "msec": 1e3, "sec": 1.0}
 
 
 def parse_disk_row(cells: Mapping[str, str]) -> LogRecord | None:
@@ -88,7 +88,7 @@ def _parse_df_row(cells: Mapping[str, str]) -> LogRecord:
 
 def parse_free(text: str) -> LogRecord | None:
     """Parse available memory and swap usage from ``free``."""
-    if not _FREE.match(text):
+    if not _FREE_HEADER_PATTERN.match(text):
         return None
     fields: dict[str, float] = {}
     for resource, total, used, free, available in _FREE_ROW.findall(text):
@@ -112,18 +112,18 @@ def parse_free(text: str) -> LogRecord | None:
 
 def parse_size(text: str) -> float:
     """Convert ``23Gi`` or ``1.5G`` to bytes. A number without a unit is returned unchanged."""
-    match = _SIZE.match(text)
-    return float(match[1]) * _UNITS[match[2]] if match and match[1].count(".") < 2 else 0.0
+    match = _SIZE_PATTERN.match(text)
+    return float(match[1]) * _BYTES_PER_UNIT[match[2]] if match and match[1].count(".") < 2 else 0.0
 
 
 def parse_iostat_cpu(text: str) -> LogRecord | None:
     """Parse the header line or CPU summary of ``iostat``."""
-    match = _CPU.match(text)
+    match = _CPU_SUMMARY_PATTERN.match(text)
     if match and match["idle"]:
         fields = {f"{name}_percent": _parse_number(value) for name, value in match.groupdict().items()}
         details = ", ".join(f"{name.removesuffix('_percent')} {value:g}%" for name, value in fields.items())
         return LogRecord(f"processors: {details}", None, "info", "iostat", "", "sample", fields)
-    header = _SYSSTAT.match(text)
+    header = _IOSTAT_HEADER_PATTERN.match(text)
     if header:
         return LogRecord(text, None, "info", "iostat", header[1])
     return LogRecord(text, None, "info", "iostat") if match else None
@@ -131,21 +131,21 @@ def parse_iostat_cpu(text: str) -> LogRecord | None:
 
 def parse_smart(text: str) -> LogRecord | None:
     """Parse disk health from ``smartctl`` or ``nvme smart-log``."""
-    nvme = _NVME.match(text)
-    if not nvme and not _SMART.match(text):
+    nvme = _NVME_HEADER_PATTERN.match(text)
+    if not nvme and not _SMARTCTL_HEADER_PATTERN.match(text):
         return None
     fields: dict[str, int | str] = {}
-    for name, value in _VALUE.findall(text):
+    for name, value in _NUMERIC_FIELD_PATTERN.findall(text):
         field_name = _HEALTH_FIELDS.get(name.strip().lower().replace("_", " "))
         if field_name:
             fields[field_name] = (
                 int(value.replace(",", ""), 0) if value.startswith("0x") else int(value.replace(",", ""))
             )
-    for name, failed, raw in _ATTRIBUTE.findall(text):
+    for name, failed, raw in _SMART_ATTRIBUTE_PATTERN.findall(text):
         fields[name.lower()] = int(raw)
         if failed != "-":
             fields["failing"] = name
-    verdict = _HEALTH.search(text)
+    verdict = _SMART_VERDICT_PATTERN.search(text)
     if verdict:
         fields["verdict"] = verdict[1].strip()
     failing = fields.get("verdict", "PASSED") not in ("PASSED", "OK") or bool(
@@ -171,7 +171,7 @@ def parse_smart(text: str) -> LogRecord | None:
 
 def parse_fio(text: str) -> LogRecord | None:
     """Parse a ``fio`` result. etcd needs a 99th percentile sync latency of at most 10 ms."""
-    match = _FIO.match(text)
+    match = _FIO_JOB_PATTERN.match(text)
     if match is None:
         return LogRecord(text, None, "info", "fio") if _FIO_OTHER_LINE.match(text) else None
     fields: dict[str, float | str] = {"job": match["job"], "error": int(match["err"])}
@@ -180,7 +180,7 @@ def parse_fio(text: str) -> LogRecord | None:
     percentiles = _FIO_SYNC.search(text)
     p99 = re.search(r"\b99\.00th=\[ *(\d+)\]", percentiles["rows"]) if percentiles else None
     if percentiles and p99:
-        fields["sync_p99_s"] = int(p99[1]) / _PER_SECOND[percentiles["unit"]]
+        fields["sync_p99_s"] = int(p99[1]) / _UNITS_PER_SECOND[percentiles["unit"]]
     is_slow = float(fields.get("sync_p99_s", 0)) > 0.01
     details = ", ".join(
         f"{name.replace('_', ' ')} {value:g}"

@@ -17,14 +17,16 @@ from meshlab.incident.parse.timestamps import (
     parse_time_of_day,
 )
 
-_LINK = re.compile(r"\d+: (?P<name>[\w.@-]+): <(?P<flags>[A-Z0-9_,-]*)> mtu (?P<mtu>\d+)(?P<rest>.*)", re.S)
-_STATE = re.compile(r"\bstate (\w+)")
-_INET = re.compile(r"\binet6? (\S+)/\d+")
-_DROPS = re.compile(r"\n +[RT]X:.*\n +\d+ +\d+ +(\d+) +(\d+)")
-_BRIEF = re.compile(r"([\w.@-]+) +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +(\S.*)?$")
+_IP_LINK_PATTERN = re.compile(
+    r"\d+: (?P<name>[\w.@-]+): <(?P<flags>[A-Z0-9_,-]*)> mtu (?P<mtu>\d+)(?P<rest>.*)", re.S
+)
+_LINK_STATE_PATTERN = re.compile(r"\bstate (\w+)")
+_INET_ADDRESS_PATTERN = re.compile(r"\binet6? (\S+)/\d+")
+_DROP_COUNTERS_PATTERN = re.compile(r"\n +[RT]X:.*\n +\d+ +\d+ +(\d+) +(\d+)")
+_BRIEF_LINK_PATTERN = re.compile(r"([\w.@-]+) +(UP|DOWN|UNKNOWN|LOWERLAYERDOWN) +(\S.*)?$")
 _INTERFACE_MTU = re.compile(r"(?<![\w.@-])([\w.@-]++): mtu (\d+)(?: |$)")
 
-_PACKET = re.compile(
+_PACKET_LINE_PATTERN = re.compile(
     r"(?:(?P<day>\d{4}-\d\d-\d\d) )?(?:(?P<h>\d\d):(?P<m>\d\d):(?P<s>\d\d)|(?P<epoch>\d{9,11}))\.(?P<f>\d{6,9}) "
     r"(?:\S+ +(?:In|Out|B|M|P) +)?"
     r"(?P<said>(?:IP6?|ARP)[ ,].*|(?:[\da-f]{2}:){5}[\da-f]{2} > [\da-f:]{17}, ethertype .*)",
@@ -32,7 +34,7 @@ _PACKET = re.compile(
 )
 _ENDPOINTS = re.compile(r"(?:^IP6? |, length \d+: |\n +)(\S+) > (\S+): ")
 """Source and destination. They are on the second line with ``-v``, and after the MAC addresses with ``-e``."""
-_TOO_BIG = re.compile(r"(?:need to frag \(mtu |packet too big, mtu )(\d+)")
+_PACKET_TOO_BIG_PATTERN = re.compile(r"(?:need to frag \(mtu |packet too big, mtu )(\d+)")
 _REQUEST_OR_REPLY = re.compile(
     r"(?P<wireguard>UDP, length (?:(?P<initiation>148)|92)$)"
     r"|(?P<tcp>Flags \[(?:(?P<syn>S)|S\.)\])"
@@ -42,16 +44,16 @@ _REQUEST_OR_REPLY = re.compile(
 
 WireGuard handshake messages have 148 and 92 bytes (WireGuard paper, section 5.4).
 """
-_TCPDUMP = re.compile(
+_TCPDUMP_STATUS_PATTERN = re.compile(
     r"tcpdump: |listening on \S+, link-type |\d+ packets? (?:captured|received by filter|dropped by)"
 )
 
-_TABLE = re.compile(r"table (?:ip|ip6|inet|arp|bridge|netdev) \S+ \{")
+_NFT_TABLE_PATTERN = re.compile(r"table (?:ip|ip6|inet|arp|bridge|netdev) \S+ \{")
 _NFT_RULE = re.compile(
     r"\s+(?P<rule>(?:ip6?|tcp|udp|icmp\w*|ct|meta|iif\w*|oif\w*|fib|ether|th|limit|counter)\b.*?)"
     r"(?:counter packets (?P<packets>\d+) bytes (?P<bytes>\d+) ?)?(?P<verdict>drop|reject.*|accept|return|masquerade)$"
 )
-_CHAIN = re.compile(
+_IPTABLES_CHAIN_PATTERN = re.compile(
     r"Chain (\S+) \((?:policy (\w+)(?: (\d+[KMG]?) packets, (\d+[KMG]?) bytes)?|\d+ references)\)"
 )
 _IPTABLES_LIST_RULE = re.compile(
@@ -66,19 +68,21 @@ _IPTABLES_SAVE_LINE = re.compile(
 _IPTABLES_SAVE_RULE = re.compile(
     r"(?:\[(?P<packets>\d+):(?P<bytes>\d+)\] )?-[AI] (?P<rule>\S+ .*?)-j (?P<verdict>[\w-]+)"
 )
-_FACTORS = {"K": 1_000, "M": 1_000_000, "G": 1_000_000_000, "T": 1_000_000_000_000}
+_COUNTER_MULTIPLIERS = {"K": 1_000, "M": 1_000_000, "G": 1_000_000_000, "T": 1_000_000_000_000}
 
 
 def parse_link(text: str) -> LogRecord | None:
     """Parse an interface from ``ip address`` or ``ip link``, or a one-line list of MTUs."""
-    match = _LINK.match(text)
+    match = _IP_LINK_PATTERN.match(text)
     if match:
         name = match["name"].partition("@")[0]
-        state = _STATE.search(match["rest"])
+        state = _LINK_STATE_PATTERN.search(match["rest"])
         fields = {"interface": name, "mtu": int(match["mtu"]), "state": state[1] if state else ""}
-        if addresses := _INET.findall(match["rest"]):
+        if addresses := _INET_ADDRESS_PATTERN.findall(match["rest"]):
             fields["addresses"] = " ".join(addresses)
-        if dropped := [int(count) for counters in _DROPS.findall(match["rest"]) for count in counters]:
+        if dropped := [
+            int(count) for counters in _DROP_COUNTERS_PATTERN.findall(match["rest"]) for count in counters
+        ]:
             fields["errors"] = sum(dropped)
         is_down = fields["state"] in ("DOWN", "LOWERLAYERDOWN") or "NO-CARRIER" in match["flags"]
         summary = f"{name} has MTU {match['mtu']}, {fields['state'] or 'state unknown'}"
@@ -91,7 +95,7 @@ def parse_link(text: str) -> LogRecord | None:
         return LogRecord(
             summary, None, "info", "ip", "", "mtu", {"interfaces": mtus, "mtu": min(mtus.values())}
         )
-    brief_match = _BRIEF.match(text)
+    brief_match = _BRIEF_LINK_PATTERN.match(text)
     if brief_match:
         name = brief_match[1].partition("@")[0]
         link_state = brief_match[2]
@@ -111,9 +115,9 @@ def parse_link(text: str) -> LogRecord | None:
 
 def parse_packet(text: str) -> LogRecord | None:
     """Parse a line of tcpdump output."""
-    match = _PACKET.match(text)
+    match = _PACKET_LINE_PATTERN.match(text)
     if match is None:
-        return LogRecord(text, None, "info", "tcpdump") if _TCPDUMP.match(text) else None
+        return LogRecord(text, None, "info", "tcpdump") if _TCPDUMP_STATUS_PATTERN.match(text) else None
     if match["epoch"]:
         timestamp: ParsedTimestamp | None = ParsedTimestamp(float(f"{match['epoch']}.{match['f']}"), 1e-6)
     elif match["day"]:
@@ -125,7 +129,7 @@ def parse_packet(text: str) -> LogRecord | None:
     description = match["said"]
     endpoints = _ENDPOINTS.search(match["said"])
     fields = {"source": endpoints[1], "target": endpoints[2]} if endpoints else {}
-    if too_big := _TOO_BIG.search(description):
+    if too_big := _PACKET_TOO_BIG_PATTERN.search(description):
         return LogRecord(
             description,
             timestamp,
@@ -171,7 +175,7 @@ def parse_firewall_rule(text: str) -> LogRecord | None:
             "blocked" if has_blocked else "",
             fields,
         )
-    chain = _CHAIN.match(text)
+    chain = _IPTABLES_CHAIN_PATTERN.match(text)
     if chain:
         packets = _parse_count(chain[3])
         has_blocked = bool(packets) and chain[2] in ("DROP", "REJECT")
@@ -188,7 +192,7 @@ def parse_firewall_rule(text: str) -> LogRecord | None:
     save_match = _IPTABLES_SAVE_LINE.match(text)
     if save_match:
         return LogRecord(text, parse_ctime(save_match["when"] or ""), "info", "filter")
-    if _TABLE.match(text) or _IPTABLES_HEADER.match(text):
+    if _NFT_TABLE_PATTERN.match(text) or _IPTABLES_HEADER.match(text):
         return LogRecord(text.strip(), None, "info", "filter")
     return None
 
@@ -197,4 +201,4 @@ def _parse_count(text: str | None) -> int:
     """Parse an iptables counter such as ``12`` or ``13K``."""
     if not text:
         return 0
-    return int(text[:-1]) * _FACTORS[text[-1]] if text[-1] in _FACTORS else int(text)
+    return int(text[:-1]) * _COUNTER_MULTIPLIERS[text[-1]] if text[-1] in _COUNTER_MULTIPLIERS else int(text)

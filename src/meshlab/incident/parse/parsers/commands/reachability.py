@@ -15,7 +15,7 @@ from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_ctime, pars
 
 _DEFAULT_PING_BYTES = 56
 """Pings of this size are no evidence about the MTU."""
-_PING = re.compile(
+_PING_HEADER_PATTERN = re.compile(
     r"PING (?P<name>[^\s(]{1,255}) ?(?:\((?P<address>[^)\s]{1,255})\))?(?: from \S{1,99}(?: \S{1,40})?)?:? "
     r"(?P<size>\d{1,6})(?:\((?P<packet>\d{1,6})\))?(?: data)? bytes"
 )
@@ -23,28 +23,30 @@ _PING_CONTINUATION = re.compile(
     r"(?:\[\d+\.\d+\] )?(?:\d+ bytes from |From |no answer yet|\S*ping6?: (?:local error|send)|--- .* ping statistics"
     r"|\d+ packets transmitted|rtt |round-trip |Request timeout|Warning: time)"
 )
-_REPLY = re.compile(r"(?:^|\n)(?:\[(\d{9,11}\.\d+)\] )?\d+ bytes from ")
+_PING_REPLY_PATTERN = re.compile(r"(?:^|\n)(?:\[(\d{9,11}\.\d+)\] )?\d+ bytes from ")
 _PACKET_COUNTS = re.compile(r"(?<!\d)(\d{1,9}) packets transmitted, (\d{1,9}) (?:packets )?received")
 _AVERAGE_RTT = re.compile(r"(?:rtt|round-trip) min/avg/max\S* = [\d.]+/([\d.]+)/")
-_TIME = re.compile(r" time[=<]([\d.]+) ?ms")
-_MTU = re.compile(r"\bmtu ?= ?(\d+)")
+_REPLY_RTT_PATTERN = re.compile(r" time[=<]([\d.]+) ?ms")
+_MTU_PATTERN = re.compile(r"\bmtu ?= ?(\d+)")
 _UNREACHABLE = re.compile(
     r"(?:Destination|Network|No route)[^\n]*[Uu]nreachable|Network is unreachable|No route to host"
 )
 
-_ROUTE = re.compile(r"traceroute6? to (\S+) \(([^)]+)\), (\d+) hops max")
-_ROUTE_CONTINUATION = re.compile(r"\s*\d+\s+\S")
-_HOP = re.compile(r"\n\s*(\d+)\s+(.*)")
-_PATH = re.compile(r" ?\d+\??: +(?:\[LOCALHOST\]|no reply|\S+ +.*\d ?ms\b)")
-_PATH_CONTINUATION = re.compile(r" ?\d+\??: | +(?:Resume|Too many hops): ")
+_TRACEROUTE_HEADER_PATTERN = re.compile(r"traceroute6? to (\S+) \(([^)]+)\), (\d+) hops max")
+_TRACEROUTE_CONTINUATION = re.compile(r"\s*\d+\s+\S")
+_TRACEROUTE_HOP_PATTERN = re.compile(r"\n\s*(\d+)\s+(.*)")
+_TRACEPATH_HOP_PATTERN = re.compile(r" ?\d+\??: +(?:\[LOCALHOST\]|no reply|\S+ +.*\d ?ms\b)")
+_TRACEPATH_CONTINUATION = re.compile(r" ?\d+\??: | +(?:Resume|Too many hops): ")
 _PATH_MTU = re.compile(r"\bpmtu (\d+)")
 
-_MTR = re.compile(r"(?:Start: (?P<start>[^\n]+)(?:\n|$))?(?:HOST: (?P<host>\S+) +Loss%[^\n]*)?")
+_MTR_HEADER_PATTERN = re.compile(
+    r"(?:Start: (?P<start>[^\n]+)(?:\n|$))?(?:HOST: (?P<host>\S+) +Loss%[^\n]*)?"
+)
 _MTR_CONTINUATION = re.compile(r"HOST: | +\d+\.")
 _NUMBER = r"(\d+(?:\.\d+)?)"
 _MTR_HOP = re.compile(rf"\n +(\d+)\.\|?-*\s*(\S+) +{_NUMBER}%? +(\d+)" + rf" +{_NUMBER}" * 4)
 
-_CURL = re.compile(r"curl: \((\d+)\) ([^\n]*)")
+_CURL_ERROR_PATTERN = re.compile(r"curl: \((\d+)\) ([^\n]*)")
 _CURL_CONTINUATION = re.compile(r"(?!.*curl: \(\d)(?:[*<>{}] |[<>]$| +% Total | +Dload |[ \d]+ .*--:--:--)")
 """Verbose and progress output. The final error is a separate record."""
 _CURL_BEGIN = re.compile(
@@ -62,13 +64,13 @@ _CURL_KINDS = {
 
 def parse_ping(text: str) -> LogRecord | None:
     """Parse a ping run. A run with a non-default packet size counts as an MTU test."""
-    match = _PING.match(text)
+    match = _PING_HEADER_PATTERN.match(text)
     if match is None:
         return _parse_ping_fragment(text)
     target = match["address"] or match["name"]
     size = int(match["size"])
     counts = _PACKET_COUNTS.search(text)
-    replies = len(_REPLY.findall(text))
+    replies = len(_PING_REPLY_PATTERN.findall(text))
     sent, received = (int(counts[1]), int(counts[2])) if counts else (replies, replies)
     fields: dict[str, int | float | str | bool] = {"target": target, "size": size, "passed": received > 0}
     if match["packet"]:
@@ -77,12 +79,12 @@ def parse_ping(text: str) -> LogRecord | None:
         fields |= {"sent": sent, "received": received}
     if average := _AVERAGE_RTT.search(text):
         fields["rtt_ms"] = float(average[1])
-    elif rtts := _TIME.findall(text):
+    elif rtts := _REPLY_RTT_PATTERN.findall(text):
         fields["rtt_ms"] = round(sum(map(float, rtts)) / len(rtts), 3)
-    mtu = _MTU.search(text)
+    mtu = _MTU_PATTERN.search(text)
     if mtu:
         fields["mtu"] = int(mtu[1])
-    times = [line[1] for line in _REPLY.finditer(text) if line[1]]
+    times = [line[1] for line in _PING_REPLY_PATTERN.finditer(text) if line[1]]
     timestamp = ParsedTimestamp(float(times[-1]), 1e-6) if times else None
     summary = f"{received} of {sent} pings of {size} bytes to {target} were answered"
     if not counts and not replies:
@@ -138,28 +140,32 @@ def _parse_ping_fragment(text: str) -> LogRecord | None:
 
 def parse_traceroute(text: str) -> LogRecord | None:
     """Parse a traceroute into its last responding hop."""
-    match = _ROUTE.match(text)
+    match = _TRACEROUTE_HEADER_PATTERN.match(text)
     if match is None:
         return None
-    hops = [(int(line[1]), line[2]) for line in _HOP.finditer(text)]
+    hops = [(int(line[1]), line[2]) for line in _TRACEROUTE_HOP_PATTERN.finditer(text)]
     responding_hops = [(number, hop) for number, hop in hops if re.search(r"\d ms", hop)]
     number, last_hop = responding_hops[-1] if responding_hops else (0, "nobody")
     reached = match[2] in last_hop
     fields = {"target": match[2], "hops": number, "passed": reached}
     if not hops:
-        return LogRecord(text, None, "info", "traceroute", match[2], "", fields, more=_ROUTE_CONTINUATION)
+        return LogRecord(
+            text, None, "info", "traceroute", match[2], "", fields, more=_TRACEROUTE_CONTINUATION
+        )
     summary = f"{match[2]} is reached over {number} hops"
     if not reached:
         summary = (
             f"{match[2]} is not reached: the last that answers is {last_hop.split('  ')[0]}, hop {number}"
         )
     kind, level = ("healthy", "info") if reached else ("timeout", "warning")
-    return LogRecord(summary, None, level, "traceroute", match[2], kind, fields, more=_ROUTE_CONTINUATION)
+    return LogRecord(
+        summary, None, level, "traceroute", match[2], kind, fields, more=_TRACEROUTE_CONTINUATION
+    )
 
 
 def parse_tracepath(text: str) -> LogRecord | None:
     """Parse the path MTU from tracepath output."""
-    if not _PATH.match(text):
+    if not _TRACEPATH_HOP_PATTERN.match(text):
         return None
     sizes = [int(size) for size in _PATH_MTU.findall(text)]
     reached = " reached" in text
@@ -167,13 +173,13 @@ def parse_tracepath(text: str) -> LogRecord | None:
     summary = f"the path has MTU {min(sizes)}" if sizes else "a path"
     summary += ", destination reached" if reached else ""
     return LogRecord(
-        summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields, more=_PATH_CONTINUATION
+        summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields, more=_TRACEPATH_CONTINUATION
     )
 
 
 def parse_mtr_report(text: str) -> LogRecord | None:
     """Parse the last hop of an mtr text report."""
-    match = _MTR.match(text)
+    match = _MTR_HEADER_PATTERN.match(text)
     if match is None or not match[0]:
         return None
     hops = _MTR_HOP.findall(text)
@@ -214,7 +220,7 @@ def _make_hop_record(
 
 def parse_curl(text: str) -> LogRecord | None:
     """Parse curl's verbose output or its final error."""
-    failure = _CURL.search(text)
+    failure = _CURL_ERROR_PATTERN.search(text)
     if failure is None:
         return (
             LogRecord(text.strip(), None, "info", "curl", more=_CURL_CONTINUATION)

@@ -10,8 +10,8 @@ import re
 
 from meshlab.incident.parse.parsers.interface import LogRecord
 
-_SYSCTL = re.compile(r"((?:abi|debug|dev|fs|kernel|net|user|vm)(?:\.[\w/-]+){1,8}) ?= ?(.*)")
-_ULIMIT = re.compile(r"([a-z][a-z ]{3,24}?) +\((?:[a-z0-9-]+, )?-[a-zA-Z]\) +(\d+|unlimited)$")
+_SYSCTL_LINE_PATTERN = re.compile(r"((?:abi|debug|dev|fs|kernel|net|user|vm)(?:\.[\w/-]+){1,8}) ?= ?(.*)")
+_ULIMIT_LINE_PATTERN = re.compile(r"([a-z][a-z ]{3,24}?) +\((?:[a-z0-9-]+, )?-[a-zA-Z]\) +(\d+|unlimited)$")
 _RELEVANT_SYSCTLS = frozenset(
     (
         "vm.max_map_count",
@@ -26,7 +26,7 @@ _RELEVANT_SYSCTLS = frozenset(
 
 def parse_setting(text: str) -> LogRecord | None:
     """Parse a kernel parameter or a shell resource limit."""
-    match = _SYSCTL.match(text)
+    match = _SYSCTL_LINE_PATTERN.match(text)
     if match:
         name = match[1].replace("/", ".")
         value = match[2].strip()
@@ -40,7 +40,7 @@ def parse_setting(text: str) -> LogRecord | None:
             "state" if name in _RELEVANT_SYSCTLS else "",
             fields,
         )
-    match = _ULIMIT.match(text)
+    match = _ULIMIT_LINE_PATTERN.match(text)
     if match:
         fields = {"limit": match[1], "current": int(match[2]) if match[2].isdigit() else match[2]}
         kind = "state" if match[1] == "open files" else ""

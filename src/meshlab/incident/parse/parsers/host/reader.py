@@ -34,7 +34,7 @@ _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice",
 
 _HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
 _PROGRAM = r"(?P<program>[^\s:\[\]]+)"
-_SHORT = re.compile(
+_SHORT_FORMAT_PATTERN = re.compile(
     r"(?:<(?P<priority>\d{1,3})>)?(?P<month>[A-Za-zä]{3}|[ \d]?\d月) (?P<day>[ \d]\d) "
     r"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{6}))? "
     rf"(?:(?:{_HOST} )?{_PROGRAM}(?:\[(?P<pid>\d{{1,10}})\])?: ?"
@@ -42,7 +42,7 @@ _SHORT = re.compile(
     r"(?P<text>.*)",
     re.S,
 )
-_ZONED = re.compile(
+_ZONED_FORMAT_PATTERN = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{6})?(?:Z|[+-]\d\d:?\d\d)|\d{10}\.\d{6}|\d\d:\d\d:\d\d"
     rf"|[A-Z][a-z]{{2}} \d{{4}}-\d\d-\d\d \d\d:\d\d:\d\d [A-Z+-]\w{{1,5}}) "
     rf"{_HOST} {_PROGRAM}(?P<pid>\[\d{{1,10}}\])?: ?(?P<text>.*)",
@@ -53,7 +53,7 @@ _RFC_5424 = re.compile(
     r"(?:-|(?:\[(?:[^\]\"]|\"(?:\\.|[^\"\\])*\")*\])+) ?\ufeff?(?P<text>.*)",
     re.S,
 )
-_UPTIME = re.compile(
+_DMESG_UPTIME_PATTERN = re.compile(
     r"(?:(?P<facility>[a-z\d]+) *:(?P<level>[a-z]+) *: )?(?:<(?P<priority>\d{1,3})>)?"
     r"\[ *(?P<uptime>\d{1,12}\.\d{6})\](?:\[ *[TC]\d+\])? ?(?:kernel: )?(?P<text>.*)",
     re.S,
@@ -64,26 +64,26 @@ _DMESG_DATED = re.compile(
     r"|(?P<iso>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d,\d{6}[+-]\d\d:\d\d) (?P<iso_text>.*)",
     re.S,
 )
-_IN_KERNEL_LOG = re.compile(
+_DAEMON_IN_KERNEL_LOG_PATTERN = re.compile(
     r"(?:[\w.-]+ )?(?P<program>[\w.()-]+)\[\d+\]: (?!segfault|general prot|trap )(?P<text>.*)", re.S
 )
 _PROGRAM_PREFIX = re.compile(
     rf"(?!Trace\[){_PROGRAM}\[\d{{1,10}}\]: (?!segfault|general prot|trap )(?P<text>\S.*)", re.S
 )
 """A journal line that was pasted without its timestamp and host."""
-_HEADER = re.compile(
+_JOURNAL_MARKER_PATTERN = re.compile(
     r"-- (?:Logs begin|Journal begins) at (?P<begin>.+?), ends? at (?P<end>.+?)\. --"
     r"|-- (?P<again>Reboot|Boot)(?: (?P<boot>[0-9a-f]{32}))? --"
     r"|-- (?:No entries|Subject:|Defined-By:|Support:|Documentation:|Automatic|The |An? )|--$|░░"
 )
-_UNIT = re.compile(
+_UNIT_HEADER_PATTERN = re.compile(
     r"[●○×↻*] (?P<unit>\S+\.(?:service|socket|mount|timer|target|scope|slice))(?: - .*)?(?:\n|$)"
 )
-_ACTIVE = re.compile(r"^ +Active: (?P<state>\S+ \([^)\n]*\))(?: since (?P<since>[^;\n]+))?", re.M)
-_VERBOSE = re.compile(
+_UNIT_STATE_PATTERN = re.compile(r"^ +Active: (?P<state>\S+ \([^)\n]*\))(?: since (?P<since>[^;\n]+))?", re.M)
+_VERBOSE_FORMAT_PATTERN = re.compile(
     r"(?P<stamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)", re.S
 )
-_FIELD = re.compile(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
+_VERBOSE_FIELD_PATTERN = re.compile(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
 BARE_KERNEL_MESSAGE = re.compile(
     r"(?:Memory cgroup out of memory|Out of memory)[^:]*: Kill|oom-kill:constraint=|Kernel panic - not syncing"
     r"|(?:EXT4-fs|XFS|BTRFS) (?:error )?\(|nvme nvme\d+: |(?:watchdog: |NMI watchdog: )?BUG: soft lockup"
@@ -91,7 +91,7 @@ BARE_KERNEL_MESSAGE = re.compile(
     r"|wireguard: \S+: Handshake for |oom_reaper: reaped process "
 )
 """Kernel messages that are unambiguous without a prefix."""
-DAEMONS = {
+DAEMON_CLASSIFIERS = {
     "kernel": MessageClassifier("linux.kernel"),
     "sudo": MessageClassifier("linux.sudo"),
     **{f"systemd-{name}": MessageClassifier(f"linux.{name}") for name in ("journald", "logind", "coredump")},
@@ -122,7 +122,7 @@ class HostLogParser(LogParser):
 
 
 def _parse_short_format(text: str) -> LogRecord | None:
-    match = _SHORT.match(text)
+    match = _SHORT_FORMAT_PATTERN.match(text)
     if match is None:
         return None
     fraction = match["fraction"]
@@ -149,8 +149,8 @@ def _parse_program_prefix(text: str) -> LogRecord | None:
 
 
 def _parse_zoned_format(text: str) -> LogRecord | None:
-    match = _ZONED.match(text)
-    if match is None or (match["pid"] is None and match["program"] not in _WITHOUT_PID):
+    match = _ZONED_FORMAT_PATTERN.match(text)
+    if match is None or (match["pid"] is None and match["program"] not in _PROGRAMS_WITHOUT_PID):
         return None
     timestamp = _parse_journal_timestamp(match["stamp"])
     if timestamp is None:
@@ -180,7 +180,7 @@ def _parse_rfc_5424(text: str) -> LogRecord | None:
 
 def _parse_dmesg_uptime(text: str) -> LogRecord | None:
     """Parse a kernel line that has an uptime instead of a timestamp."""
-    match = _UPTIME.match(text)
+    match = _DMESG_UPTIME_PATTERN.match(text)
     if match is None:
         return None
     level = _parse_priority(match["priority"])
@@ -207,7 +207,7 @@ def _parse_bare_kernel_message(text: str) -> LogRecord | None:
 
 def _parse_journal_marker(text: str) -> LogRecord | None:
     """Parse journalctl's own lines, such as the covered period and boot separators."""
-    match = _HEADER.match(text)
+    match = _JOURNAL_MARKER_PATTERN.match(text)
     if match is None:
         return None
     if match["begin"]:
@@ -232,10 +232,10 @@ def _parse_journal_marker(text: str) -> LogRecord | None:
 
 def _parse_unit_status(text: str) -> LogRecord | None:
     """Parse a unit's state and its start time from ``systemctl status``."""
-    match = _UNIT.match(text)
+    match = _UNIT_HEADER_PATTERN.match(text)
     if match is None:
         return None
-    active_match = _ACTIVE.search(text)
+    active_match = _UNIT_STATE_PATTERN.search(text)
     state, since = (active_match["state"], active_match["since"]) if active_match else ("", None)
     level = "error" if state.startswith("failed") else "info"
     fields = {"unit": match["unit"], "state": state}
@@ -246,11 +246,11 @@ def _parse_unit_status(text: str) -> LogRecord | None:
 
 
 def _parse_verbose_format(text: str) -> LogRecord | None:
-    match = _VERBOSE.match(text)
+    match = _VERBOSE_FORMAT_PATTERN.match(text)
     if match is None:
         return None
     timestamp = parse_iso_timestamp(match["stamp"][4:])
-    item = dict(_FIELD.findall(match["fields"]))
+    item = dict(_VERBOSE_FIELD_PATTERN.findall(match["fields"]))
     return (
         _parse_journal_entry(item)._replace(stamp=timestamp)
         if "MESSAGE" in item
@@ -292,17 +292,17 @@ def _parse_journal_entry(item: Item) -> LogRecord:
 def make_host_record(
     program: str,
     text: str,
-    stamp: ParsedTimestamp | None,
+    timestamp: ParsedTimestamp | None,
     level: str = "",
     host: str = "",
     fields: Mapping[str, Any] = NO_FIELDS,
 ) -> LogRecord:
     """Classify a kernel or system daemon message. Other programs' lines are wrapped for their own parsers."""
     if program == "kernel":
-        return _make_kernel_record(text, stamp, level, host, fields)
-    if program not in DAEMONS:
-        return LogRecord(text, stamp, level, program, host, fields=fields, inner=text)
-    record = _classify(LogRecord(text, stamp, level, program, host, fields=fields))
+        return _make_kernel_record(text, timestamp, level, host, fields)
+    if program not in DAEMON_CLASSIFIERS:
+        return LogRecord(text, timestamp, level, program, host, fields=fields, inner=text)
+    record = _classify(LogRecord(text, timestamp, level, program, host, fields=fields))
     # The manager of a user session logs the same, but without "(userspace)".
     if record.kind and text.startswith("Startup finished") and "(userspace)" in text:
         record = record._replace(fields={**record.fields, "ready": True})
@@ -310,23 +310,23 @@ def make_host_record(
 
 
 def _make_kernel_record(
-    text: str, stamp: ParsedTimestamp | None, level: str, host: str, fields: Mapping[str, Any]
+    text: str, timestamp: ParsedTimestamp | None, level: str, host: str, fields: Mapping[str, Any]
 ) -> LogRecord:
-    match = _UPTIME.match(text) if text[:1] == "[" else None
+    match = _DMESG_UPTIME_PATTERN.match(text) if text[:1] == "[" else None
     if match:
         text = match["text"]
         fields = {**fields, "uptime": float(match["uptime"])}
     if text[:8] == "[talos] ":
-        return LogRecord(text, stamp, level, "kernel", host, fields=fields, inner=text)
-    daemon_line = _IN_KERNEL_LOG.match(text)
-    if daemon_line and daemon_line["program"] in DAEMONS:
-        return make_host_record(daemon_line["program"], daemon_line["text"], stamp, level, host, fields)
-    return _classify(LogRecord(text, stamp, level, "kernel", host, fields=fields))
+        return LogRecord(text, timestamp, level, "kernel", host, fields=fields, inner=text)
+    daemon_line = _DAEMON_IN_KERNEL_LOG_PATTERN.match(text)
+    if daemon_line and daemon_line["program"] in DAEMON_CLASSIFIERS:
+        return make_host_record(daemon_line["program"], daemon_line["text"], timestamp, level, host, fields)
+    return _classify(LogRecord(text, timestamp, level, "kernel", host, fields=fields))
 
 
 def _classify(record: LogRecord) -> LogRecord:
     """Add the kind, level and duration of a daemon's message, and its values in bytes and seconds."""
-    kind, level, captured = DAEMONS[record.program].classify(record.text)
+    kind, level, captured = DAEMON_CLASSIFIERS[record.program].classify(record.text)
     if not kind:
         return record
     fields = dict(record.fields)
@@ -362,7 +362,7 @@ def _parse_scaled_number(value: object, divisor: float) -> float | int | None:
     return int(text) if divisor == 1 else int(text) / divisor
 
 
-_WITHOUT_PID = frozenset(DAEMONS) | {
+_PROGRAMS_WITHOUT_PID = frozenset(DAEMON_CLASSIFIERS) | {
     "kubelet",
     "containerd",
     "dockerd",

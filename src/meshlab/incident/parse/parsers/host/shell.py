@@ -46,7 +46,7 @@ _MUTATING_COMMAND = re.compile(
     + "|".join(rf"{tool}\b ?{_OPTIONS}(?:{verbs})(?!\S)" for tool, verbs in _MUTATING_VERBS.items())
     + ")"
 )
-_SECRET = re.compile(
+_SECRET_ARGUMENT_PATTERN = re.compile(
     r"(\b\w{0,40}(?:token|password|secret)\w{0,40}[= ]|\b(?:login|unseal)(?: -\S+)* (?!-))\S+|\bhv[sbr]\.\S+",
     re.I,
 )
@@ -57,7 +57,7 @@ def parse_shell_command(text: str) -> LogRecord | None:
     match = _PROMPT_LINE.match(text)
     if match is None or match.lastgroup is None:
         return None
-    command = _SECRET.sub(lambda secret: (secret[1] or "") + "…", match[match.lastgroup])
+    command = _SECRET_ARGUMENT_PATTERN.sub(lambda secret: (secret[1] or "") + "…", match[match.lastgroup])
     user = match["user"] or match["admin"] or ""
     fields: dict[str, object] = {"command": command, "changes": _MUTATING_COMMAND.match(command) is not None}
     if user:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import FAILURES
+from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import (
     format_subject,
@@ -40,7 +40,7 @@ _ROUTINE_RESOURCES = frozenset(
 )
 """Constantly written resources. Writes to them do not count as changes."""
 _ROUTINE_SUBRESOURCES = frozenset(("status", "token", "binding"))
-_PATH = re.compile(
+_API_PATH_PATTERN = re.compile(
     r"/apis?/(?:[^/]+/)?v\d\w*/(?:namespaces/(?P<namespace>[^/?]+)/)?(?P<resource>[^/?]+)(?:/(?P<name>[^/?]+))?"
 )
 
@@ -50,7 +50,7 @@ def parse_audit_entry(item: Item) -> LogRecord:
     user = get_mapping(item, "user")
     object_ref = get_mapping(item, "objectRef")
     response = get_mapping(item, "responseStatus")
-    path = _PATH.match(str(item.get("requestURI", "")))
+    path = _API_PATH_PATTERN.match(str(item.get("requestURI", "")))
     target: Mapping[str, Any] = {**(path.groupdict() if path else {}), **object_ref}
     verb = str(item.get("verb", ""))
     stage = str(item.get("stage", ""))
@@ -73,7 +73,7 @@ def parse_audit_entry(item: Item) -> LogRecord:
         level = "debug"
     elif is_error:
         level = "warning" if code != 404 else "info"
-        failure = FAILURES.classify(reason)
+        failure = GENERIC_ERROR_CLASSIFIER.classify(reason)
         if code == 429:
             kind = "overload"
         elif code == 504:

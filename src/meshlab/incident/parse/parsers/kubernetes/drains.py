@@ -10,7 +10,7 @@ import re
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 
-_DRAIN = re.compile(
+_DRAIN_REQUEST_PATTERN = re.compile(
     r"Requesting instance drain event-id=(?P<event>asg-lifecycle-term|spot-itn|rebalance-recommendation"
     r"|ec2-state-change|aws-health|\w+)(?P<rest>.*)",
     re.S,
@@ -21,7 +21,7 @@ _EVENT_FIELD = re.compile(
     r"|ec2-state-change|aws-health|[\w.-]+)"
 )
 """The field names of the event store, and of versions before 1.13."""
-_PAIR = re.compile(r" (instance-id|node-name|kind)=(\S+)")
+_DRAIN_FIELD_PATTERN = re.compile(r" (instance-id|node-name|kind)=(\S+)")
 _INITIATORS = {
     "asg-lifecycle-term": ("group", "its Auto Scaling group is terminating it"),
     "spot-itn": ("spot", "Spot Instance interruption"),
@@ -29,12 +29,12 @@ _INITIATORS = {
 }
 
 
-def parse_drain(text: str, stamp: ParsedTimestamp) -> LogRecord | None:
+def parse_drain(text: str, timestamp: ParsedTimestamp) -> LogRecord | None:
     """Parse a message about draining a node whose instance is about to terminate."""
-    match = _DRAIN.match(text)
+    match = _DRAIN_REQUEST_PATTERN.match(text)
     if match:
         event = match["event"]
-        pairs = dict(_PAIR.findall(match["rest"]))
+        pairs = dict(_DRAIN_FIELD_PATTERN.findall(match["rest"]))
         instance = pairs.get("instance-id", "")
         node = pairs.get("node-name", "")
     elif _EVENT_RECEIVED.match(text) and "EventID" in (event_fields := dict(_EVENT_FIELD.findall(text))):
@@ -54,4 +54,6 @@ def parse_drain(text: str, stamp: ParsedTimestamp) -> LogRecord | None:
         fields.pop("became")
         reason = "AWS recommends rebalancing"
     summary = f"{node or instance} is being drained: {reason}"
-    return LogRecord(summary, stamp, "notice", "termination-handler", node or instance, "instance", fields)
+    return LogRecord(
+        summary, timestamp, "notice", "termination-handler", node or instance, "instance", fields
+    )

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import FAILURES
+from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER
 from meshlab.incident.parse.parsers.interface import Item, LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import (
     format_subject,
@@ -21,7 +21,7 @@ from meshlab.incident.parse.parsers.kubernetes.fields import (
 )
 from meshlab.incident.parse.timestamps import ParsedTimestamp, parse_log_duration
 
-_REASONS = {
+_REASONS_BY_CLASSIFICATION = {
     (
         "unhealthy",
         "warning",
@@ -61,7 +61,9 @@ _REASONS = {
     ("hardware", "critical"): "FilesystemIsReadOnly Ext4Error IOError ReadonlyFilesystem",
     ("clock", "warning"): "NTPProblem",
 }
-REASONS = {reason: meaning for meaning, reasons in _REASONS.items() for reason in reasons.split()}
+CLASSIFICATION_BY_REASON = {
+    reason: meaning for meaning, reasons in _REASONS_BY_CLASSIFICATION.items() for reason in reasons.split()
+}
 """The event kind and level for each reason."""
 
 _NODE_KINDS = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock")
@@ -71,9 +73,9 @@ _LOGGED_EVENT = re.compile(
     r"(?P<text>.*)",
     re.S,
 )
-_FIELD = re.compile(r"\b(\w{1,40}):\"([^\"]*)\"")
+_OBJECT_FIELD_PATTERN = re.compile(r"\b(\w{1,40}):\"([^\"]*)\"")
 _AGE = r"(?P<age>\d\w*|<unknown>|<invalid>)(?: \(x(?P<count>\d+) over (?P<over>\w+)\))?"
-_ROW = re.compile(
+_EVENT_ROW_PATTERN = re.compile(
     rf"(?:(?P<namespace>[a-z0-9][a-z0-9-]*)\s+)?{_AGE}\s+(?P<type>Normal|Warning)\s+(?P<reason>[A-Z]\w+)\s+"
     r"(?P<object>[a-z.]+/\S+)\s+(?P<message>.*)",
     re.S,
@@ -90,21 +92,23 @@ def make_event_record(
     message: str,
     kind: str,
     name: str,
-    stamp: ParsedTimestamp | None = None,
+    timestamp: ParsedTimestamp | None = None,
     *,
     warning: bool = False,
     actor: str = "",
     fields: Mapping[str, Any] | None = None,
 ) -> LogRecord:
     """Build the record of an Event, classified by its reason and message. `kind` and `name` identify its object."""
-    event_kind, level = REASONS.get(reason, ("", ""))
+    event_kind, level = CLASSIFICATION_BY_REASON.get(reason, ("", ""))
     if reason == "BackOff" and "pull" in message:
         event_kind = "pending"
     elif reason == "Killing" and "probe" in message:
         event_kind = "killed"
         level = "warning"
     failure_fields = (
-        FAILURES.classify(message).fields if event_kind in ("unhealthy", "pending", "nospace", "") else {}
+        GENERIC_ERROR_CLASSIFIER.classify(message).fields
+        if event_kind in ("unhealthy", "pending", "nospace", "")
+        else {}
     )
     if event_kind == "pending" and "runtime" in failure_fields:
         event_kind = "unhealthy"
@@ -128,7 +132,7 @@ def make_event_record(
         text += f" ({count} times)"
     return LogRecord(
         text,
-        stamp,
+        timestamp,
         level or ("warning" if warning else "info"),
         actor,
         format_subject(kind, name),
@@ -169,13 +173,13 @@ def parse_event_object(item: Item) -> Iterator[LogRecord]:
     }
     actor = item.get("reportingComponent") or item.get("reportingController") or source.get("component") or ""
 
-    def make_occurrence(stamp: ParsedTimestamp | None, count: int | None) -> LogRecord:
+    def make_occurrence(timestamp: ParsedTimestamp | None, count: int | None) -> LogRecord:
         return make_event_record(
             str(item.get("reason") or ""),
             message,
             str(object_ref.get("kind") or ""),
             str(object_ref.get("name") or ""),
-            stamp,
+            timestamp,
             warning=item.get("type") == "Warning",
             actor=str(actor),
             fields={**fields, "count": count} if count else fields,
@@ -191,7 +195,7 @@ def parse_logged_event(text: str) -> LogRecord | None:
     match = _LOGGED_EVENT.match(text)
     if match is None:
         return None
-    object_ref = dict(_FIELD.findall(match["about"]))
+    object_ref = dict(_OBJECT_FIELD_PATTERN.findall(match["about"]))
     fields = {"namespace": object_ref["Namespace"]} if object_ref.get("Namespace") else {}
     kind = object_ref.get("Kind", "")
     name = object_ref.get("Name", "")
@@ -204,7 +208,7 @@ def parse_event_line(text: str) -> LogRecord | None:
     """Parse a row of ``kubectl get events`` or ``kubectl describe`` that has no table header."""
     if "Normal" not in text and "Warning" not in text:
         return None
-    match = _ROW.match(text) or _DESCRIBE_ROW.match(text)
+    match = _EVENT_ROW_PATTERN.match(text) or _DESCRIBE_ROW.match(text)
     return (
         parse_event_row({key: value for key, value in match.groupdict().items() if value}) if match else None
     )

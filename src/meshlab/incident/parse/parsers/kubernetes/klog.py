@@ -14,7 +14,7 @@ from typing import Any
 import orjson
 
 from meshlab.incident.parse.parsers.classifier import (
-    FAILURES,
+    GENERIC_ERROR_CLASSIFIER,
     UNCLASSIFIED,
     MessageClassification,
     normalize_level,
@@ -29,7 +29,7 @@ from meshlab.incident.parse.parsers.interface import (
 from meshlab.incident.parse.parsers.kubernetes import events
 from meshlab.incident.parse.parsers.kubernetes.drains import parse_drain
 from meshlab.incident.parse.parsers.kubernetes.fields import format_subject
-from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES, PROGRAMS
+from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGE_CLASSIFIER, PROGRAM_BY_SOURCE_FILE
 from meshlab.incident.parse.parsers.shapes import LineShape
 from meshlab.incident.parse.parsers.sidero.machine import SERVICE_LOG
 from meshlab.incident.parse.timestamps import (
@@ -41,9 +41,9 @@ from meshlab.incident.parse.timestamps import (
     parse_time_of_day,
 )
 
-_KLOG = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
+_KLOG_LINE_PATTERN = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
 _KLOG_WITHOUT_TIME = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
-_CONSOLE = re.compile(
+_ZAP_CONSOLE_PATTERN = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
     r"(?P<level>DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL)(?:\t| {4})(?P<rest>.*)",
     re.S,
@@ -55,7 +55,7 @@ _GO_LOG = re.compile(
 )
 _GO_LEVEL = re.compile(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
 """The level after the timestamp, as log/slog and zerolog write it."""
-_DNS = re.compile(
+_COREDNS_LINE_PATTERN = re.compile(
     r"(?:(\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d\S*) )?\[(INFO|WARNING|ERROR|FATAL|DEBUG)\] "
     r"((?:plugin/|CoreDNS-|linux/|[\d.]+:\d+ - |\[[\da-f:]+\]:\d+ - ).*)",
     re.S,
@@ -65,27 +65,27 @@ _GO_TIME = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
     re.S,
 )
-_QUOTED = re.compile(r'"(?>[^"\\]++|\\.)*+"', re.S)
-_KEY = re.compile(r"\s*([A-Za-z_][\w./-]*)=")
+_QUOTED_STRING_PATTERN = re.compile(r'"(?>[^"\\]++|\\.)*+"', re.S)
+_FIELD_KEY_PATTERN = re.compile(r"\s*([A-Za-z_][\w./-]*)=")
 _NEXT_KEY = re.compile(r"\s[A-Za-z_][\w./-]*=|$")
 _MEMBER_REMOVAL = re.compile(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
 _PLAIN_PAIRS = re.compile(
     r'(?> (?!(?:event|reason|object|took)=)[A-Za-z_][\w./-]*=(?:"(?>[^"\\]++|\\.)*+"|[^\s"{\[<][^\s=]*(?= |$)))*'
 )
-_STACK = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
-_PANIC = re.compile(r"\npanic: ([^\n]+)")
+_STACK_TRACE_START_PATTERN = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
+_PANIC_MESSAGE_PATTERN = re.compile(r"\npanic: ([^\n]+)")
 _MAX_PAIRS = 200
 _DECODER = json.JSONDecoder()
 _DETAIL_KEYS = ("err", "error", "containerMessage", "newState", "detail")
 """Fields that are appended to the message before it is classified."""
 _EVENT_OR_DURATION = re.compile(r'\] ?"?Event\(|total time: ')
-_POD = re.compile(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
+_POD_FIELD_PATTERN = re.compile(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
 _LOGGER_KEYS = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
 
 
 def parse_text_line(text: str) -> LogRecord | None:
     """Parse a klog line: ``Lmmdd hh:mm:ss.ffffff thread file:line] message``."""
-    match = _KLOG.match(text)
+    match = _KLOG_LINE_PATTERN.match(text)
     timestamp = _parse_timestamp(text) if match else None
     match = match if timestamp else _KLOG_WITHOUT_TIME.match(text)
     if match is None:
@@ -95,30 +95,37 @@ def parse_text_line(text: str) -> LogRecord | None:
     message = match[3]
     fields: Mapping[str, Any] = NO_FIELDS
     if "\n" in message:
-        message, panic = _STACK.split(message, 1)[0], _PANIC.search(message)
+        message, panic = (
+            _STACK_TRACE_START_PATTERN.split(message, 1)[0],
+            _PANIC_MESSAGE_PATTERN.search(message),
+        )
         if panic:  # a panic was joined to the last log line as a continuation
             return _make_record(
-                f"panic: {panic[1]}", NO_FIELDS, timestamp, "critical", PROGRAMS.get(file, "")
+                f"panic: {panic[1]}", NO_FIELDS, timestamp, "critical", PROGRAM_BY_SOURCE_FILE.get(file, "")
             )
-    if message[:1] == '"' and (quoted_match := _QUOTED.match(message)):
+    if message[:1] == '"' and (quoted_match := _QUOTED_STRING_PATTERN.match(message)):
         fields = parse_pairs(message, quoted_match.end())
         message = _unquote(quoted_match[0])
-    return _make_record(message, fields, timestamp, normalize_level(level), PROGRAMS.get(file, ""))
+    return _make_record(
+        message, fields, timestamp, normalize_level(level), PROGRAM_BY_SOURCE_FILE.get(file, "")
+    )
 
 
 def detect_shape(text: str, reader: str) -> LineShape | None:
     """Return the shape of a klog line, unless it holds an event, a duration, a node or a structured value."""
-    match = _KLOG.match(text)
+    match = _KLOG_LINE_PATTERN.match(text)
     if match is None or "\\u" in text or _EVENT_OR_DURATION.search(text):
         return None
-    if (quoted_match := _QUOTED.match(match[3])) and not _PLAIN_PAIRS.fullmatch(match[3], quoted_match.end()):
+    if (quoted_match := _QUOTED_STRING_PATTERN.match(match[3])) and not _PLAIN_PAIRS.fullmatch(
+        match[3], quoted_match.end()
+    ):
         return None
     record = parse_text_line(text)
     if not (record and record.text and IDENTITY_FIELDS.isdisjoint(record.fields)):
         return None
     shape = LineShape(reader, record.program, record.level, record.kind, slice(0, 21), _parse_timestamp)
     if record.of:
-        pod = _POD.match(text)
+        pod = _POD_FIELD_PATTERN.match(text)
         if pod is None or record.of != f"pod/{pod[1]}":
             return None
         shape.subject_prefix, shape.name = "pod/", slice(*pod.span(1))
@@ -134,7 +141,7 @@ def _parse_timestamp(text: str) -> ParsedTimestamp | None:
 
 def parse_console_line(text: str) -> LogRecord | None:
     """Parse a controller-runtime line: tab-separated timestamp, level, logger, message and fields."""
-    match = _CONSOLE.match(text)
+    match = _ZAP_CONSOLE_PATTERN.match(text)
     if match is None:
         return None
     timestamp = match["stamp"]
@@ -157,7 +164,7 @@ def parse_console_line(text: str) -> LogRecord | None:
 
 def parse_coredns_line(text: str) -> LogRecord | None:
     """Parse a CoreDNS line. Newer versions log no timestamp."""
-    match = _DNS.match(text)
+    match = _COREDNS_LINE_PATTERN.match(text)
     if match is None:
         return LogRecord(text, None, "info", "coredns") if _DNS_BANNER.match(text) else None
     raw_time, level, message = match.groups()
@@ -169,7 +176,7 @@ def parse_coredns_line(text: str) -> LogRecord | None:
     elif " SERVFAIL " in message:
         classification = MessageClassification("dns", "error")
     else:
-        classification = FAILURES.classify(message) if level != "info" else UNCLASSIFIED
+        classification = GENERIC_ERROR_CLASSIFIER.classify(message) if level != "info" else UNCLASSIFIED
     timestamp = parse_slashed_timestamp(raw_time) if raw_time else None
     return LogRecord(
         message,
@@ -208,7 +215,7 @@ def parse_json_line(item: Item) -> LogRecord:
     fields = {key: value for key, value in item.items() if key not in _LOGGER_KEYS}
     file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
     level = "info" if "v" in item else "error"
-    return _make_record(str(item["msg"]), fields, parsed_time, level, PROGRAMS.get(file, ""))
+    return _make_record(str(item["msg"]), fields, parsed_time, level, PROGRAM_BY_SOURCE_FILE.get(file, ""))
 
 
 def parse_controller_item(item: Item) -> LogRecord:
@@ -223,13 +230,13 @@ def parse_controller_item(item: Item) -> LogRecord:
 
 
 def _make_record(
-    message: str, fields: Mapping[str, Any], stamp: ParsedTimestamp | None, level: str, program: str
+    message: str, fields: Mapping[str, Any], timestamp: ParsedTimestamp | None, level: str, program: str
 ) -> LogRecord:
     """Classify a message and its fields. A logged Kubernetes Event is treated as that Event."""
     if message[:6] == "Event(" and (event := events.parse_logged_event(message)):
-        return event._replace(stamp=stamp, program=event.program or program)
+        return event._replace(stamp=timestamp, program=event.program or program)
     if "reason" in fields and "object" in fields:
-        return _convert_event_fields(message, fields, stamp, program)
+        return _convert_event_fields(message, fields, timestamp, program)
     full_text = message
     for key in _DETAIL_KEYS:
         if fields.get(key):
@@ -239,12 +246,12 @@ def _make_record(
         if key not in _DETAIL_KEYS and value not in ("", None):
             full_text += f", {key} {value}"
     if not classification.kind:
-        return LogRecord(full_text, stamp, level, program, _get_subject(fields), "", fields)
+        return LogRecord(full_text, timestamp, level, program, _get_subject(fields), "", fields)
     values = {**fields, **classification.fields}
     duration_s = parse_log_duration(str(values.pop("took", ""))) or 0.0
     return LogRecord(
         full_text,
-        stamp,
+        timestamp,
         classification.severity or level,
         program,
         _get_subject(values),
@@ -255,15 +262,17 @@ def _make_record(
 
 
 def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageClassification:
-    classification = MESSAGES.classify(full_text)
+    classification = MESSAGE_CLASSIFIER.classify(full_text)
     event = fields.get("event") or classification.fields.get("event")
     reason = str(event.get("Type") if isinstance(event, Mapping) else event or "")
     # A node condition or container state changed.
-    if reason in events.REASONS or reason.startswith("Node"):
-        return MessageClassification(*events.REASONS.get(reason, ("", "")), classification.fields)
+    if reason in events.CLASSIFICATION_BY_REASON or reason.startswith("Node"):
+        return MessageClassification(
+            *events.CLASSIFICATION_BY_REASON.get(reason, ("", "")), classification.fields
+        )
     if not classification.kind and level not in ("info", "debug"):
-        classification = FAILURES.classify(full_text)
-    elif classification.kind == "lease" and (failure := FAILURES.classify(full_text)).kind:
+        classification = GENERIC_ERROR_CLASSIFIER.classify(full_text)
+    elif classification.kind == "lease" and (failure := GENERIC_ERROR_CLASSIFIER.classify(full_text)).kind:
         failure_fields = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
         classification = MessageClassification(
             classification.kind,
@@ -279,7 +288,7 @@ def _classify(full_text: str, fields: Mapping[str, Any], level: str) -> MessageC
 
 
 def _convert_event_fields(
-    message: str, fields: Mapping[str, Any], stamp: ParsedTimestamp | None, program: str
+    message: str, fields: Mapping[str, Any], timestamp: ParsedTimestamp | None, program: str
 ) -> LogRecord:
     object_ref = fields["object"]
     kind = str(fields.get("kind", ""))
@@ -293,7 +302,7 @@ def _convert_event_fields(
         text,
         kind,
         name.rsplit("/", 1)[-1],
-        stamp,
+        timestamp,
         warning=fields.get("type") == "Warning",
     )
     return record._replace(program=program)
@@ -316,12 +325,12 @@ def parse_pairs(text: str, position: int) -> dict[str, Any]:
     """Parse ``key=value`` pairs from `position` on. Values may be bare, quoted, JSON or multi-line."""
     values: dict[str, Any] = {}
     for _ in range(_MAX_PAIRS):
-        match = _KEY.match(text, position)
+        match = _FIELD_KEY_PATTERN.match(text, position)
         if match is None:
             break
         position = match.end()
         first_character = text[position : position + 1]
-        if first_character == '"' and (quoted_match := _QUOTED.match(text, position)):
+        if first_character == '"' and (quoted_match := _QUOTED_STRING_PATTERN.match(text, position)):
             values[match[1]], position = _unquote(quoted_match[0]), quoted_match.end()
             continue
         if text.startswith("<\n", position) and (end := text.find("\n >", position)) > 0:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from meshlab.incident.parse.parsers.classifier import MessageClassifier
 
-MESSAGES = MessageClassifier("kubernetes.components")
+MESSAGE_CLASSIFIER = MessageClassifier("kubernetes.components")
 """The classifier shared by all Kubernetes components."""
 
-_FILES = {
+_SOURCE_FILES_BY_PROGRAM = {
     "kubelet": """kubelet kubelet_node_status kubelet_pods kubelet_volumes kubelet_getters kuberuntime_manager
         kuberuntime_container kuberuntime_sandbox kuberuntime_image pod_workers prober prober_manager eviction_manager
         setters remote_runtime remote_image nodeshutdown_manager nodeshutdown_manager_linux operation_generator
@@ -22,5 +22,7 @@ _FILES = {
     "kube-proxy": "proxier conntrack server_linux server_others",
     "cloud-controller-manager": "node_controller route_controller aws aws_loadbalancer",
 }
-PROGRAMS = {f"{file}.go": program for program, files in _FILES.items() for file in files.split()}
+PROGRAM_BY_SOURCE_FILE = {
+    f"{file}.go": program for program, files in _SOURCE_FILES_BY_PROGRAM.items() for file in files.split()
+}
 """The component for each Go source file. Files that several components share are omitted."""

@@ -19,7 +19,7 @@ from meshlab.incident.parse.parsers.kubernetes.fields import (
     parse_integer,
     parse_kubernetes_time,
 )
-from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
+from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGE_CLASSIFIER
 from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.model.parsing import strip_positions
@@ -35,7 +35,7 @@ _IGNORED_POD_CONDITIONS = frozenset(("PodScheduled", "ContainersReady", "PodRead
 
 
 _TIMESTAMP = r"[A-Z][a-z]{2}, \d\d [A-Z][a-z]{2} \d{4} \d\d:\d\d:\d\d [+-]\d{4}"
-_CONDITION = re.compile(
+_CONDITION_ROW_PATTERN = re.compile(
     rf"\s+(?P<type>[A-Z]\w+)\s+(?P<status>True|False|Unknown)\s+{_TIMESTAMP}\s+(?P<lastTransitionTime>{_TIMESTAMP})"
     r"\s+(?P<reason>[A-Z]\w+)\s+(?P<message>\S.*)"
 )
@@ -314,7 +314,9 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
             reason, message or reason, kind, name, timestamp, warning=not healthy
         )
         classification = (
-            MESSAGES.classify(message) if condition_type == "Ready" and not healthy else UNCLASSIFIED
+            MESSAGE_CLASSIFIER.classify(message)
+            if condition_type == "Ready" and not healthy
+            else UNCLASSIFIED
         )
         if healthy:
             event_kind = "healthy"
@@ -334,7 +336,7 @@ def _convert_conditions(kind: str, name: str, status: Item) -> Iterator[LogRecor
 
 def parse_condition_line(text: str) -> LogRecord | None:
     """Parse a condition row of ``kubectl describe node`` that was pasted without the node name."""
-    match = _CONDITION.match(text)
+    match = _CONDITION_ROW_PATTERN.match(text)
     if match is None:
         return None
     record = next(_convert_conditions("Node", "", {"conditions": [match.groupdict()]}), None)

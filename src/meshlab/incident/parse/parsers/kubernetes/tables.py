@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.classifier import FAILURES, UNCLASSIFIED
+from meshlab.incident.parse.parsers.classifier import GENERIC_ERROR_CLASSIFIER, UNCLASSIFIED
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.kubernetes.fields import format_subject, parse_integer
 from meshlab.incident.parse.parsers.kubernetes.objects import get_node_role, get_pod_level
@@ -18,7 +18,7 @@ from meshlab.incident.parse.timestamps import parse_log_duration
 from meshlab.model.snapshot import Record
 from meshlab.model.snapshot.files.tables import row_record
 
-_RESTARTS = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
+_RESTART_COUNT_PATTERN = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
 _HEALTHY_STATUSES = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))
 _RESOURCE = r"(?P<kind>[a-z]+)(?:\.[a-z0-9.-]+)?/(?P<name>[a-z0-9][\w.:-]*)"
 _CONFIRMATION = re.compile(
@@ -33,9 +33,11 @@ _ERROR_OR_WARNING = re.compile(
     r"|error when evicting pods?/\"(?P<pod>[^\"]+)\""
     r"|error: (?:You must be logged in|the server |unable to |timed out|no )|No resources found"
 )
-_HEADING = re.compile(r"(?:Events|Conditions|Allocated resources|Tolerations|Volumes):\s*(?:<none>)?$")
+_SECTION_HEADING_PATTERN = re.compile(
+    r"(?:Events|Conditions|Allocated resources|Tolerations|Volumes):\s*(?:<none>)?$"
+)
 """Section headings in a partial paste of ``kubectl describe``."""
-_CHECK = re.compile(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
+_HEALTH_CHECK_PATTERN = re.compile(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
 _KIND_BY_POD_STATUS = {
     "CrashLoopBackOff": "crash",
     **dict.fromkeys(("ImagePullBackOff", "ErrImagePull"), "pending"),
@@ -82,7 +84,7 @@ def parse_resource_row(cells: Mapping[str, str]) -> LogRecord | None:
 
 def _parse_pod_row(pod: Record, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRecord:
     ready, _, containers = cells["ready"].partition("/")
-    restarts = _RESTARTS.match(cells["restarts"])
+    restarts = _RESTART_COUNT_PATTERN.match(cells["restarts"])
     fields |= {"ready": parse_integer(ready) or 0, "containers": parse_integer(containers) or 0}
     if restarts:
         fields["restarts"] = int(restarts["restarts"])
@@ -112,7 +114,7 @@ def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
     """Parse a row of ``kubectl get componentstatuses``."""
     healthy = cells["status"] == "Healthy"
     kind, level = ("healthy", "info") if healthy else ("unhealthy", "error")
-    failure = FAILURES.classify(cells["message"]) if not healthy else UNCLASSIFIED
+    failure = GENERIC_ERROR_CLASSIFIER.classify(cells["message"]) if not healthy else UNCLASSIFIED
     failure_fields = {**failure.fields, "failure": failure.kind} if failure.kind else {}
     return LogRecord(
         f"{name}: {_format_cells(cells)}",
@@ -127,7 +129,7 @@ def _parse_component_row(name: str, cells: Mapping[str, str]) -> LogRecord:
 
 def parse_health_check(text: str) -> LogRecord | None:
     """Parse a line of an endpoint such as ``/healthz?verbose``: ``[-]etcd failed: reason withheld``."""
-    match = _CHECK.match(text)
+    match = _HEALTH_CHECK_PATTERN.match(text)
     if match is None:
         return None
     kind, level = ("healthy", "info") if match["sign"] == "+" else ("unhealthy", "error")
@@ -137,7 +139,7 @@ def parse_health_check(text: str) -> LogRecord | None:
 def parse_kubectl_message(text: str) -> LogRecord | None:
     """Parse a kubectl confirmation, warning or error."""
     first_character = text[:1]
-    if text[-1:] in (":", ">") and _HEADING.match(text):
+    if text[-1:] in (":", ">") and _SECTION_HEADING_PATTERN.match(text):
         return LogRecord(text, None, "info", "kubectl")
     if text.endswith((" check passed", " check failed")) and text[:6] in ("health", "readyz", "livez "):
         healthy = text.endswith("passed")
@@ -150,7 +152,7 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
             "healthy" if healthy else "unhealthy",
         )
     if first_character in "ETUNeWF" and (match := _ERROR_OR_WARNING.match(text)):
-        classification = FAILURES.classify(text)
+        classification = GENERIC_ERROR_CLASSIFIER.classify(text)
         fields = {
             **classification.fields,
             **{key: value for key, value in match.groupdict().items() if value},

@@ -22,7 +22,7 @@ SERVICE_LOG = re.compile(r"\[talos\] |(?:\S+ )?\w+/authz/|(?:\S+ )?\w+ \[/[\w.]+
 """What follows the timestamp in the logs of machined, apid and trustd, which use Go's plain log format."""
 LEARNER_ERROR = "rpc not supported for learner"
 """The expected health check response of an etcd learner. It does not indicate a fault."""
-_PID = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
+_PID_PATTERN = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
 
 
 _SERVICE_TRANSITIONS = (
@@ -41,7 +41,7 @@ _SERVICE_TRANSITIONS = (
 def classify_service_state(name: str, state: str, message: str) -> MessageClassification:
     """Classify a service state change. A runner that exits without an error has still stopped unexpectedly."""
     fields: dict[str, Any] = {"service": name, "state": state}
-    pid = _PID.search(message)
+    pid = _PID_PATTERN.search(message)
     if pid:
         fields["pid"] = int(pid[1] or pid[2])
     if message.endswith(LEARNER_ERROR):

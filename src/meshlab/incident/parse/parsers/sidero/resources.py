@@ -61,7 +61,7 @@ _REPORTED_FIELDS: dict[str, tuple[str, ...]] = {
     "LoadBalancerStatus": ("healthy", "stopped"),
     "ControlPlaneStatus": ("conditions",),
 }
-_KINDS = {
+_EVENT_KIND_BY_RESOURCE = {
     "EtcdMember": "membership",
     "EtcdAuditResult": "membership",
     "Diagnostic": "unhealthy",
@@ -95,8 +95,8 @@ _FIELD_BY_HEADING = {
     "healthunknown": "unknown",
 }
 """Table headings that differ from the field name."""
-_HOSTNAME = "omni.sidero.dev/hostname"
-_CLUSTER = "omni.sidero.dev/cluster"
+_HOSTNAME_LABEL = "omni.sidero.dev/hostname"
+_CLUSTER_LABEL = "omni.sidero.dev/cluster"
 
 
 def parse_resource(item: Item, domain: str) -> LogRecord | None:
@@ -112,11 +112,11 @@ def parse_resource(item: Item, domain: str) -> LogRecord | None:
     labels = as_mapping(metadata.get("labels"))
     name = singularize(kind.split(".")[0])
     resource_id = str(metadata.get("id", ""))
-    node = str(item.get("node") or labels.get(_HOSTNAME) or "")
+    node = str(item.get("node") or labels.get(_HOSTNAME_LABEL) or "")
     changed_at = parse_go_timestamp(str(metadata.get("updated") or "")) or parse_go_timestamp(
         str(metadata.get("created") or "")
     )
-    extra_fields: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
+    extra_fields: dict[str, Any] = {"cluster": labels[_CLUSTER_LABEL]} if labels.get(_CLUSTER_LABEL) else {}
     if created_at := parse_go_timestamp(str(metadata.get("created") or "")):
         extra_fields["created"] = created_at.seconds
     if item.get("event"):
@@ -151,19 +151,19 @@ def _make_resource_log_record(
     resource_id: str,
     node: str,
     spec: Mapping[str, Any],
-    changed: ParsedTimestamp | None,
+    changed_at: ParsedTimestamp | None,
     extra_fields: Mapping[str, Any],
 ) -> LogRecord:
     fields = {"resource": name, "id": resource_id, **extra_fields}
-    updated = changed.seconds if changed else None
+    updated = changed_at.seconds if changed_at else None
     record = resource_record(name, resource_id, spec, "", node=node, updated=updated)
     if name == "KubeSpanPeerStatus":
         age = record and record.status.get("handshake_age")
         return with_state(
-            _make_peer_record(node, resource_id, spec, changed, fields), record, age=age, seen=updated
+            _make_peer_record(node, resource_id, spec, changed_at, fields), record, age=age, seen=updated
         )
     if name == "AdjtimeStatus":
-        return _make_adjtime_record(node, spec, changed, fields)
+        return _make_adjtime_record(node, spec, changed_at, fields)
     reported_values = {
         key: _simplify_value(name, key, spec[key])
         for key in _REPORTED_FIELDS.get(name, ())
@@ -174,7 +174,7 @@ def _make_resource_log_record(
     )
     if name == "Service" and reported_values.get("unknown") is True:  # it has no health check
         unhealthy = False
-    kind = _KINDS.get(name, "state")
+    kind = _EVENT_KIND_BY_RESOURCE.get(name, "state")
     if name == "Service" and reported_values.get("unknown") is not True and "healthy" in reported_values:
         kind = "healthy" if reported_values["healthy"] else "unhealthy"
     if name == "EtcdMember":
@@ -194,7 +194,7 @@ def _make_resource_log_record(
     )
     severe = unhealthy or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
     message = LogRecord(
-        text, changed, "warning" if severe else "info", program, node, kind, fields | reported_values
+        text, changed_at, "warning" if severe else "info", program, node, kind, fields | reported_values
     )
     # A watch reports changes, not the final state. The EtcdMember resource has only an id.
     return message if "event" in extra_fields or name == "EtcdMember" else with_state(message, record)
@@ -204,7 +204,7 @@ def _make_peer_record(
     node: str,
     resource_id: str,
     spec: Mapping[str, Any],
-    changed: ParsedTimestamp | None,
+    changed_at: ParsedTimestamp | None,
     fields: dict[str, Any],
 ) -> LogRecord:
     """Describe a KubeSpan tunnel from one machine's side. A time in year 1 means "never"."""
@@ -228,11 +228,11 @@ def _make_peer_record(
         fields["handshake"] = handshake.seconds if handshake else None
         fields["endpoint_since"] = endpoint_change.seconds if endpoint_change else None
         text += f", last handshake {spec['lasthandshaketime']}" if handshake else ", no handshake yet"
-    return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", node, "mesh", fields)
+    return LogRecord(text, changed_at, "info" if state == "up" else "warning", "talos", node, "mesh", fields)
 
 
 def _make_adjtime_record(
-    node: str, spec: Mapping[str, Any], changed: ParsedTimestamp | None, fields: dict[str, Any]
+    node: str, spec: Mapping[str, Any], changed_at: ParsedTimestamp | None, fields: dict[str, Any]
 ) -> LogRecord:
     """Describe the kernel's estimate of its clock error, in seconds."""
     for key in ("offset", "maxerror", "esterror"):
@@ -246,7 +246,7 @@ def _make_adjtime_record(
     level = "warning" if synced is False else "info"
     return LogRecord(
         f"the clock is {'not ' * (synced is False)}synchronised: {details}",
-        changed,
+        changed_at,
         level,
         "talos",
         node,

@@ -19,7 +19,7 @@ from meshlab.incident.parse.parsers.state import with_state
 from meshlab.incident.parse.timestamps import parse_iso_timestamp, parse_log_duration
 from meshlab.model.snapshot.files.talos import service_record
 
-_AGO = re.compile(r"(?:\((\S+) ago\)|(\S+) ago)$")
+_AGE_SUFFIX_PATTERN = re.compile(r"(?:\((\S+) ago\)|(\S+) ago)$")
 _SERVICE_EVENT = re.compile(r"\[(\w+)\]: (.*)")
 _ROW_TYPE_BY_HEADING = {
     "cpu-time": "process",
@@ -63,7 +63,7 @@ def parse_service_details(item: Item) -> Iterator[LogRecord]:
     for line in str(item.get("EVENTS", "")).split("\n"):
         match = _SERVICE_EVENT.match(line)
         if match:
-            message = _AGO.sub("", match[2]).rstrip()
+            message = _AGE_SUFFIX_PATTERN.sub("", match[2]).rstrip()
             classification = classify_service_state(name, match[1], message)
             fields = {**classification.fields, "ago": _parse_age(line)}
             yield LogRecord(
@@ -169,5 +169,5 @@ def _make_state_record(row_type: str, cells: Mapping[str, str]) -> LogRecord:
 
 
 def _parse_age(text: str) -> float | None:
-    match = _AGO.search(text)
+    match = _AGE_SUFFIX_PATTERN.search(text)
     return parse_log_duration(match[1] or match[2]) if match else None

@@ -37,38 +37,40 @@ _REMOVAL_TEXTS = {
 }
 
 
-def get_unseal_resource_name(draft: PlanBuilder) -> str:
+def get_unseal_resource_name(builder: PlanBuilder) -> str:
     """Return the name shared by the role, the instance profile and (after ``alias/``) the key."""
-    return f"{draft.topology.name}-vault"
+    return f"{builder.topology.name}-vault"
 
 
-def add_auto_unseal_steps(draft: PlanBuilder, *needs: str) -> list[str]:
+def add_auto_unseal_steps(builder: PlanBuilder, *prerequisites: str) -> list[str]:
     """Add the key and the role if Vault uses the KMS seal. Return the step ids that instances must depend on."""
-    vault = draft.find_vault()
-    return [_add_key_and_role(draft, *needs)] if vault is not None and vault.seal == "awskms" else []
+    vault = builder.find_vault()
+    return (
+        [_add_key_and_role(builder, *prerequisites)] if vault is not None and vault.seal == "awskms" else []
+    )
 
 
-def add_unseal_access_steps(draft: PlanBuilder, *needs: str) -> list[str]:
+def add_unseal_access_steps(builder: PlanBuilder, *prerequisites: str) -> list[str]:
     """Add the key and the role for running instances. Return the ids of the steps that attach the role."""
-    role = _add_key_and_role(draft, *needs)
+    role = _add_key_and_role(builder, *prerequisites)
     return [
-        draft.add(
+        builder.add(
             f"aws/vault-access-{machine.name}",
             "aws.seal-access",
             f"Attach Vault's IAM role to {machine.name}",
             "Lets the node's pods use the KMS key through the instance metadata service. Nothing restarts.",
             AWS_CALL_DURATION,
             role,
-            settings={"part": machine.name, "name": get_unseal_resource_name(draft)},
+            settings={"part": machine.name, "name": get_unseal_resource_name(builder)},
             natural_key=f"instance profile of {machine.name}",
         )
-        for machine in draft.cloud_machines
+        for machine in builder.cloud_machines
     ]
 
 
-def add_unseal_access_removal(draft: PlanBuilder, *needs: str) -> str:
+def add_unseal_access_removal(builder: PlanBuilder, *prerequisites: str) -> str:
     """Add the steps that undo `add_unseal_access_steps`, in reverse order. Return the last step's id."""
-    creation_builder = PlanBuilder(draft.topology, draft.target, mode=draft.mode)
+    creation_builder = PlanBuilder(builder.topology, builder.target, mode=builder.mode)
     add_unseal_access_steps(creation_builder)
     for step in reversed(creation_builder.steps):
         title, caution = _REMOVAL_TEXTS[step.operation]
@@ -78,30 +80,30 @@ def add_unseal_access_removal(draft: PlanBuilder, *needs: str) -> str:
             title=title.format(**step.settings),
             why="Vault no longer uses KMS auto-unseal.",
             intent="remove",
-            needs=needs,
+            needs=prerequisites,
             reads=(),
             caution=caution,
         )
-        draft.steps.append(removal)
-        needs = (removal.id,)
-    return needs[0]
+        builder.steps.append(removal)
+        prerequisites = (removal.id,)
+    return prerequisites[0]
 
 
-def _add_key_and_role(draft: PlanBuilder, *needs: str) -> str:
-    name = get_unseal_resource_name(draft)
-    key = draft.add(
+def _add_key_and_role(builder: PlanBuilder, *prerequisites: str) -> str:
+    name = get_unseal_resource_name(builder)
+    key = builder.add(
         "aws/vault-key",
         "aws.seal-key",
         "Create Vault's auto-unseal KMS key",
         f"Vault pods unseal themselves after a restart. The key is deleted {KEY_DELETION_DAYS} days after a destroy,"
         " making Vault's snapshots unreadable, unless you run `aws kms cancel-key-deletion`.",
         AWS_CALL_DURATION,
-        *needs,
-        settings={"part": "vault-key", "alias": format_key_alias(draft.topology.name, "vault")},
+        *prerequisites,
+        settings={"part": "vault-key", "alias": format_key_alias(builder.topology.name, "vault")},
         natural_key=f"alias/{name}; tag meshlab:part=vault-key",
         cost=get_key_cost(),
     )
-    return draft.add(
+    return builder.add(
         "aws/vault-role",
         "aws.seal-role",
         "Create the IAM role for Vault auto-unseal",
@@ -146,7 +148,7 @@ class SealRole(AwsOperation):
     def _find_role_and_profile(self, context: OperationContext) -> list[IamEntity]:
         from meshlab.live.aws import keys
 
-        return keys.role_and_profile(context.connections.aws, str(self.settings["name"]))
+        return keys.find_role_and_profile(context.connections.aws, str(self.settings["name"]))
 
     def classify(self, resource: Any, context: OperationContext) -> LiveResource:
         ownership = context.ownership
@@ -160,7 +162,7 @@ class SealRole(AwsOperation):
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         from meshlab.live.aws import keys
 
-        if not keys.roles_in_profile(context.connections.aws, resource.id):
+        if not keys.list_profile_roles(context.connections.aws, resource.id):
             yield FieldDiff("instance profile", None, resource.id)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
@@ -171,7 +173,7 @@ class SealRole(AwsOperation):
         if self.find(context) is None:
             keys.create_role(aws, name, tags)
         keys.allow_unseal(aws, name, context.require_result("aws/vault-key")["arn"])
-        profile_roles = keys.roles_in_profile(aws, name)
+        profile_roles = keys.list_profile_roles(aws, name)
         if profile_roles is None:
             keys.create_instance_profile(aws, name, tags)
         if not profile_roles:  # also if an earlier attempt was interrupted between these two calls
@@ -221,8 +223,8 @@ class SealAccess(AwsOperation):
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         if resource.access.profile != self.settings["name"]:
             yield FieldDiff("instance profile", resource.access.profile or None, self.settings["name"])
-        if resource.access.hops < 2:
-            yield FieldDiff("metadata hop limit", resource.access.hops, 2)
+        if resource.access.hop_limit < 2:
+            yield FieldDiff("metadata hop limit", resource.access.hop_limit, 2)
 
     def create_or_update(self, context: OperationContext, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys

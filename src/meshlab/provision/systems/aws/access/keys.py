@@ -41,16 +41,16 @@ def get_key_cost() -> Cost:
     return Cost(per_month=row.mid, source=row.source)
 
 
-def add_disk_key_step(draft: PlanBuilder, *needs: str) -> str:
+def add_disk_key_step(builder: PlanBuilder, *prerequisites: str) -> str:
     """Add the step that creates the key for control-plane disks, and return its id."""
-    alias = format_key_alias(draft.topology.name, "disks")
-    return draft.add(
+    alias = format_key_alias(builder.topology.name, "disks")
+    return builder.add(
         DISK_KEY_STEP_ID,
         DiskKey.name,
         "Create the KMS key for control-plane disks",
         "The disks hold etcd and cluster keys. With the default EBS key, anyone who can copy a disk can read it.",
         AWS_CALL_DURATION,
-        *needs,
+        *prerequisites,
         settings={"part": "disk-key", "alias": alias},
         natural_key=f"{alias}; tag meshlab:part=disk-key",
         cost=get_key_cost(),
@@ -64,7 +64,7 @@ class KmsKeyOperation(AwsOperation):
     other key can decrypt its data, so it is re-enabled and never replaced.
     """
 
-    describes: ClassVar[str]
+    description_template: ClassVar[str]
     """The key's description, with ``{}`` for the cluster name."""
     read_actions = ("kms:DescribeKey", "kms:ListAliases", "kms:ListKeys", "kms:ListResourceTags")
     create_actions = ("kms:CreateKey", "kms:TagResource", "kms:CreateAlias", "kms:EnableKeyRotation")
@@ -85,7 +85,7 @@ class KmsKeyOperation(AwsOperation):
         from meshlab.live.aws import keys
 
         ownership = context.ownership
-        tags = keys.key_tags(context.connections.aws, resource.id)
+        tags = keys.get_key_tags(context.connections.aws, resource.id)
         # Earlier releases journaled any key that had the alias, but tagged only their own.
         legacy = tags.get(CLUSTER_TAG) == context.cluster and self.is_in_journal(resource.id, ownership)
         description = f"AWS KMS key {self.settings['alias']} ({resource.id})"
@@ -105,7 +105,9 @@ class KmsKeyOperation(AwsOperation):
 
         resource = self.find(context)
         if resource is None:
-            created = keys.create_key(aws, self.describes.format(context.cluster), self.build_tags(context))
+            created = keys.create_key(
+                aws, self.description_template.format(context.cluster), self.build_tags(context)
+            )
             resource = self.keep_unless_fenced(created, context)
         if resource.state != "Enabled":
             keys.restore_key(aws, resource)
@@ -129,14 +131,14 @@ class DiskKey(KmsKeyOperation):
     """The key that encrypts control-plane disks."""
 
     name = "aws.disk-key"
-    describes = "encrypts the disks of {}"
+    description_template = "encrypts the disks of {}"
 
 
 class SealKey(KmsKeyOperation):
     """The key that unseals Vault."""
 
     name = "aws.seal-key"
-    describes = "unseals Vault of {}"
+    description_template = "unseals Vault of {}"
 
 
 OPERATIONS = (DiskKey, SealKey)

@@ -30,15 +30,15 @@ def check_permissions(
     aws: AwsSession,
     identity: CallerIdentity,
     cluster: str,
-    needed: Sequence[IamStatement],
+    statements: Sequence[IamStatement],
     launch: LaunchSpec | None,
 ) -> CheckResult:
     """Return the ``aws.rights`` check. A dry run overrules the simulator, which ignores SCP conditions."""
     from meshlab.live.aws.objects import build_tag_specifications
 
-    actions = {action for statement in needed for action in statement.actions}
+    actions = {action for statement in statements for action in statement.actions}
     allowed_by_action = {
-        action: aws.allowed(
+        action: aws.is_allowed(
             "ec2",
             call,
             TagSpecifications=build_tag_specifications(kind, build_resource_tags(cluster, kind)),
@@ -49,7 +49,7 @@ def check_permissions(
     }
     if launch and _LAUNCH_ACTION in actions and (allowed := _may_launch(aws, cluster, launch)) is not None:
         allowed_by_action[_LAUNCH_ACTION] = allowed
-    simulated = _simulate(aws, identity, needed)
+    simulated = _simulate(aws, identity, statements)
     allowed_by_action |= {
         action: allowed for action, allowed in (simulated or {}).items() if action not in allowed_by_action
     }
@@ -84,10 +84,12 @@ def check_permissions(
 
 def _may_launch(aws: AwsSession, cluster: str, launch: LaunchSpec) -> bool | None:
     """Dry-run a launch. It goes to the default VPC, so errors that may concern the network decide nothing."""
-    from meshlab.live.aws.compute import launch_tags
+    from meshlab.live.aws.compute import build_launch_tags
     from meshlab.live.aws.errors import AwsError
 
-    params = launch.data() | {"TagSpecifications": launch_tags(build_resource_tags(cluster, "instance"))}
+    params = launch.to_template_data() | {
+        "TagSpecifications": build_launch_tags(build_resource_tags(cluster, "instance"))
+    }
     try:
         aws.call("ec2", "run_instances", DryRun=True, MinCount=1, MaxCount=1, **params)
     except AwsError as error:
@@ -99,7 +101,7 @@ def _may_launch(aws: AwsSession, cluster: str, launch: LaunchSpec) -> bool | Non
 
 
 def _simulate(
-    aws: AwsSession, identity: CallerIdentity, needed: Sequence[IamStatement]
+    aws: AwsSession, identity: CallerIdentity, statements: Sequence[IamStatement]
 ) -> dict[str, bool] | None:
     """Return the actions that the simulator can decide; None if these credentials cannot use it."""
     from meshlab.live.aws import policy_simulator
@@ -109,7 +111,7 @@ def _simulate(
     try:
         if not (principal := policy_simulator.resolve_principal(aws, identity)):
             return None
-        for statement in needed:
+        for statement in statements:
             resources = [arn.replace(":*:", f":{identity.account}:", 1) for arn in statement.resources]
             is_global = statement.actions[0].startswith(("iam:", "route53:"))
             keys = {key: values[0] for key, values in statement.conditions.items()}

@@ -77,7 +77,7 @@ class WipeEtcdData(Operation):
     def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
         with (
-            translate_talos_errors(self.step.title, changing=True),
+            translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(address) as client,
         ):
             client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
@@ -117,7 +117,7 @@ class RestoreEtcd(Operation):
         address = str(self.settings["address"])
         timeouts = context.target.patience
         with (
-            translate_talos_errors(self.step.title, changing=True),
+            translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(address) as client,
         ):
             snapshot = EtcdBackupStream(self._read_snapshot(context))
