@@ -395,11 +395,8 @@ class _Parser:
     # -- tokens
 
     def skip_whitespace(self) -> None:
-        self.position = (
-            (_MULTILINE_WHITESPACE if self.open_brackets else _INLINE_WHITESPACE)
-            .match(self.text, self.position)
-            .end()
-        )  # type: ignore[union-attr]
+        pattern = _MULTILINE_WHITESPACE if self.open_brackets else _INLINE_WHITESPACE
+        self.position = pattern.match(self.text, self.position).end()  # type: ignore[union-attr]
 
     def take(self, pattern: re.Pattern[str]) -> str:
         self.skip_whitespace()
