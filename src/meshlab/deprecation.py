@@ -49,7 +49,8 @@ def alias_parameters(function: Any, new_names: Mapping[str, str]) -> Any:
         for old, new in new_names.items():
             if old not in keywords:
                 continue
-            if new in keywords:
+            # `dataclasses.replace` passes every field, so in a constructor the old keyword overrides the new one.
+            if new in keywords and function.__name__ != "__init__":
                 raise TypeError(f"{function.__qualname__}() got both {new!r} and its old name {old!r}")
             warn_deprecated(f"{function.__module__}.{function.__qualname__}({old}=)", f"{new}=")
             keywords[new] = keywords.pop(old)

@@ -162,3 +162,9 @@ def test_rule_imports_from_its_former_module() -> None:
     from meshlab.model.review.quorum import even_voters
 
     assert even_voters in resolve("meshlab.review:RULES")
+
+
+def test_renamed_field_works_under_its_old_name() -> None:
+    part = resolve("meshlab.model.exchange.stated:Part")(object, "worker-1", said={"cores": 4})
+    assert part.said == part.fields == {"cores": 4}
+    assert replace(part, said={"cores": 8}).fields == {"cores": 8}

@@ -137,7 +137,7 @@ def test_a_repair_hint_appears_only_on_timeout(tmp_path: Path) -> None:
         open_context(Target.for_loopback(tmp_path), "home") as context,
         pytest.raises(StepFailed, match="repair"),
     ):
-        context.with_changes(say=progress.append).wait_until(
+        context.with_changes(report_progress=progress.append).wait_until(
             lambda: Absent("a learner", "repair"), 0.0, "voters"
         )
     assert progress == ["a learner"]

@@ -190,7 +190,7 @@ class SecretLeakingOperation(_FakeOperation):
     """Stores a secret, then fails once with that secret in the error message."""
 
     def perform(self, context: OperationContext) -> Result:
-        context.strongbox.put("canary", Secret(CANARY), replace=True)
+        context.secret_store.put("canary", Secret(CANARY), replace=True)
         marker = self.cloud.path / "failed-once"
         if not marker.exists():
             marker.touch()
@@ -203,7 +203,7 @@ class SecretStoringOperation(NamedOperation):
     """Stores a secret, then creates a resource that depends on it."""
 
     def perform(self, context: OperationContext) -> Result:
-        context.strongbox.put("kept", Secret(CANARY))
+        context.secret_store.put("kept", Secret(CANARY))
         return super().perform(context)
 
 
@@ -213,7 +213,7 @@ class ConnectedOperation(_FakeOperation):
 
     def perform(self, context: OperationContext) -> Result:
         authority = context.connections.talos_secrets.kubernetes
-        context.strongbox.put(KUBECONFIG, make_kubeconfig(authority), replace=True)
+        context.secret_store.put(KUBECONFIG, make_kubeconfig(authority), replace=True)
         context.connections.kubernetes.create_tls_context()
         with context.connections.talos("10.0.0.1"):
             resource_id = self.cloud.create(self.step.id)

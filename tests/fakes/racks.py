@@ -118,9 +118,9 @@ class BareMetalSite:
         arguments: tuple[str, ...] = ()
         if self.mode == "omni":
             with open_context(self.target, "lab") as context:
-                if JOIN_TOKEN not in context.strongbox:
+                if JOIN_TOKEN not in context.secret_store:
                     create_operation(self.plan()["omni/join-token"]).perform(context)
-                token = context.strongbox.require(JOIN_TOKEN).reveal_text()
+                token = context.secret_store.require(JOIN_TOKEN).reveal_text()
             arguments = (f"siderolink.api={self.omni.url}?jointoken={token}",)
         machine = self.site.machine(
             name, HOSTS[name], disks=disks or (DATA, SYSTEM), kernel_arguments=arguments, **hardware

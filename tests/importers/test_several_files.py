@@ -99,17 +99,17 @@ def test_conflict_cites_both_documents() -> None:
     first = PartialSpec(
         (PartialComponent(c.Machine, "a", {"cores": 4}, "x.yaml:3"),),
         {"talos": "v1.13.1"},
-        places={"talos": "x.yaml:1"},
+        field_locations={"talos": "x.yaml:1"},
     )
     second = PartialSpec(
         (PartialComponent(c.Machine, "A", {"cores": 8}, "y.json"),),
         {"talos": "v1.12.0"},
-        places={"talos": "y.json"},
+        field_locations={"talos": "y.json"},
     )
     result = merge([first, second])
 
-    assert result.parts[0].doubts == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
-    assert result.doubts == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
+    assert result.parts[0].gaps == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
+    assert result.gaps == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
 
 
 def test_explicit_value_overrides_guess() -> None:
@@ -121,7 +121,7 @@ def test_explicit_value_overrides_guess() -> None:
         ]
     )
 
-    assert (result.parts[0].get("role"), result.parts[0].doubts) == ("control-plane", ())
+    assert (result.parts[0].get("role"), result.parts[0].gaps) == ("control-plane", ())
 
 
 def test_machines_of_one_file_are_not_merged() -> None:

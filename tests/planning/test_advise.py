@@ -32,7 +32,7 @@ def test_reboots_prohibited_with_one_voter_down() -> None:
 def test_critical_components_match_quorum_model() -> None:
     cluster = reference()
     [etcd, _] = advise(cluster, {"master-2"})
-    critical = {b.component for b in etcd.now.breakers}
+    critical = {b.component for b in etcd.now.critical_components}
     for component in cluster:
         if component.reliability and component.name != "master-2" and component.kind != "raft-group":
             loses_quorum = not compute_steady_state(cluster, {"master-2", component.name})["etcd"].serving

@@ -80,9 +80,15 @@ def test_overloaded_design_is_rejected(overloaded: Exploration) -> None:
 def test_overload_ranks_before_other_violations(overloaded: Exploration) -> None:
     constraints = parse_limits(12, 1.0, [], ["vault-write=1us"], [])
     result = explore(reference(), ["vault=masters"], asked=constraints, load=OVERLOAD_RATE, samples=600)
-    assert [violation.constraint for violation in result.today.missed] == ["load vault-write", "budget"]
+    assert [violation.constraint for violation in result.today.missed_limits] == [
+        "load vault-write",
+        "budget",
+    ]
     unsaturated = explore(reference(), ["vault=masters"], asked=constraints, load=100.0, samples=600).today
-    assert [violation.constraint for violation in unsaturated.missed] == ["max-latency vault-write", "budget"]
+    assert [violation.constraint for violation in unsaturated.missed_limits] == [
+        "max-latency vault-write",
+        "budget",
+    ]
 
 
 def test_saturated_output_has_no_infinity(overloaded: Exploration) -> None:

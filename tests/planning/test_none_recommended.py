@@ -30,8 +30,8 @@ def test_closest_design_has_fewest_violations(infeasible: Exploration) -> None:
     closest = infeasible.recommendation.nearest
     assert closest is not None and closest.design == "today"  # the others also exceed the budget
     assert closest.misses == ("horizon", "n+1")
-    assert len(infeasible.today.missed) == 2 and all(
-        len(design.missed) == 3 for design in infeasible.designs[1:]
+    assert len(infeasible.today.missed_limits) == 2 and all(
+        len(design.missed_limits) == 3 for design in infeasible.designs[1:]
     )
     assert infeasible.to_dict()["recommendation"]["nearest"]["design"] == "today"
 
@@ -58,7 +58,9 @@ def test_summary_reports_no_feasible_design(infeasible: Exploration, analysis: A
     cells = build_summary_table(analysis, infeasible)["Which design?"]
     assert cells[0] == "✖ none"
     assert cells[1].startswith("None of 4 designs")
-    assert all(miss.constraint in cells[1] and miss.reason in cells[1] for miss in infeasible.today.missed)
+    assert all(
+        miss.constraint in cells[1] and miss.reason in cells[1] for miss in infeasible.today.missed_limits
+    )
 
 
 def test_summary_names_design_with_gain_and_cost(analysis: Answers) -> None:

@@ -106,7 +106,7 @@ def test_report_has_no_internal_jargon(plan: Report) -> None:
 def test_single_region_quorum_gets_warning(plan: Report, analysis: Answers) -> None:
     [table] = [block for block in plan.sections[0].blocks if isinstance(block, Table)]
     rows = {to_plain_text(row[0]): row for row in table.rows}
-    assert any(group.now.breakers for group in analysis.advice)
+    assert any(group.now.critical_components for group in analysis.advice)
     assert to_plain_text(rows["Is a quorum safe?"][1]) == "▲ look at it"
     text = to_plain_text(rows["Is a quorum safe?"][2])
     assert "any 1 of its 3 voters" in text and "loses quorum if us-east-1" in text

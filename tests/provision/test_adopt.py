@@ -91,7 +91,7 @@ def test_imported_cluster_is_operated_but_not_recreated(tmp_path: Path, target: 
         spec = argv[-1]
         short = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(days=20))
         with open_context(Target.load(target_file), topology.name) as context:
-            context.strongbox.put(TALOSCONFIG, short.to_yaml(), replace=True)
+            context.secret_store.put(TALOSCONFIG, short.to_yaml(), replace=True)
         status = CliRunner().invoke(app, ["status", spec, "--target", str(target_file)])
         assert f"`meshlab apply {spec} --target {target_file}` renews them" in " ".join(status.output.split())
         assert [step.id for step in plan_bringup(topology, Target.load(target_file)).changes] == [

@@ -56,11 +56,11 @@ def plan_with(cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
     base_context = make_context(target)
     reply = b'{"keys_base64": ["a2V5"], "root_token": "root"}'
     for name in (TALOS_SECRETS, TALOSCONFIG, INIT_REPLY):
-        base_context.strongbox.put(name, Secret(reply, name=name))
+        base_context.secret_store.put(name, Secret(reply, name=name))
     served = pki.issue(
         pki.create_ca("ecdsa"), usage="server", common_name="vault", lifetime=timedelta(days=9)
     )
-    base_context.strongbox.put(VAULT_CERTIFICATE, Secret(f"{served.certificate}\0{served.key.reveal()}"))
+    base_context.secret_store.put(VAULT_CERTIFICATE, Secret(f"{served.certificate}\0{served.key.reveal()}"))
 
     def read_certificate(api: object, namespace: str, pod: str, port: int) -> str:
         if fake_cluster.is_unreachable(fake_cluster.pods[pod]):
@@ -73,8 +73,8 @@ def plan_with(cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr(kubernetes_streams, "fetch_pod_certificate", read_certificate)
     monkeypatch.setattr(kubernetes_streams, "run", read_latest_snapshot)
-    base_context.strongbox.put(VAULT_AUTHORITY, Secret(f"{get_shared_ca().certificate}\0"))
-    base_context.strongbox.put(KUBECONFIG, make_kubeconfig(pki.create_ca("ecdsa")))
+    base_context.secret_store.put(VAULT_AUTHORITY, Secret(f"{get_shared_ca().certificate}\0"))
+    base_context.secret_store.put(KUBECONFIG, make_kubeconfig(pki.create_ca("ecdsa")))
     with open_journal(target) as journal:
         journal.begin("earlier", "hash", "bring-up", 0)
         for step in plan:

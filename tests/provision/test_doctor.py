@@ -193,7 +193,7 @@ def test_failures_do_not_block_resuming_repairs_or_destroy(lab: DoctorLab) -> No
     with open_context(lab.target, "shop") as context:
         context.journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         assert not preflight(plan, live, lab.target).checklist.results
-        context.strongbox.put(KUBECONFIG, Secret("stored", name=KUBECONFIG))
+        context.secret_store.put(KUBECONFIG, Secret("stored", name=KUBECONFIG))
     repair = preflight(replace(plan, serial=1), live, lab.target)
     assert [result.id for result in repair.checklist.filter_by_status("fail")] == ["disk.data/rack-1"]
     assert not repair.blocking

@@ -83,9 +83,9 @@ def test_first_secret_creates_store_and_separate_key(state: Path) -> None:
     workspace = Workspace.locate(Target.live(), "shop")
     reader = SecretStore.for_workspace(workspace)
     with open_context(Target.live(), "shop") as context:
-        assert context.strongbox.names() == ()
+        assert context.secret_store.names() == ()
         assert not state.exists()
-        context.strongbox.put("token", Secret(b"value"))
+        context.secret_store.put("token", Secret(b"value"))
     assert reader.require("token") == Secret(b"value")
     assert list(state.rglob("*.key")) == [state / "keys" / workspace.secret_store_key.name]
 

@@ -40,8 +40,8 @@ def run_on_control_plane(
     async def run() -> None:
         async with start_talos_site(tmp_path / "site", shared_bundle(), SUBNET) as site:
             with open_context(target, "hybrid") as context:
-                context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
-                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+                context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
+                context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 config = render_desired_config(context, step.settings)
                 master = site.machine(
                     "master-2", 21, user_data=config, installed=True, platform="aws", talos=talos, **hardware

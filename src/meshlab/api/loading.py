@@ -208,7 +208,7 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
         "worker": arguments.check_integer("workers", workers, 0, 200),
     }
     machines = tuple(
-        PartialComponent(Machine, f"{role}-{number}", said={"role": role})
+        PartialComponent(Machine, f"{role}-{number}", fields={"role": role})
         for role in counts
         for number in range(1, counts[role] + 1)
     )

@@ -80,9 +80,7 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
         raise InputError.single(base.origin or base.name, message, "correct the source file")
     if partial_spec.running:
         # This read replaces the coverage of earlier ones. It adds no machine, so missing nodes can stay missing.
-        has_unread_nodes = any(
-            gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in partial_spec.doubts
-        )
+        has_unread_nodes = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in partial_spec.gaps)
         all_matched = not has_unread_nodes and len(pairs) == len(partial_spec.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
     return with_workload_gaps(
@@ -93,7 +91,7 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
 
 def _coverage_gaps(base: Topology, partial_spec: PartialSpec, matched: set[str]) -> Iterator[str]:
     """The spec lists the machines, so only the state of an unread node is missing."""
-    for gap in partial_spec.doubts:
+    for gap in partial_spec.gaps:
         key, _, reason = gap.partition(":")
         yield f"{NODE_STATES}:{reason}" if key == NODES else gap
     extra_names = [machine.name for machine in base.machines if machine.name not in matched]
@@ -132,7 +130,7 @@ def _find_existing_workloads(base: Topology, partial_component: PartialComponent
 def _build_application(
     partial_component: PartialComponent, components: dict[str, Component], updated: set[str]
 ) -> Workload:
-    fields = {key: value for key, value in partial_component.said.items() if key not in _PROFILE_FIELDS}
+    fields = {key: value for key, value in partial_component.fields.items() if key not in _PROFILE_FIELDS}
     gaps = (
         ("role: imported as an application, so that plans do not deploy it",)
         if partial_component.get("role")
@@ -157,22 +155,20 @@ def _build_application(
             and (existing.namespace == namespace or (existing.namespace == "default" and not existing.labels))
         ):
             user_fields = {key: getattr(existing, key) for key in _USER_FIELDS}
-            return type(existing)(
-                name=name, gaps=(*partial_component.doubts, *gaps), **(user_fields | fields)
-            )
+            return type(existing)(name=name, gaps=(*partial_component.gaps, *gaps), **(user_fields | fields))
     name = next(
         candidate
         for candidate in chain(names, (f"{partial_component.name[:56]}-{n}" for n in count(2)))
         if candidate not in components
     )
-    return Application(name=name, gaps=(*partial_component.doubts, *gaps), **fields)
+    return Application(name=name, gaps=(*partial_component.gaps, *gaps), **fields)
 
 
 def _update_machine(machine: Machine, node: PartialComponent) -> Machine:
-    fields: dict[str, Any] = {key: node.get(key) for key in _NODE_FIELDS if key in node.said}
-    from_node = "observed" in node.said
+    fields: dict[str, Any] = {key: node.get(key) for key in _NODE_FIELDS if key in node.fields}
+    from_node = "observed" in node.fields
     overridden_keys = [
-        key for key in _HARDWARE if key in node.said and _may_override(machine, key, from_node)
+        key for key in _HARDWARE if key in node.fields and _may_override(machine, key, from_node)
     ]
     fields |= {key: node.get(key) for key in overridden_keys}
     fields |= _merge_metadata(machine, node)
@@ -189,7 +185,7 @@ def _update_machine(machine: Machine, node: PartialComponent) -> Machine:
                 kernel_overhead if 0 < kernel_overhead < 0.1 * node.get(key, 0) else 0
             )
     gaps = [gap for gap in machine.gaps if gap.partition(":")[0].replace("-", "_") not in overridden_keys]
-    gaps += [gap for gap in node.doubts if gap.partition(":")[0] in overridden_keys]
+    gaps += [gap for gap in node.gaps if gap.partition(":")[0] in overridden_keys]
     return replace(machine, **fields, gaps=tuple(gaps))
 
 
@@ -205,7 +201,7 @@ def _merge_metadata(machine: Machine, node: PartialComponent) -> dict[str, Any]:
     """Return the labels and taints of both sources. A Node replaces the values that were observed earlier."""
     imported: dict[str, Any] = {key: node.get(key, ()) for key in ("labels", "taints", "observed")}
     imported_machine = drop_implied_labels(replace(machine, **imported))
-    if "observed" in node.said:
+    if "observed" in node.fields:
         precedence = without_observed_values(machine), imported_machine
     else:
         precedence = imported_machine, replace(machine, taints=()) if imported_machine.taints else machine

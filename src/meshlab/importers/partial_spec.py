@@ -30,31 +30,32 @@ A machine with its gaps takes a similar fraction of the file size limit.
 class PartialComponent:
     """The specified fields of one component.
 
-    `said` maps field names of the component class to values in model units. `where` is the source location,
-    such as "design.md:5". `doubts` describes the guessed values, each as "field: text"; they become the
+    `fields` maps field names of the component class to values in model units. `where` is the source location,
+    such as "design.md:5". `gaps` describes the guessed values, each as "field: text"; they become the
     component's gaps.
 
     `ids` holds other identifiers of a machine, for matching across documents: ``{"uuid": …, "instance": "i-…",
-    "hostname": …}``. `named` is false if the name was generated. `places` has the source location of each field
+    "hostname": …}``. `named` is false if the name was generated. `field_locations` has the source location of
+    each field
     that came from another document.
     """
 
     kind: type[Component]
     name: str
-    said: Mapping[str, Any] = field(default_factory=dict)
+    fields: Mapping[str, Any] = field(default_factory=dict)
     where: str = ""
-    doubts: tuple[str, ...] = ()
+    gaps: tuple[str, ...] = ()
     ids: Mapping[str, str] = field(default_factory=dict)
     named: bool = True
-    places: Mapping[str, str] = field(default_factory=dict)
+    field_locations: Mapping[str, str] = field(default_factory=dict)
 
     def locate(self, name: str) -> str:
         """Return the source location of a field."""
-        return self.places.get(name, self.where)
+        return self.field_locations.get(name, self.where)
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return a field's value, or the default if it is unspecified."""
-        return self.said.get(name, default)
+        return self.fields.get(name, default)
 
 
 @dataclass(frozen=True)
@@ -70,11 +71,12 @@ class UnclassifiedItem:
 class PartialSpec:
     """Everything that one or more documents specify.
 
-    `versions`, `networks` and `settings` hold fields of `Versions`, `Networks` and `ControlPlane`; `places` has
+    `versions`, `networks` and `settings` hold fields of `Versions`, `Networks` and `ControlPlane`;
+    `field_locations` has
     the source location of each. `absent` lists explicitly disabled component types, such as the overlay when
     KubeSpan is off.
 
-    `left_out` lists skipped items, and `questions` those that the user can classify. `doubts` holds
+    `left_out` lists skipped items, and `questions` those that the user can classify. `gaps` holds
     cluster-wide gaps, and `name` is the cluster's name. `ranges` holds the subnets configured on the machines'
     interfaces.
     """
@@ -87,8 +89,8 @@ class PartialSpec:
     drawn: tuple[DrawnEdge, ...] = ()
     left_out: tuple[str, ...] = ()
     questions: tuple[UnclassifiedItem, ...] = ()
-    places: Mapping[str, str] = field(default_factory=dict)
-    doubts: tuple[str, ...] = ()
+    field_locations: Mapping[str, str] = field(default_factory=dict)
+    gaps: tuple[str, ...] = ()
     name: str = ""
     ranges: tuple[str, ...] = ()
     classes: tuple[PartialComponent, ...] = ()
@@ -147,11 +149,9 @@ def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
             tuple(dict.fromkeys((*previous.drawn, *document.drawn))),
             tuple(dict.fromkeys((*previous.left_out, *document.left_out))),
             (*previous.questions, *document.questions),
-            {**document.places, **previous.places},
+            {**document.field_locations, **previous.field_locations},
             tuple(
-                dict.fromkeys(
-                    (*previous.doubts, *document.doubts, *_find_cluster_conflicts(previous, document))
-                )
+                dict.fromkeys((*previous.gaps, *document.gaps, *_find_cluster_conflicts(previous, document)))
             ),
             previous.name or document.name,
             tuple(dict.fromkeys((*previous.ranges, *document.ranges))),
@@ -196,7 +196,7 @@ def _mark_inferred_sites(
 
     def add_gap(component: PartialComponent) -> PartialComponent:
         gap = f"site: {component.where} lists unnamed machines in this site; assuming this is one of them"
-        return replace(component, doubts=(*component.doubts, gap))
+        return replace(component, gaps=(*component.gaps, gap))
 
     parts = (add_gap(p) if p.kind is Machine and p.name in site_sources else p for p in document.parts)
     return replace(document, parts=tuple(parts)) if site_sources else document
@@ -295,25 +295,25 @@ def _rename_machines(document: PartialSpec, names: Mapping[str, str]) -> Partial
 def _apply_renames(component: PartialComponent, names: Mapping[str, str]) -> PartialComponent:
     values = {
         key: tuple(names.get(item, item) for item in value) if key in _LIST_FIELDS else value
-        for key, value in component.said.items()
+        for key, value in component.fields.items()
     }
     name = names.get(component.name, component.name) if component.kind is Machine else component.name
-    return replace(component, name=name, said=values)
+    return replace(component, name=name, fields=values)
 
 
 def _merge_components(first: PartialComponent, second: PartialComponent) -> PartialComponent:
     """Merge two descriptions of a component. The first wins unless its value is a guess."""
-    values = {**second.said, **first.said}
+    values = {**second.fields, **first.fields}
     guessed_fields = _guessed_fields(first)
-    certain_fields = second.said.keys() - _guessed_fields(second)
+    certain_fields = second.fields.keys() - _guessed_fields(second)
     disagreements = []
     metadata = merge_node_metadata(first, second) if "observed" in values else {}
     values |= metadata
-    for key in sorted((first.said.keys() & second.said.keys()) - metadata.keys()):
-        first_value = first.said[key]
-        second_value = second.said[key]
+    for key in sorted((first.fields.keys() & second.fields.keys()) - metadata.keys()):
+        first_value = first.fields[key]
+        second_value = second.fields[key]
         if key == "machines" and "replicas" in values:  # one entry per pod
-            values[key] = first_value if "replicas" in first.said else second_value
+            values[key] = first_value if "replicas" in first.fields else second_value
         elif key == "labels":
             values[key] = tuple(sorted(dict((*second_value, *first_value)).items()))
         elif key == "memory" and (kernel_overhead := _kernel_memory(first, second)) is not None:
@@ -335,25 +335,25 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
             disagreements.append(
                 _describe_conflict(key, first_value, first.locate(key), second_value, second.locate(key))
             )
-    if second.get("site", values.get("site")) != values.get("site") and "zone" not in first.said:
+    if second.get("site", values.get("site")) != values.get("site") and "zone" not in first.fields:
         values.pop("zone", None)  # the zone belongs to the other site
     if values.get("address") in values.get("other_addresses", ()):
         values["other_addresses"] = tuple(a for a in values["other_addresses"] if a != values["address"])
     has_explicit_name = first.named or second.named
-    unresolved = [*_unresolved_gaps(first, certain_fields), *_unresolved_gaps(second, first.said.keys())]
+    unresolved = [*_unresolved_gaps(first, certain_fields), *_unresolved_gaps(second, first.fields.keys())]
     gaps = [gap for gap in unresolved if not (has_explicit_name and gap.startswith("name:"))] + disagreements
     places = {
         key: second.locate(key)
         for key in values
-        if key not in first.said or (key in guessed_fields and key in certain_fields)
+        if key not in first.fields or (key in guessed_fields and key in certain_fields)
     }
     return replace(
         first,
-        said=values,
-        doubts=tuple(dict.fromkeys(gaps)),
+        fields=values,
+        gaps=tuple(dict.fromkeys(gaps)),
         ids={**second.ids, **first.ids},
         named=has_explicit_name,
-        places={**first.places, **places},
+        field_locations={**first.field_locations, **places},
     )
 
 
@@ -376,20 +376,20 @@ def merge_node_metadata(first: PartialComponent, second: PartialComponent) -> di
 
 def _kernel_memory(first: PartialComponent, second: PartialComponent) -> float | None:
     """Return how much of the first part's memory the kubelet does not see, or None if the two sizes conflict."""
-    installed, node = (second, first) if "reserved_memory" in first.said else (first, second)
+    installed, node = (second, first) if "reserved_memory" in first.fields else (first, second)
     kernel_overhead: float = installed.get("memory") - node.get("memory")
-    if "reserved_memory" not in node.said or not 0 <= kernel_overhead < 0.1 * node.get("memory"):
+    if "reserved_memory" not in node.fields or not 0 <= kernel_overhead < 0.1 * node.get("memory"):
         return None
     return kernel_overhead if installed is first else 0.0
 
 
 def _guessed_fields(component: PartialComponent) -> set[str]:
-    return {gap.partition(":")[0].replace("-", "_") for gap in component.doubts}
+    return {gap.partition(":")[0].replace("-", "_") for gap in component.gaps}
 
 
 def _unresolved_gaps(component: PartialComponent, settled: Iterable[str]) -> list[str]:
     """Return the component's gaps for fields that are not in `settled`."""
-    return [gap for gap in component.doubts if gap.partition(":")[0].replace("-", "_") not in set(settled)]
+    return [gap for gap in component.gaps if gap.partition(":")[0].replace("-", "_") not in set(settled)]
 
 
 def _has_secondary_address(component: PartialComponent, address: Any) -> bool:
@@ -406,14 +406,17 @@ def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str
     ):
         for key in sorted(first_values.keys() & second_values.keys()):
             if first_values[key] != second_values[key]:
-                places = first.places.get(key, "one document"), second.places.get(key, "another")
+                places = (
+                    first.field_locations.get(key, "one document"),
+                    second.field_locations.get(key, "another"),
+                )
                 conflicts.append(
                     _describe_conflict(key, first_values[key], places[0], second_values[key], places[1])
                 )
     for disabling_spec, other_spec in ((first, second), (second, first)):
         for kind in sorted(disabling_spec.absent, key=lambda kind: kind.kind):
             if component := other_spec.find_first(kind):
-                location = disabling_spec.places.get(kind.kind, "one document")
+                location = disabling_spec.field_locations.get(kind.kind, "one document")
                 conflicts.append(
                     f"{kind.kind}: disabled in {location} but present in {component.where or 'another'}; keeping it"
                 )

@@ -305,7 +305,7 @@ class _SourceReader:
             message = "the folder has no Terraform configuration, cluster definition or Kubernetes objects"
             raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
         gap = f"{WORKLOADS}: files that may define pods could not be read ({join_truncated(unreadable, 3)})"
-        self.specs_by_file[folder] = PartialSpec(left_out=notes, doubts=(gap,) if unreadable else ())
+        self.specs_by_file[folder] = PartialSpec(left_out=notes, gaps=(gap,) if unreadable else ())
 
     def _read_folder_file(self, file: str, folder: str) -> str:
         """Read one file of a folder, and return the reason if it is skipped."""

@@ -44,11 +44,9 @@ def _drop_invalid_settings(partial_spec: PartialSpec, errors: Iterable[SpecViola
                 other: value for other, value in partial_spec.networks.items() if other != key
             }
             gap = _describe_invalid_value(
-                key, partial_spec.places.get(key, "the design"), partial_spec.networks[key], error
+                key, partial_spec.field_locations.get(key, "the design"), partial_spec.networks[key], error
             )
-            partial_spec = replace(
-                partial_spec, networks=remaining_values, doubts=(*partial_spec.doubts, gap)
-            )
+            partial_spec = replace(partial_spec, networks=remaining_values, gaps=(*partial_spec.gaps, gap))
         elif error.path[:1] == ("raft-groups",):
             partial_spec = replace(
                 partial_spec,
@@ -58,13 +56,13 @@ def _drop_invalid_settings(partial_spec: PartialSpec, errors: Iterable[SpecViola
 
 
 def _drop_raft_settings(component: PartialComponent, error: SpecViolation) -> PartialComponent:
-    if component.kind is not RaftGroup or not _RAFT_SETTINGS & component.said.keys():
+    if component.kind is not RaftGroup or not _RAFT_SETTINGS & component.fields.keys():
         return component
-    remaining_values = {key: value for key, value in component.said.items() if key not in _RAFT_SETTINGS}
+    remaining_values = {key: value for key, value in component.fields.items() if key not in _RAFT_SETTINGS}
     return replace(
         component,
-        said=remaining_values,
-        doubts=(*component.doubts, f"election: {component.where}: {error.message}"),
+        fields=remaining_values,
+        gaps=(*component.gaps, f"election: {component.where}: {error.message}"),
     )
 
 

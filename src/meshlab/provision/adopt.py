@@ -92,7 +92,7 @@ def discover_cluster(talosconfig: Talosconfig, target: Target) -> DiscoveredClus
         for member in map(_parse_member, member_specs):
             try:
                 configurations[member.name] = connect_talos(
-                    str(member.said["address"])
+                    str(member.fields["address"])
                 ).machine_configuration()
             except LiveError as error:
                 read_errors.append(f"{member.name}: {error}")
@@ -101,7 +101,7 @@ def discover_cluster(talosconfig: Talosconfig, target: Target) -> DiscoveredClus
         partial_specs = [import_text(text.reveal(), f"{name}.yaml") for name, text in configurations.items()]
         members = tuple(_parse_member(spec, partial_specs) for spec in member_specs)
         control_plane = [
-            str(member.said["address"]) for member in members if member.said["role"] == "control-plane"
+            str(member.fields["address"]) for member in members if member.fields["role"] == "control-plane"
         ]
         try:
             snapshot = _read_workloads(kubeconfig, router, control_plane)
@@ -200,7 +200,7 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
     control_plane = [machine.address for machine in topology.control_plane]
     talosconfig = Talosconfig.issue(discovered.secrets, topology.name, endpoints=control_plane)
     with open_context(target, topology.name) as context:
-        store = context.strongbox
+        store = context.secret_store
         already_imported = (
             ADOPTED in store and context.connections.talos_secrets.cluster_id == discovered.secrets.cluster_id
         )
@@ -223,7 +223,7 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
 def is_adopted(topology: Topology, target: Target) -> bool:
     """Return whether meshlab did not create the cluster: it was imported, or is bound without stored state."""
     with open_context(target, topology.name) as context:
-        return context.connections.is_foreign_cluster or ADOPTED in context.strongbox
+        return context.connections.is_foreign_cluster or ADOPTED in context.secret_store
 
 
 def require_created_by_meshlab(topology: Topology, target: Target) -> None:

@@ -127,7 +127,7 @@ def _probe_all(plan: Plan, context: OperationContext) -> dict[str, ProbeOutcome]
     waiting_steps = [step for step in plan if step.id not in probes]
     in_flight: dict[Future[ProbeOutcome], str] = {}
     failures: dict[str, StepFailed] = {}
-    context = context.with_changes(look=SingleFlightCache())
+    context = context.with_changes(query_cache=SingleFlightCache())
     with context.connections.probe_session(), ExitStack() as stack:
         systems = {step.system for step in waiting_steps}
         pools = {

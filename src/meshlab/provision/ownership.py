@@ -192,7 +192,7 @@ def _check_steps(
     steps: Iterable[Step], context: OperationContext, check: Callable[[Operation, OperationContext], list[T]]
 ) -> StepFindings[T]:
     """Run a check on all steps concurrently. A system that did not respond is not called again."""
-    cached_context = context.with_changes(look=SingleFlightCache())
+    cached_context = context.with_changes(query_cache=SingleFlightCache())
     clients = context.target.clients
     read_errors = {"aws": "no AWS session is bound"} if clients and clients.aws is None else {}
 

@@ -124,7 +124,7 @@ def test_large_chain_falls_back_to_sampling() -> None:
     result = availability_with_crews(
         make_k_down_circuit(3), parts, Crews(1), end=20.0, most_states=100, samples=256
     )
-    assert result.method == "sampled" and "more than 100 states" in result.why
+    assert result.method == "sampled" and "more than 100 states" in result.method_reason
     assert result.mission is not None and result.mission.unavailability.confidence == 0.95
     steady = availability_with_crews(
         make_k_down_circuit(3), parts, Crews(1), most_states=100, samples=256

@@ -55,7 +55,7 @@ class KubeconfigIssuer:
         self.admin = connect(admin_kubeconfig, timeouts=LONG_TIMEOUTS)
         self.target = replace(make_fast_target(folder), kubeconfig=str(folder / "narrow"))
         with open_context(self.target, "hybrid") as context:
-            context.strongbox.put(KUBECONFIG, admin_kubeconfig)
+            context.secret_store.put(KUBECONFIG, admin_kubeconfig)
 
     def grant(self, permissions: set[Permission]) -> Target:
         """Grant the permissions to a new group, wait until they apply, and return a target that uses them."""

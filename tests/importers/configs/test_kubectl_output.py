@@ -58,7 +58,7 @@ def test_known_software_gets_workload_profiles(running_spec: PartialSpec) -> Non
         ("hall-1",),
         3 * 2.0**40,
     )
-    assert shop.said == {
+    assert shop.fields == {
         "namespace": "kube-system",
         "controller": "statefulset",
         "image": "example.org/shop:1",
@@ -73,7 +73,7 @@ def test_a_local_volume_does_not_invent_a_disk(running_spec: PartialSpec) -> Non
     hall = next(m for m in running_spec.find_all(c.Machine) if m.name == "hall-1")
 
     assert [disk.system for disk in hall.get("disks")] == [True]
-    assert hall.doubts[0].startswith("disks:")
+    assert hall.gaps[0].startswith("disks:")
 
 
 def test_single_namespace_export_gets_gap() -> None:
@@ -82,7 +82,7 @@ def test_single_namespace_export_gets_gap() -> None:
     spec = read(render_object_list(make_node("a", "10.0.0.1", {}), shop_pod))
 
     assert [app.name for app in spec.find_all(c.Application)] == ["shop"]
-    assert any(gap.startswith("workloads:") and "shop" in gap for gap in spec.doubts)
+    assert any(gap.startswith("workloads:") and "shop" in gap for gap in spec.gaps)
 
 
 def test_a_single_object_is_read_as_well() -> None:

@@ -24,12 +24,12 @@ def test_both_config_forms_import_alike(text: str) -> None:
 
     machine, balancer, overlay = (spec.find_first(kind) for kind in (c.Machine, c.LoadBalancer, c.Overlay))
     assert machine and balancer and overlay
-    assert (machine.name, machine.said) == (
+    assert (machine.name, machine.fields) == (
         "amber-1",
         {"role": "control-plane", "address": "10.30.1.11", "other_addresses": ("192.168.9.4",)},
     )
-    assert balancer.said == {"technology": "vip", "address": "10.30.1.5", "targets": ("amber-1",)}
-    assert overlay.said == {"allow_down_peer_bypass": True}
+    assert balancer.fields == {"technology": "vip", "address": "10.30.1.5", "targets": ("amber-1",)}
+    assert overlay.fields == {"allow_down_peer_bypass": True}
     assert spec.name == "amber"
     assert spec.networks == {
         "endpoint": "https://10.30.1.5:6443",
@@ -62,8 +62,8 @@ def test_disks_without_size_get_gaps() -> None:
     old = read(SINGLE_DOCUMENT_CONFIG).find_first(c.Machine)
     new = read(MULTI_DOCUMENT_CONFIG).find_first(c.Machine)
 
-    assert old and old.doubts == ("disks: x.yaml:19 installs Talos on /dev/nvme0n1 but gives no size",)
-    assert new and new.doubts == ("disks: x.yaml:31 requests 2TiB to 4TiB of disk space for chain",)
+    assert old and old.gaps == ("disks: x.yaml:19 installs Talos on /dev/nvme0n1 but gives no size",)
+    assert new and new.gaps == ("disks: x.yaml:31 requests 2TiB to 4TiB of disk space for chain",)
 
 
 def test_complete_config_disables_kubespan_by_default() -> None:
@@ -76,7 +76,7 @@ def test_complete_config_disables_kubespan_by_default() -> None:
 def test_a_patch_for_all_machines_gives_no_machine() -> None:
     spec = read("machine:\n  network:\n    kubespan: {enabled: true, mtu: 1300}\n")
 
-    assert [(part.kind, part.said) for part in spec.parts] == [(c.Overlay, {"mtu": 1300})]
+    assert [(part.kind, part.fields) for part in spec.parts] == [(c.Overlay, {"mtu": 1300})]
 
 
 def test_missing_hostname_generates_name_and_gap() -> None:
@@ -84,7 +84,7 @@ def test_missing_hostname_generates_name_and_gap() -> None:
 
     assert machine
     assert (machine.name, machine.named) == ("worker-1", False)
-    assert machine.doubts == (
+    assert machine.gaps == (
         "machines: several nodes may share this file; assuming one",
         "name: the file sets no hostname",
     )
@@ -102,7 +102,7 @@ machine: {{type: worker, network: {{hostname: w}}}}
     firewall = read(text).find_first(c.Firewall)
 
     assert firewall
-    assert firewall.said == {
+    assert firewall.fields == {
         "machines": ("w",),
         "rules": (c.FirewallRule("tcp", (2379, 2380), ("10.0.0.0/8",), "x"),),
     }
@@ -119,8 +119,8 @@ def test_etcd_settings_and_sysctls_are_imported() -> None:
     machine = spec.find_first(c.Machine)
 
     assert etcd and machine
-    assert etcd.said == {"heartbeat": 0.2, "election": 2.0, "quota": 2.0**32}
-    assert machine.said["sysctls"] == ("net.core.rmem_max=7", "vm.max_map_count=1000000")
+    assert etcd.fields == {"heartbeat": 0.2, "election": 2.0, "quota": 2.0**32}
+    assert machine.fields["sysctls"] == ("net.core.rmem_max=7", "vm.max_map_count=1000000")
 
 
 def test_vip_on_worker_is_a_gap() -> None:
@@ -129,7 +129,7 @@ def test_vip_on_worker_is_a_gap() -> None:
     machine = spec.find_first(c.Machine)
 
     assert machine and spec.find_first(c.LoadBalancer) is None
-    assert any(gap.startswith("vip: x.yaml:4 ") for gap in machine.doubts)
+    assert any(gap.startswith("vip: x.yaml:4 ") for gap in machine.gaps)
 
 
 def test_talosctl_output_is_imported() -> None:

@@ -35,7 +35,7 @@ def test_omni_machines_by_uuid_or_count() -> None:
         ("chains-2", "worker", False),
     ]
     assert machines[1].ids == {"uuid": "0e0f52a8-0000-4000-8000-000000000002"}
-    assert machines[1].doubts == (
+    assert machines[1].gaps == (
         "name: the template identifies this machine only as 0e0f52a8-0000-4000-8000-000000000002",
     )
 
@@ -58,8 +58,8 @@ def test_omni_versions_features_and_patches() -> None:
     manager = spec.find_first(c.Orchestrator)
     assert overlay and manager
     assert spec.versions == {"kubernetes": "v1.36.1", "talos": "v1.13.2"}
-    assert overlay.said == {"mtu": 1380, "endpoint_filters": ("0.0.0.0/0", "!10.0.0.0/8")}
-    assert manager.said == {"disk_encryption": True}
+    assert overlay.fields == {"mtu": 1380, "endpoint_filters": ("0.0.0.0/0", "!10.0.0.0/8")}
+    assert manager.fields == {"disk_encryption": True}
     assert spec.left_out == ("t.yaml:7: Cluster.features.enableWorkloadProxy",)
     assert spec.find_all(c.Machine)[-1].get("sysctls") == ("vm.max_map_count=1000000",)
 
@@ -101,7 +101,7 @@ def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> Non
     spec = talhelper(tmp_path)
 
     labels = (("topology.kubernetes.io/region", "hall"),)
-    assert {m.name: m.said for m in spec.find_all(c.Machine)} == {
+    assert {m.name: m.fields for m in spec.find_all(c.Machine)} == {
         "hall-1": {"labels": labels, "role": "worker", "address": "10.50.0.11", "site": "hall"},
         "hall-2": {
             "role": "worker",
@@ -147,7 +147,7 @@ controlPlane:
     spec = Talconfig().read(text, str(file), {})
 
     assert spec.settings == {"allow_scheduling": True}
-    assert [part.said for part in spec.find_all(c.Overlay)] == [{"mtu": 1300}]
+    assert [part.fields for part in spec.find_all(c.Overlay)] == [{"mtu": 1300}]
     assert spec.left_out == ()
 
 

@@ -21,7 +21,7 @@ def test_instances_are_machines_in_their_zones() -> None:
 
     first = spec.find_all(c.Machine)[0]
     assert (first.name, first.ids["instance"]) == ("master-1", "i-0")
-    assert first.said == {
+    assert first.fields == {
         "role": "control-plane",
         "site": "eu-central-1",
         "zone": "eu-central-1a",
@@ -46,13 +46,13 @@ def test_load_balancer_and_security_group() -> None:
     balancer = spec.find_first(c.LoadBalancer)
     firewall = spec.find_first(c.Firewall)
     assert balancer and firewall
-    assert balancer.said == {
+    assert balancer.fields == {
         "technology": "aws-nlb",
         "ports": (443,),
         "targets": masters,
         "keeps_client_address": True,
     }
-    assert firewall.said == {
+    assert firewall.fields == {
         "machines": masters,
         "rules": (
             c.FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "mesh"),
@@ -209,8 +209,8 @@ def test_vcpu_capacity_is_not_an_instance_count() -> None:
         render_terraform_state([make_resource("aws_autoscaling_group", "pool", attributes)])
     ).find_all(c.Machine)
     assert machine.get("instance_type") == "c7g.large"
-    assert any("64 vcpu" in gap for gap in machine.doubts)
-    assert any("m7g.large" in gap for gap in machine.doubts)
+    assert any("64 vcpu" in gap for gap in machine.gaps)
+    assert any("m7g.large" in gap for gap in machine.gaps)
 
 
 def test_volumes_and_elastic_addresses_belong_to_their_instance() -> None:
@@ -245,4 +245,4 @@ def test_a_value_marked_sensitive_is_not_read() -> None:
     )
 
     machine = read(render_terraform_state([named])).find_first(c.Machine)
-    assert machine and "address" not in machine.said
+    assert machine and "address" not in machine.fields

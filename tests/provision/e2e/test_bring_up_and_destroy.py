@@ -84,7 +84,7 @@ def initialise_and_discard_keys(embedded: Target, cluster: str) -> None:
             return False
 
         until(try_initialise, "an init whose answer nobody reads")
-        assert INIT_REPLY not in context.strongbox
+        assert INIT_REPLY not in context.secret_store
 
 
 def test_bring_up_survives_three_runner_kills(
@@ -124,11 +124,11 @@ def test_plan_is_empty_and_no_drift_after_apply(topology: Topology, embedded: Ta
 
 def test_no_plaintext_secrets_on_disk(topology: Topology, embedded: Target) -> None:
     with open_context(embedded, topology.name) as context:
-        vault_keys = get_current_keys(context.strongbox)
+        vault_keys = get_current_keys(context.secret_store)
         canaries = [key.reveal_bytes() for key in vault_keys.unseal_keys] + [
             vault_keys.root_token.reveal_bytes()
         ]
-        assert INIT_REPLY in context.strongbox
+        assert INIT_REPLY in context.secret_store
     for path in embedded.cluster_directory(topology.name).rglob("*"):
         if path.is_file():
             content = path.read_bytes()
@@ -151,10 +151,10 @@ def test_token_is_not_sent_to_unverified_pod(
     """An impostor, even the API server, has no certificate from Vault's CA."""
     other = pki.create_ca("ecdsa", organization="vault").certificate
     with open_context(embedded, topology.name) as context:
-        token = get_current_keys(context.strongbox).root_token
-        original_get = context.strongbox.get
+        token = get_current_keys(context.secret_store).root_token
+        original_get = context.secret_store.get
         monkeypatch.setattr(
-            context.strongbox,
+            context.secret_store,
             "get",
             lambda name: Secret(other) if name == VAULT_AUTHORITY else original_get(name),
         )

@@ -93,7 +93,7 @@ def generate_load(
 
     with ExitStack() as stack:
         for url in routes.api_servers(addresses):
-            kubeconfig = context.strongbox.require(KUBECONFIG)
+            kubeconfig = context.secret_store.require(KUBECONFIG)
             limits = Timeouts(connect_s=1.0, answer_s=1.0)
             api = stack.enter_context(connect(kubeconfig, dial=routes.dial, timeouts=limits, endpoints=[url]))
             clients = [(partial(write_object, api), times["written"], WRITERS * PAUSE_S)] * WRITERS

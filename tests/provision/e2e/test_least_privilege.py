@@ -65,7 +65,7 @@ def grant_kubernetes_access(plan: Plan, topology: Topology, restricted: Target) 
         response = api.request(
             "POST", api.path("v1", "ServiceAccount", "kube-system", RBAC_NAME) + "/token", body=token_request
         )
-        config = yaml_text.load(context.strongbox.require(KUBECONFIG).reveal_text())
+        config = yaml_text.load(context.secret_store.require(KUBECONFIG).reveal_text())
     config["users"][0]["user"] = {"token": response["status"]["token"]}
     Path(restricted.kubeconfig).write_text(yaml_text.dump(config))
 

@@ -108,8 +108,8 @@ def test_vendor_binaries_are_running(topology: Topology, omni_target: Target) ->
 
 def test_join_token_is_revoked_and_no_ca_key_is_stored(topology: Topology, omni_target: Target) -> None:
     with open_context(omni_target, topology.name) as context:
-        token = context.strongbox.require(JOIN_TOKEN).reveal_text()
-        assert TALOS_SECRETS not in context.strongbox
+        token = context.secret_store.require(JOIN_TOKEN).reveal_text()
+        assert TALOS_SECRETS not in context.secret_store
         name = _token_name(topology.name, context.ownership.owner_id())
         with context.connections.omni() as omni:
             created = [item for item in omni.resources(types.JOIN_TOKEN) if item.spec.name == name]
@@ -125,7 +125,7 @@ def test_monitoring_and_kubeconfig_work_through_omni(
 ) -> None:
     with (
         open_context(omni_target, topology.name) as context,
-        watching(topology, omni_target, context.strongbox, omni=create_omni_probe(omni_target)) as monitor,
+        watching(topology, omni_target, context.secret_store, omni=create_omni_probe(omni_target)) as monitor,
     ):
         results = {(probe.kind, probe.component): probe.ask() for probe in monitor.build_probes()}
     assert len(results) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (

@@ -83,7 +83,7 @@ def build_maintenance_plans(cluster: Topology, target: Target, patched: pytest.M
     addresses = tuple(machine.address for machine in cluster.control_plane)
     with open_context(target, cluster.name) as context:
         keys = Secret('{"keys": ["a"], "keys_base64": ["a"], "root_token": "a"}', name="keys")
-        context.strongbox.update({TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: keys})
+        context.secret_store.update({TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: keys})
     patched.setattr(
         defragment,
         "_read_usages",

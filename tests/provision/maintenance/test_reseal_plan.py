@@ -133,13 +133,13 @@ def test_impossible_migration_is_refused(
 
 
 def test_rekey_is_refused_during_migration(cluster: Topology, target: Target) -> None:
-    make_context(target).strongbox.put(keys.SEAL_MIGRATION_FLAG, Secret("yes"))
+    make_context(target).secret_store.put(keys.SEAL_MIGRATION_FLAG, Secret("yes"))
     with pytest.raises(CannotPlan, match=r"unfinished.*--migrate-seal"):
         plan_rekey(cluster, target, "3/5")
 
 
 def test_snapshot_keys_are_tied_to_their_seal(target: Target) -> None:
-    store = make_context(target).strongbox
+    store = make_context(target).secret_store
     store.put(keys.INIT_REPLY, Secret(json.dumps({"keys_base64": ["YQ=="], "root_token": "t"})))
     key_ids = []
     has_shares = []

@@ -31,7 +31,7 @@ def test_pods_trust_new_ca_before_old_is_removed(
     monkeypatch.setattr(ObservedState, "read_vault_pod", lambda _, pod: (f"master-{int(pod[-1]) + 1}", ""))
     with open_context(target, cluster.name) as context:
         keys = {TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: Secret("{}", name="keys")}
-        context.strongbox.update(keys)
+        context.secret_store.update(keys)
     plan = plan_rotation(cluster, target, "kubernetes")
     assert "strongbox/kubernetes-issuing" in plan.descendants("vault/sign-in-accepted")
     pod_updates = {"kubernetes/system-pods", *(f"vault/voters-after-vault-{number}" for number in range(3))}
@@ -65,12 +65,12 @@ def test_jwt_is_generated_once_and_applied_before_restart(
         jwt.plan_jwt_rotation(cluster, target)
     monkeypatch.setattr(jwt, "get_pod_uid", lambda *_: "a")
     with open_context(target, cluster.name) as context:
-        context.strongbox.put(JWT, Secret("former", name="jwt"))
+        context.secret_store.put(JWT, Secret("former", name="jwt"))
         plan = jwt.plan_jwt_rotation(cluster, target)
         generate = create_operation(plan["strongbox/jwt"])
         assert isinstance(generate.probe(context), Absent)
         generate.perform(context)
-        assert generate.probe(context) == Found() and len(context.strongbox.require(JWT).reveal()) == 64
+        assert generate.probe(context) == Found() and len(context.secret_store.require(JWT).reveal()) == 64
     assert [step.id for step in plan][1:] == [
         "kubernetes/ethereum-jwt",
         "chains/end-ethereum",

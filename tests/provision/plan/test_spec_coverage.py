@@ -159,7 +159,7 @@ ETCD = {
 def test_talos_config_has_spec_raft_timeouts(wan_cluster: Topology, target: Target) -> None:
     step = plan_bringup(wan_cluster, target, mode="direct", compare_live=False)["talos/master-1-config"]
     with open_context(target, wan_cluster.name) as context:
-        context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
+        context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
         config = ConfigView(yaml_text.load_all(render_desired_config(context, step.settings).reveal()))
     etcd = {key: value for key, value in config.get_value("cluster.etcd").items() if key != "ca"}
     assert (etcd, config.get_value("machine.time")) == (ETCD, {"servers": ["time.example.net"]})

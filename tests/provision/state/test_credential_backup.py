@@ -100,7 +100,7 @@ def test_missing_store_is_reported_and_restored(
     passphrase_file.write_text("five plain words in line")
     restore(SPEC, backup_file, real_target_file, passphrase_file=passphrase_file)
     with open_context(target, "hybrid") as context:
-        assert context.strongbox.require(TALOSCONFIG) == Secret(b"context: hybrid")
+        assert context.secret_store.require(TALOSCONFIG) == Secret(b"context: hybrid")
     with pytest.raises(InputError, match="already exists"):
         restore(SPEC, backup_file, real_target_file, passphrase_file=passphrase_file)
 
@@ -133,7 +133,7 @@ def test_continuing_without_backup_needs_approval(real_target_file: str) -> None
         restore(SPEC, None, real_target_file, lost=True)
     restore(SPEC, None, real_target_file, lost=True, approve="lost hybrid")
     with open_context(target, "hybrid") as context:
-        assert context.strongbox.names() == ()
+        assert context.secret_store.names() == ()
 
 
 def test_state_directory_does_not_contain_key(real_target_file: str, tmp_path: Path) -> None:

@@ -67,7 +67,7 @@ def test_talos_ca_rotation_revokes_old_credentials(tmp_path: Path, target: Targe
             )
             with open_context(target, "small") as context:
                 keys = {TALOS_SECRETS: shared_bundle().to_yaml(), TALOSCONFIG: site.talosconfig.to_yaml()}
-                context.strongbox.update(keys)
+                context.secret_store.update(keys)
                 with pytest.raises(CannotPlan, match=r"^worker-1: Talos API unreachable"):
                     await plan_steps(site, target, "talos")
                 await site.worker()
@@ -118,7 +118,7 @@ def test_kubernetes_ca_rotation_reaches_all_nodes(tmp_path: Path, target: Target
                         TALOS_SECRETS: shared_bundle().to_yaml(),
                         TALOSCONFIG: site.talosconfig.to_yaml(),
                     }
-                    context.strongbox.update({**secrets, KUBECONFIG: old})
+                    context.secret_store.update({**secrets, KUBECONFIG: old})
                     await call(clock.until, lambda: len(list_nodes(context)) == 2, "both nodes")
                     steps = await plan_steps(site, target, "kubernetes")
                     await perform_steps(steps, context)
@@ -167,7 +167,7 @@ def test_system_pods_restart_once_per_ca(target: Target) -> None:
     )
     api = FakeRolloutApi(bundle.kubernetes.certificate)
     with open_context(target, "small") as context:
-        context.strongbox.put(TALOS_SECRETS, bundle.to_yaml())
+        context.secret_store.put(TALOS_SECRETS, bundle.to_yaml())
         live = context.with_changes(connections=SimpleNamespace(kubernetes=api, talos_secrets=bundle))  # type: ignore[arg-type]
         assert operation.probe(live) == Absent("rollout pending: coredns, kube-proxy")
         operation.perform(live)

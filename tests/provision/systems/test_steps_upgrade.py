@@ -53,7 +53,7 @@ def with_journaled_progress(context: OperationContext, plan: Plan, step: Step) -
     assert journal is not None
     journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
     return context.with_changes(
-        say=lambda text: journal.add(plan.run, step.id, RecordKind.PROGRESS, text) and None
+        report_progress=lambda text: journal.add(plan.run, step.id, RecordKind.PROGRESS, text) and None
     )
 
 
@@ -146,7 +146,7 @@ def test_probes_report_unreachable_machine(
         boot = upgrade["talos/upgrade-master-2"]
         reboot = replace(boot, operation=RebootMachine.name)
         context = with_journaled_progress(context, upgrade, boot)
-        context.say(f"{RebootMachine.BOOT_ID_PREFIX}an earlier one")
+        context.report_progress(f"{RebootMachine.BOOT_ID_PREFIX}an earlier one")
         for upgrade_step in (
             boot,
             reboot,
@@ -228,7 +228,7 @@ def test_dead_member_is_removed_from_etcd(tmp_path: Path, target: Target) -> Non
                 intent="remove",
             )
             with open_context(target, "hybrid") as context:
-                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+                context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 assert isinstance(await call(create_operation(step).probe, context), Found)
                 await call(create_operation(step).undo, context)
                 assert await call(create_operation(step).probe, context) == Absent("not an etcd member")

@@ -89,21 +89,21 @@ class EmulatedAccount:
         """Take the run lease, and yield the journal and an operation context."""
         with (
             Lease(self.workspace) as journal,
-            Connections(self.target, "hybrid", self.strongbox) as connections,
+            Connections(self.target, "hybrid", self.secret_store) as connections,
         ):
-            yield journal, OperationContext(self.target, "hybrid", self.strongbox, connections, journal)
+            yield journal, OperationContext(self.target, "hybrid", self.secret_store, connections, journal)
 
     @property
     def workspace(self) -> Workspace:
         return Workspace.ensure(self.target, "hybrid")
 
     @property
-    def strongbox(self) -> SecretStore:
+    def secret_store(self) -> SecretStore:
         return SecretStore(self.workspace.secret_store, self.workspace.secret_store_key)
 
     @property
     def owner_id(self) -> str:
-        return Ownership(self.strongbox, None).owner_id()
+        return Ownership(self.secret_store, None).owner_id()
 
     def connections(self) -> Connections:
         """Connections for a test's own calls, after the read lag unless the test controls the clock."""
@@ -113,7 +113,7 @@ class EmulatedAccount:
                 lambda: not any(map(visibility.is_hidden, tuple(visibility._visible_at))),
                 "the end of the read lag",
             )
-        return Connections(self.target, "hybrid", self.strongbox)
+        return Connections(self.target, "hybrid", self.secret_store)
 
     def find_resources(self, kind: str) -> list[Any]:
         """Return the cluster's resources of one type, once reads are consistent."""

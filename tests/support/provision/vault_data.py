@@ -67,4 +67,4 @@ def unseal_all(context: OperationContext, site: VaultSite) -> None:
     """Unseal every server with the stored keys, and wait until all have caught up."""
     for pod in PODS:
         perform_operation(context, "vault.unseal", pods=[pod])
-    site.wait_for_voters(keys.get_current_keys(context.strongbox).root_token)
+    site.wait_for_voters(keys.get_current_keys(context.secret_store).root_token)

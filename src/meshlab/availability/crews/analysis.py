@@ -60,12 +60,12 @@ class CrewAvailability:
     """The availability of a service with limited repair crews.
 
     Exact results have rigorous bounds. Sampled results have 95 % confidence intervals, and cover either the
-    steady state or the mission. `why` explains the choice of method.
+    steady state or the mission. `method_reason` explains the choice of method.
     """
 
     crews: Crews
     method: Literal["exact", "sampled"]
-    why: str
+    method_reason: str
     unavailability: Estimate | None
     mission: CrewMission | None
 
@@ -75,7 +75,7 @@ class CrewAvailability:
             "count": self.crews.count,
             "order": self.crews.order.value,
             "method": self.method,
-            "why": self.why,
+            "why": self.method_reason,
             "unavailability": steady_state.mid if steady_state else None,
             "interval": [steady_state.low, steady_state.high] if steady_state else None,
             "mission": self.mission.to_dict() if self.mission else None,

@@ -20,7 +20,7 @@ def read_vault_certificate_dates(topology: Topology, target: Target) -> dict[str
     """Return the expiry and renewal dates of Vault's certificate, or None if it is not stored."""
     with open_context(target, topology.name) as context:
         try:
-            key_pair = context.strongbox.get(VAULT_CERTIFICATE)
+            key_pair = context.secret_store.get(VAULT_CERTIFICATE)
         except SecretStoreError:
             return None
     if key_pair is None:
@@ -33,7 +33,7 @@ def read_ca_expiry_dates(topology: Topology, target: Target) -> dict[str, str]:
     """Return the expiry dates of the Talos and Kubernetes CAs; empty if they are not stored."""
     with open_context(target, topology.name) as context:
         try:
-            if TALOS_SECRETS not in context.strongbox:
+            if TALOS_SECRETS not in context.secret_store:
                 return {}
             bundle = context.connections.talos_secrets
         except SecretStoreError:
@@ -46,7 +46,7 @@ def read_credential_dates(topology: Topology, target: Target) -> dict[str, str] 
     """Return the expiry and renewal dates of the first Talos or Kubernetes credential to expire, if any."""
     with open_context(target, topology.name) as context:
         try:
-            expiries = _read_credential_expiries(context.strongbox)
+            expiries = _read_credential_expiries(context.secret_store)
         except SecretStoreError:
             return None
     return _format_dates(min(expiries), min(expiries) - RENEWAL_WINDOW) if expiries else None

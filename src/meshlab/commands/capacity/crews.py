@@ -111,7 +111,7 @@ def format_crew_table(
                     if mission
                     else []
                 ),
-                f"{result.method}: {result.why}",
+                f"{result.method}: {result.method_reason}",
             ]
         )
     first_result = next(iter(results.values()))

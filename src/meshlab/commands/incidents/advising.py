@@ -158,10 +158,10 @@ def _format_group_advice(advice: Advice) -> str:
     from meshlab.planning.provenance import describe
 
     lines = [advice.verdict]
-    if advice.now.breakers and advice.now.margin == 0:
+    if advice.now.critical_components and advice.now.margin == 0:
         lines.append(
             "  quorum is lost if any of these fails: "
-            + ", ".join(failure.component for failure in advice.now.breakers)
+            + ", ".join(failure.component for failure in advice.now.critical_components)
         )
     lines += [f"  do not {prohibition.what}\n      {prohibition.why}" for prohibition in advice.prohibitions]
     for number, action in enumerate(advice.actions, 1):

@@ -78,7 +78,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
     nodes = import_nodes(index)
     workloads = import_workloads(index, groups)
     running = running or is_running_cluster(snapshot)
-    gaps = [*nodes.doubts, *(coverage_gaps(index, groups) if running else ())]
+    gaps = [*nodes.gaps, *(coverage_gaps(index, groups) if running else ())]
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
     releases = find_unrendered(snapshot)
     for kind, count in Counter(release.kind for release in releases).items():
@@ -103,8 +103,8 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
         versions={**nodes.versions, **({"cni": cni} if (cni := detect_cni(index)) else {})},
         networks=detect_cidrs(index),
         left_out=tuple(notes),
-        doubts=tuple(gaps),
-        places={**nodes.places, **dict.fromkeys(("cni", "pods", "services"), "Kubernetes")},
+        gaps=tuple(gaps),
+        field_locations={**nodes.field_locations, **dict.fromkeys(("cni", "pods", "services"), "Kubernetes")},
         name=normalize_name(snapshot.name),
         running=running,
     )

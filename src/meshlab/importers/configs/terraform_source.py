@@ -115,7 +115,7 @@ class TerraformSource:
                 _HINT,
             )
         evaluation.versions |= image_version(resources)
-        gaps = (*spec.doubts, *_describe_assumed_zones(evaluation))
+        gaps = (*spec.gaps, *_describe_assumed_zones(evaluation))
         gaps += tuple(
             f"{key}: {version} comes from a Terraform variable or image name; check that the nodes run it"
             for key, version in evaluation.versions.items()
@@ -127,7 +127,7 @@ class TerraformSource:
             versions={**evaluation.versions, **spec.versions},
             parts=components,
             left_out=(*spec.left_out, *missing_notes),
-            doubts=gaps,
+            gaps=gaps,
         )
 
 
@@ -239,4 +239,4 @@ def _mark_unknown_count(component: PartialComponent, evaluation: HclEvaluation) 
     if component.kind is not Machine or not reason:
         return component
     gap = f"machines: the count depends on {reason}, which cannot be resolved from the files; assuming one"
-    return replace(component, doubts=(*component.doubts, gap))
+    return replace(component, gaps=(*component.gaps, gap))

@@ -61,7 +61,7 @@ def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
     components += _build_plain_components(partial_spec, {component.name for component in components})
     voter_gaps = () if control_planes else ("voters: the design has no control-plane nodes; none were added",)
     _attach_cluster_gaps(
-        components, (*voter_gaps, *partial_spec.doubts, *describe_cluster_defaults(partial_spec, ranges))
+        components, (*voter_gaps, *partial_spec.gaps, *describe_cluster_defaults(partial_spec, ranges))
     )
     name_counts = Counter(component.name for component in components)
     for duplicate, count in name_counts.items():
@@ -91,7 +91,7 @@ def _with_schedulable_nodes(partial_spec: PartialSpec) -> PartialSpec:
     return replace(
         partial_spec,
         settings={**partial_spec.settings, "allow_scheduling": True},
-        doubts=(*partial_spec.doubts, gap),
+        gaps=(*partial_spec.gaps, gap),
     )
 
 
@@ -106,7 +106,7 @@ def _without_needless_mesh(partial_spec: PartialSpec, sites: int) -> PartialSpec
         return partial_spec
     gap = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
     absent = partial_spec.absent | {model.Overlay, model.Discovery}
-    return replace(partial_spec, absent=absent, doubts=(*partial_spec.doubts, gap))
+    return replace(partial_spec, absent=absent, gaps=(*partial_spec.gaps, gap))
 
 
 def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
@@ -127,7 +127,7 @@ def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
                 continue
             if not defined_machines:
                 continue
-            partial = replace(partial, said={**partial.said, key: defined_machines})
+            partial = replace(partial, fields={**partial.fields, key: defined_machines})
         partials.append(partial)
     return replace(partial_spec, parts=tuple(partials), left_out=tuple(left_out))
 
@@ -138,7 +138,7 @@ def _build_plain_components(partial_spec: PartialSpec, used_names: set[str]) -> 
     for partial in (partial for kind in _KINDS_WITHOUT_DEFAULTS for partial in partial_spec.find_all(kind)):
         name = f"{partial.name[:49]}-{partial.kind.kind}" if partial.name in used_names else partial.name
         used_names.add(name)
-        components.append(partial.kind(name=name, gaps=partial.doubts, **partial.said))
+        components.append(partial.kind(name=name, gaps=partial.gaps, **partial.fields))
     return components
 
 

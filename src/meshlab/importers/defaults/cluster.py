@@ -34,7 +34,7 @@ def describe_cluster_defaults(partial_spec: PartialSpec, ranges: model.Networks)
             yield f"{key}: not specified; assuming version {getattr(versions, key)}"
     if "cni" not in partial_spec.versions:
         yield f"cni: not specified; assuming {versions.cni}, the Talos default"
-    rejected = {gap.partition(":")[0] for gap in partial_spec.doubts}
+    rejected = {gap.partition(":")[0] for gap in partial_spec.gaps}
     for key in _RANGES:
         if key not in partial_spec.networks and key not in rejected:
             yield f"{key}: not specified; assuming the CIDR {getattr(ranges, key)}"

@@ -45,13 +45,13 @@ def build_component(
     known
         Fields derived from other components.
     """
-    unspecified = [default for default in missing if default.field not in part.said]
+    unspecified = [default for default in missing if default.field not in part.fields]
     assumed = {default.field: default.value for default in unspecified if default.value is not None}
     assumptions = [
         f"{default.field.replace('_', '-')}: {default.gap}" for default in unspecified if default.gap
     ]
-    all_gaps = (*assumptions, *part.doubts, *gaps)
+    all_gaps = (*assumptions, *part.gaps, *gaps)
     return replace(
         template,
-        **{**assumed, **part.said, **known, "name": part.name, "gaps": tuple(dict.fromkeys(all_gaps))},
+        **{**assumed, **part.fields, **known, "name": part.name, "gaps": tuple(dict.fromkeys(all_gaps))},
     )

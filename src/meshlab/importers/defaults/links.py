@@ -39,7 +39,7 @@ def _link(a: str, b: str, template: Link, specified_link: PartialComponent | Non
     part = PartialComponent(
         Link,
         f"{a}--{b}",
-        specified_link.said if specified_link else {},
+        specified_link.fields if specified_link else {},
         specified_link.where if specified_link else "",
     )
     return build_component(template, part, defaults, (NO_RATES,), a=a, b=b)

@@ -31,7 +31,7 @@ def with_classes(partial_spec: PartialSpec) -> PartialSpec:
     unused_class_notes = (
         f"{machine_class.where}: no imported template uses machine class {machine_class.name}"
         for machine_class in partial_spec.classes
-        if machine_class.name not in members and machine_class.said
+        if machine_class.name not in members and machine_class.fields
     )
     return replace(
         partial_spec,
@@ -50,7 +50,7 @@ def without_host_zones(partial_spec: PartialSpec) -> PartialSpec:
     remaining = (partial for partial in partial_spec.parts if partial.kind is not Zone)
     return replace(
         partial_spec,
-        parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in remaining),
+        parts=tuple(replace(p, fields={k: v for k, v in p.fields.items() if k != "zone"}) for p in remaining),
     )
 
 
@@ -74,8 +74,8 @@ def build_machines(partial_spec: PartialSpec, places: SiteAssignments, reference
             gap = f"disks: the design gives no sizes; {FROM_REFERENCE}"
             partial = replace(
                 partial,
-                said={**partial.said, "disks": reference.workers[-1].disks},
-                doubts=(*partial.doubts, gap),
+                fields={**partial.fields, "disks": reference.workers[-1].disks},
+                gaps=(*partial.gaps, gap),
             )
         machine = drop_implied_labels(
             _build_machine(partial, placement, kinds[placement.site], reference, partial_spec.sketch)
@@ -150,9 +150,7 @@ def _build_machine(
     if any(default.field == "disks" and default.value for default in defaults):
         partial = replace(
             partial,
-            doubts=tuple(
-                gap for gap in partial.doubts if partial.get("disks") or not gap.startswith("disks:")
-            ),
+            gaps=tuple(gap for gap in partial.gaps if partial.get("disks") or not gap.startswith("disks:")),
         )
     location_fields: dict[str, Any] = {
         "site": placement.site,
@@ -169,7 +167,7 @@ def _get_size_defaults(partial: PartialComponent) -> list[FieldDefault]:
     if catalogue_entry is None:
         gap = f"instance type {name} is not in the catalogue; left unknown" if name else UNKNOWN
         return [FieldDefault("cores", None, gap), FieldDefault("memory", None, gap), no_disks]
-    uncertain = any(gap.startswith("instance-type:") for gap in partial.doubts)
+    uncertain = any(gap.startswith("instance-type:") for gap in partial.gaps)
     gap = f"inferred from instance type {name}" if uncertain else ""
     included_disk = FieldDefault("disks", (Disk("sda", catalogue_entry.disk, system=True),), "")
     return [

@@ -122,7 +122,7 @@ class _SiteAssigner:
         if not self.fallback_sites:
             name = next(name for n in count(1) if (name := f"dc-{n}") not in self.sites)
             gap = "site: not specified for machines outside the known subnets; assuming they share a site"
-            self.sites[name] = PartialComponent(Site, name, doubts=(gap,))
+            self.sites[name] = PartialComponent(Site, name, gaps=(gap,))
             self.fallback_sites.add(name)
         return next(iter(self.fallback_sites))
 
@@ -304,7 +304,7 @@ class _SiteAssigner:
 
 
 def _default_site(name: str) -> PartialComponent:
-    return PartialComponent(Site, name, doubts=("site: not specified; assuming all machines share a site",))
+    return PartialComponent(Site, name, gaps=("site: not specified; assuming all machines share a site",))
 
 
 def _contains(network: str, address_or_cidr: str) -> bool:

@@ -30,7 +30,7 @@ def build_mesh(partial_spec: PartialSpec, reference: Topology) -> list[model.Com
 
 def _overlay(partial_spec: PartialSpec) -> model.Overlay:
     partial = partial_spec.find_first(model.Overlay) or PartialComponent(
-        model.Overlay, "kubespan", doubts=("overlay: not specified; assuming KubeSpan",)
+        model.Overlay, "kubespan", gaps=("overlay: not specified; assuming KubeSpan",)
     )
     defaults = [FieldDefault("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
     discovery = partial_spec.find_first(model.Discovery)
@@ -43,7 +43,7 @@ def _discovery(partial_spec: PartialSpec, reference: Topology) -> model.Discover
     partial = partial_spec.find_first(model.Discovery) or PartialComponent(
         model.Discovery,
         "discovery",
-        doubts=("endpoint: not specified; assuming the public discovery service, as KubeSpan needs one",),
+        gaps=("endpoint: not specified; assuming the public discovery service, as KubeSpan needs one",),
     )
     return build_component(reference.discovery, partial, (), (NO_RATES,))
 
@@ -171,10 +171,10 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
     """Map a workload's nodes to machine names. Pods on other nodes are left to the scheduler."""
     nodes = partial.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
-    fields = {**partial.said, "machines": machines}
+    fields = {**partial.fields, "machines": machines}
     unmapped_count = len(nodes) - len(machines)
     if not unmapped_count:
-        return replace(partial, said=fields)
+        return replace(partial, fields=fields)
     if partial.get("controller") in ("static", "daemonset"):
         fields["replicas"] = len(machines) or int(partial.get("controller") == "daemonset")
     elif machines:
@@ -182,4 +182,4 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
     for key in ("role", "audit_storage", "snapshot_storage", "snapshot_every"):  # a profile needs every node
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
-    return replace(partial, kind=model.Application, said=fields, doubts=(*partial.doubts, gap))
+    return replace(partial, kind=model.Application, fields=fields, gaps=(*partial.gaps, gap))

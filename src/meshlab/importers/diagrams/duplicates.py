@@ -60,4 +60,4 @@ def _flag_duplicate(machine: PartialComponent, other: PartialComponent) -> Parti
     gap = (
         f"machines: possible duplicate of {other.where}; assuming a separate machine (exclude it with `--as`)"
     )
-    return replace(machine, doubts=(*machine.doubts, gap))
+    return replace(machine, gaps=(*machine.gaps, gap))

@@ -109,7 +109,7 @@ def _keep_single_cluster(diagram_specs: list[PartialSpec]) -> list[PartialSpec]:
         ]
 
     def detail_score(diagram_spec: PartialSpec) -> tuple[int, int]:
-        return sum("address" in machine.said for machine in diagram_spec.find_all(Machine)), len(
+        return sum("address" in machine.fields for machine in diagram_spec.find_all(Machine)), len(
             diagram_spec.find_all(Machine)
         )
 

@@ -121,10 +121,10 @@ class _DiagramInterpreter:
             drawn=drawn,
             left_out=tuple(self.left_out),
             questions=tuple(self.questions),
-            places=dict.fromkeys(
+            field_locations=dict.fromkeys(
                 (*label_spec.versions, *label_spec.networks, *label_spec.settings), self.file
             ),
-            doubts=(*label_spec.doubts, *self._external_etcd_gaps()),
+            gaps=(*label_spec.gaps, *self._external_etcd_gaps()),
         )
 
     def _external_etcd_gaps(self) -> Iterator[str]:

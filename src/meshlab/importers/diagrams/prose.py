@@ -100,7 +100,7 @@ class DesignProse:
             networks,
             {"allow_scheduling": True} if _BOTH_ROLES.search(self.text) else {},
             absent=frozenset(absent),
-            doubts=tuple(gaps),
+            gaps=tuple(gaps),
         )
 
     def _versions(self, gaps: list[str]) -> Iterator[tuple[str, str]]:

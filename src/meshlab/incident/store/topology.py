@@ -95,7 +95,7 @@ def derive_topology(
         partial_spec,
         parts=components,
         versions=versions,
-        doubts=(_INVENTORY_GAP_PREFIX + basis, *partial_spec.doubts),
+        gaps=(_INVENTORY_GAP_PREFIX + basis, *partial_spec.gaps),
     )
     try:
         check_machine_limit([len(partial_spec.find_all(Machine))], ORIGIN)
@@ -220,7 +220,7 @@ def _convert_resource(kind: str, identity: str, spec: Mapping[str, Any], file: s
             as_string(spec.get("operatingSystem")).removeprefix("Talos (").removesuffix(")")
         )
         machine = _make_machine(normalize_name(identity), role, next(iter(addresses), ""), file, *caveats)
-        return PartialSpec((machine,), {"talos": version} if version else {}, places={"talos": file})
+        return PartialSpec((machine,), {"talos": version} if version else {}, field_locations={"talos": file})
     if kind == "SiderolinkStatuses" and spec.get("host"):
         return PartialSpec(
             (
@@ -275,7 +275,7 @@ def _infer_raft_groups(
             f"not all {len(etcd)} logged members match a node" if etcd else "the evidence has no member list"
         )
         yield PartialComponent(
-            RaftGroup, "etcd", doubts=(f"voters: {reason}; assuming one on each control-plane node",)
+            RaftGroup, "etcd", gaps=(f"voters: {reason}; assuming one on each control-plane node",)
         )
     if vault and {component.name for component in partial_spec.find_all(Machine)}.issuperset(vault):
         yield PartialComponent(Workload, "vault-server", {"role": "vault", "machines": vault})

@@ -62,7 +62,7 @@ class Advice:
             "margin": status.margin,
             "next_loss_ends_it": [
                 {"component": critical.component, "failures_per_year": critical.reliability.rate * YEAR_S}
-                for critical in status.breakers
+                for critical in status.critical_components
             ],
             "must_not": [asdict(prohibition) for prohibition in self.prohibitions],
             "actions": [

@@ -28,7 +28,8 @@ class GroupQuorumStatus:
 
     ``up`` lists the voters whose machine is running. ``lost`` maps each other voter to the failed component
     that contains it. ``margin`` is the number of further voters, chosen arbitrarily, that can fail without
-    losing quorum; a negative margin counts the missing voters. ``breakers`` are the remaining single points of
+    losing quorum; a negative margin counts the missing voters. ``critical_components`` are the remaining single
+    points of
     failure: components whose failure would break the quorum.
     """
 
@@ -38,7 +39,7 @@ class GroupQuorumStatus:
     up: tuple[str, ...]
     lost: dict[str, str]
     margin: int
-    breakers: tuple[CriticalComponent, ...]
+    critical_components: tuple[CriticalComponent, ...]
 
     @property
     def serving(self) -> bool:
@@ -47,7 +48,7 @@ class GroupQuorumStatus:
     @property
     def rate(self) -> float:
         """The combined failure rate, per second, of the single points of failure."""
-        return sum(critical.reliability.rate for critical in self.breakers)
+        return sum(critical.reliability.rate for critical in self.critical_components)
 
 
 def assess_quorum(

@@ -43,7 +43,11 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
     limits = exploration.limits
     unlimited = float("inf")
     descriptions = {"fits": "every workload fits on its machine"}
-    if any(violation.constraint == "price" for design in exploration.designs for violation in design.missed):
+    if any(
+        violation.constraint == "price"
+        for design in exploration.designs
+        for violation in design.missed_limits
+    ):
         descriptions["price"] = "the design adds no item with an unknown price"
     if exploration.load:
         for kind in exploration.today.measures.latency:
@@ -62,7 +66,7 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
             f"no resource runs out within {limits.horizon:.0f} months ({CONFIDENCE:.0%} probability)"
         )
     if exploration.sizing and any(
-        violation.constraint == "n+1" for design in exploration.designs for violation in design.missed
+        violation.constraint == "n+1" for design in exploration.designs for violation in design.missed_limits
     ):
         descriptions["n+1"] = exploration.sizing.goal
     return tuple(
@@ -72,7 +76,7 @@ def summarise_constraints(exploration: Exploration) -> tuple[ConstraintSummary, 
 
 def _count_violations(exploration: Exploration, constraint: str, text: str) -> ConstraintSummary:
     violated_by_design = [
-        [violation.constraint for violation in design.missed] for design in exploration.designs
+        [violation.constraint for violation in design.missed_limits] for design in exploration.designs
     ]
     return ConstraintSummary(
         constraint,

@@ -39,14 +39,14 @@ from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 class EvaluatedDesign:
     """A design with its metrics and its outcome.
 
-    ``missed`` lists the violated constraints, starting with the one that rejects it. ``front`` is true on the
+    ``missed_limits`` lists the violated constraints, starting with the one that rejects it. ``front`` is true on the
     Pareto front; ``dominated_by`` names a better design on the front. ``worst`` is the service with the most
     downtime.
     """
 
     design: Design
     measures: DesignMetrics
-    missed: tuple[ConstraintViolation, ...]
+    missed_limits: tuple[ConstraintViolation, ...]
     front: bool
     dominated_by: str | None
     worst: str
@@ -54,7 +54,7 @@ class EvaluatedDesign:
     @property
     def rejected(self) -> ConstraintViolation | None:
         """The violation that rejects the design, or None."""
-        return self.missed[0] if self.missed else None
+        return self.missed_limits[0] if self.missed_limits else None
 
     def to_dict(self, horizon: float) -> dict[str, Any]:
         """Return JSON-compatible data; infinite times become None."""
@@ -91,7 +91,7 @@ class EvaluatedDesign:
             "front": self.front,
             "dominated_by": self.dominated_by,
             "rejected": self.rejected.to_dict() if self.rejected else None,
-            "missed": [entry.constraint for entry in self.missed],
+            "missed": [entry.constraint for entry in self.missed_limits],
         }
 
 

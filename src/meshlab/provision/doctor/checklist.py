@@ -147,7 +147,7 @@ def check_plan(plan: Plan, topology: Topology, context: OperationContext) -> Che
 
 def cluster_exists(context: OperationContext) -> bool:
     """Return whether an earlier run has created the cluster."""
-    return KUBECONFIG in context.strongbox
+    return KUBECONFIG in context.secret_store
 
 
 def _run_check_groups(

@@ -55,7 +55,7 @@ def require_vault_access(
     workload = builder.find_vault()
     if workload is None:
         raise CannotPlan("the spec has no Vault workload")
-    store = observed.context.strongbox
+    store = observed.context.secret_store
     if not has_token(builder.target, store):
         raise CannotPlan(
             "Vault's root token was revoked: set vault_token_file in the target, or do this manually with the key"

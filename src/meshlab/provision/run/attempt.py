@@ -141,7 +141,7 @@ class StepAttempt:
         matches = isinstance(probe, Found) and not probe.differs
         if isinstance(probe, Unreachable):
             # Only operations that wait for their host themselves report this, so proceed to run the step.
-            self._context.say(probe.reason)
+            self._context.report_progress(probe.reason)
             return None
         if self._step.intent == "remove":
             return None if isinstance(probe, Found) else self._adopt("already removed", {})
@@ -208,7 +208,7 @@ class StepAttempt:
         if self._gate is None:
             return nullcontext()
         edits = self._operation.pending_edits(self._make_context())
-        return self._gate.admit(self._step, self._context.stop, self._context.say, edits)
+        return self._gate.admit(self._step, self._context.stop, self._context.report_progress, edits)
 
     def _perform_once(self) -> Result:
         self._attempts += 1
@@ -291,7 +291,7 @@ class StepAttempt:
 
     def _back_off(self, backoff_s: float, reason: str) -> float:
         """Wait with jitter, and return the next backoff in seconds."""
-        self._context.say(reason)
+        self._context.report_progress(reason)
         if self._context.stop.wait(backoff_s * random.uniform(0.5, 1.0)):
             raise StepFailed("the run was stopped", "stop")
         return min(backoff_s * 2, BACKOFF_CEILING_S)

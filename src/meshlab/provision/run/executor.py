@@ -193,7 +193,9 @@ class Executor:
             self._journal.add(self._plan.run, step.id, RecordKind.PROGRESS, text)
 
         results = dict(self._results)
-        context = self._context.with_changes(results=results, say=report_progress, journal=self._journal)
+        context = self._context.with_changes(
+            results=results, report_progress=report_progress, journal=self._journal
+        )
         attempt = StepAttempt(self._plan.run, step, context, self._journal, self._boundary, self._gate)
         with permission.guard_requests(self._ensure_lease):
             return (

@@ -54,13 +54,13 @@ def resolve(
         except StepFailed as error:
             if error.reaction not in ("retry", "unknown") or clock() >= retry_deadline:
                 raise
-            context.say(f"cannot check the current state yet: {error}")
+            context.report_progress(f"cannot check the current state yet: {error}")
             _pause(context)
             continue
         if isinstance(probe, Unreachable):
             if clock() >= retry_deadline:
                 raise StepFailed(f"{operation.step.title}: {probe.reason}", "retry", silent=True)
-            context.say(f"cannot check the current state yet: {probe.reason}")
+            context.report_progress(f"cannot check the current state yet: {probe.reason}")
             _pause(context)
             continue
         if isinstance(probe, Found) and not probe.differs and not is_removal:

@@ -40,38 +40,38 @@ class OperationContext:
     ----------
     cluster
         The cluster name, with which all resources are tagged.
-    strongbox
+    secret_store
         The cluster's encrypted secret store.
     absent
         While a plan is compared with live state: the ids of the steps whose resource is known not to exist.
     token
         The client (idempotency) token of this attempt.
-    say
+    report_progress
         Reports progress. Messages are written to the journal, so they must not contain secrets.
-    look
+    query_cache
         While a plan is compared with live state: a cache of query results shared by its steps. Otherwise None.
     """
 
     target: Target
     cluster: str
-    strongbox: SecretStore
+    secret_store: SecretStore
     connections: Connections
     journal: Journal | None = None
     results: Mapping[str, Result] = field(default_factory=dict)
     absent: frozenset[str] = frozenset()
     token: str = ""
-    say: Callable[[str], None] = _discard_progress
+    report_progress: Callable[[str], None] = _discard_progress
     stop: threading.Event = field(default_factory=threading.Event)
-    look: SingleFlightCache | None = None
+    query_cache: SingleFlightCache | None = None
 
     @property
     def ownership(self) -> Ownership:
         """The records of what this state created or adopted."""
-        return self.get_cached("ownership", lambda: Ownership(self.strongbox, self.journal))
+        return self.get_cached("ownership", lambda: Ownership(self.secret_store, self.journal))
 
     def get_cached(self, key: str, compute: Callable[[], T]) -> T:
         """Return `compute()`, cached under `key` while a plan is compared with live state."""
-        return compute() if self.look is None else self.look.get_or_compute(key, compute)
+        return compute() if self.query_cache is None else self.query_cache.get_or_compute(key, compute)
 
     def require_result(self, step: str) -> Result:
         """Return the result of an earlier step, or raise `MissingPrerequisiteError` if it has none yet."""
@@ -111,7 +111,7 @@ class OperationContext:
             if isinstance(probe, Found) and not probe.differs:
                 return probe.result
             if probe.reason and probe.reason != last_reason:
-                self.say(probe.reason)
+                self.report_progress(probe.reason)
                 last_reason = probe.reason
             if time.monotonic() >= deadline:
                 hint = f". {probe.hint}" if isinstance(probe, Absent) and probe.hint else ""

@@ -21,4 +21,4 @@ def open_context(
     secret_store = SecretStore.for_workspace(workspace)
     with workspace.open_journal() as journal, Connections(target, cluster, secret_store) as connections:
         context = OperationContext(target, cluster, secret_store, connections, journal)
-        yield context.with_changes(say=report_progress) if report_progress else context
+        yield context.with_changes(report_progress=report_progress) if report_progress else context

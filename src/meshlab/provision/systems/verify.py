@@ -64,7 +64,7 @@ class VerifyCluster(Operation):
         )
         for outcome in outcomes:
             label = outcome.status.upper() if outcome.is_blocking else outcome.status
-            context.say(f"{label}: {outcome.claim} ({outcome.measured})")
+            context.report_progress(f"{label}: {outcome.claim} ({outcome.measured})")
         result: Result = {
             "holds": not any(outcome.is_blocking for outcome in outcomes),
             "claims": [outcome.to_dict() for outcome in outcomes if outcome.required],

@@ -110,7 +110,9 @@ def apply_faults(
         clean_stops=fault_effects.clean_stops,
         removed=fault_effects.removed,
         sealed=fault_effects.sealed,
-        audit_blocked={process: windows_to_track(periods) for process, periods in fault_effects.mute.items()},
+        audit_blocked={
+            process: windows_to_track(periods) for process, periods in fault_effects.audit_blocked.items()
+        },
         rewound=fault_effects.rewound,
         no_node=fault_effects.no_node,
         dead_voters=fault_effects.dead_voters,
@@ -123,11 +125,11 @@ def apply_faults(
         (faults.halted, fault_effects.halted),
         (faults.disk_stalled, fault_effects.stalled),
         (faults.over_quota, fault_effects.full),
-        (faults.mtu_blackhole, fault_effects.narrow),
+        (faults.mtu_blackhole, fault_effects.mtu_black_holes),
     ):
         tracks.update({name: windows_to_track(periods) for name, periods in windows.items()})
-    faults.crashed = {process: merge_windows(periods) for process, periods in fault_effects.ended.items()}
-    faults.paused = {process: windows_to_track(periods) for process, periods in fault_effects.held.items()}
+    faults.crashed = {process: merge_windows(periods) for process, periods in fault_effects.crashed.items()}
+    faults.paused = {process: windows_to_track(periods) for process, periods in fault_effects.paused.items()}
     faults.kubelet_down = _build_kubelet_tracks(fault_effects, parameters, streams)
     faults.no_disk = _build_disk_outages(fault_effects, topology, parameters, streams)
     discovery = topology.discovery
@@ -162,16 +164,16 @@ def _build_kubelet_tracks(
 ) -> dict[str, Track[bool]]:
     """Return when each kubelet is down. Talos restarts a kubelet that exits, but not one that hangs."""
     outages: dict[str, list[Window]] = {}
-    for (component, machine), windows in fault_effects.ended.items():
+    for (component, machine), windows in fault_effects.crashed.items():
         if component == KUBELET:
             outages[machine] = [
                 (at, compute_service_restart(at, until, parameters), reason)
                 for at, until, reason in merge_windows(windows)
             ]
-    for (component, machine), windows in fault_effects.held.items():
+    for (component, machine), windows in fault_effects.paused.items():
         if component == KUBELET:
             outages.setdefault(machine, []).extend(windows)
-    for machine, windows in fault_effects.narrow.items():
+    for machine, windows in fault_effects.mtu_black_holes.items():
         for at, until, reason in merge_windows(windows):
             next_status_at = at + float(
                 parameters.distribution("node.status-phase").sample(streams.get(f"{machine}/status"))

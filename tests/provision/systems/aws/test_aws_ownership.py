@@ -73,9 +73,9 @@ def test_second_state_must_adopt_before_changing(instant: EmulatedAccount, desig
     assert execute_with_runner(second, second.plan(design, "destroy"), design) is Outcome.FAILED
 
     restored = make_other_state(instant, "restored")
-    instant.strongbox.copy_to(restored.strongbox)
+    instant.secret_store.copy_to(restored.secret_store)
     assert list_unowned(restored, design) == []
-    instant.strongbox.clear()
+    instant.secret_store.clear()
     assert list_unowned(instant, design) == [], "the journal is enough after `restore --lost`"
 
     assert second.execute(plan_adoption(design, second.target)) is Outcome.DONE
@@ -96,7 +96,7 @@ def test_legacy_resources_are_owned_through_journal(
             AwsOperation, "build_tags", lambda self, _: build_resource_tags("hybrid", self.settings["part"])
         )
         assert instant.execute(instant.plan(design)) is Outcome.DONE, instant.last_run_message
-    instant.strongbox.clear()
+    instant.secret_store.clear()
     with instant.acquire_runner() as (_, context):
         (zone,) = addresses.find_cluster_zones(context)
         route53 = context.connections.aws.client("route53")

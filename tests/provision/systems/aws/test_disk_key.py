@@ -66,7 +66,7 @@ def test_destroy_keeps_vault_key_and_reports_leftovers(account: EmulatedAccount,
     assert "remove/aws/vault-key" in [
         step.id for step in destroy(cluster, account.target, compare_live=False)
     ]
-    EncryptedSnapshotStore(account.workspace, account.strongbox).save("vault-1", [b"a"])
+    EncryptedSnapshotStore(account.workspace, account.secret_store).save("vault-1", [b"a"])
     destroy_plan = destroy(cluster, account.target, compare_live=False)
     assert "KMS key alias/hybrid-vault is kept" in format_cautions(destroy_plan)[-1]
     assert account.execute(account.plan(cluster)) is Outcome.DONE

@@ -271,7 +271,7 @@ def test_run_fails_while_lease_is_taken(
     plan = make_small_plan(world.path)
     with open_context(target, plan.cluster) as context:
         kubeconfig = Secret(json.dumps(servers.kubeconfig()), name="kubeconfig")
-        context.strongbox.put(KUBECONFIG, kubeconfig)
+        context.secret_store.put(KUBECONFIG, kubeconfig)
         assert context.journal is not None
         approval = approve(plan, format_approval_phrase(plan), context.journal)
     with DistributedLease(

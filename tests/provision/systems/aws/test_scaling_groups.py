@@ -133,7 +133,7 @@ def test_pending_voter_survives_faults_and_removal(instant: EmulatedAccount, clu
             rejected.append(caught.value.kind)
             now.append(now[-1] + 1)
 
-        operation.undo(context.with_changes(say=on_progress))
+        operation.undo(context.with_changes(report_progress=on_progress))
     assert rejected == [ErrorKind.NOT_READY] * 2
     assert (get_group_members(instant), instant.cloud.instances.state(voter)) == ({}, "running")
 

@@ -235,7 +235,9 @@ def create_vpc_while_fenced(
 
         vpc = create_operation(account.plan(cluster)["aws/vpc"])
         with permission.guard_requests(permit), pytest.raises(Fenced):
-            vpc.perform(OperationContext(account.target, "hybrid", account.strongbox, connections, journal))
+            vpc.perform(
+                OperationContext(account.target, "hybrid", account.secret_store, connections, journal)
+            )
 
 
 def test_fenced_runner_deletes_duplicate_vpc(account: EmulatedAccount, cluster: Topology) -> None:

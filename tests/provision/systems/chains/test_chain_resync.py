@@ -57,7 +57,7 @@ def test_occupied_install_disk_needs_approval(tmp_path: Path, cluster: Topology,
                 for name, host, holds in (("used", 21, ("u-tron",)), ("fresh", 22, ()))
             )
             with open_context(target, "hybrid") as context:
-                context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
+                context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
                 for machine in (used, fresh):
                     await machine.power_on()
                     await machine.wait_for("maintenance", WAIT_TIMEOUT_S)

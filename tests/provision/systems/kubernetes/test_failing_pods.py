@@ -67,7 +67,7 @@ class FailingPodConnections:
 def make_fast_context(target: Target, connections: object, deadline_s: float = 20.0) -> OperationContext:
     waits = dict.fromkeys(("chains_ready", "pods_running", "nodes_ready", "kubernetes_api"), deadline_s)
     base = make_context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
-    base.strongbox.put("ethereum jwt", Secret(STORED_SECRET), replace=True)
+    base.secret_store.put("ethereum jwt", Secret(STORED_SECRET), replace=True)
     return base.with_changes(connections=connections)
 
 

@@ -37,7 +37,7 @@ from support.api_servers import ApiServerGroup
 @pytest.fixture
 def context(target: Target) -> Iterator[OperationContext]:
     with closing(ApiServerGroup()) as servers, open_context(target, "hybrid") as context:
-        context.strongbox.put(KUBECONFIG, Secret(json.dumps(servers.kubeconfig())))
+        context.secret_store.put(KUBECONFIG, Secret(json.dumps(servers.kubeconfig())))
         yield context
 
 
@@ -131,7 +131,7 @@ def test_destroy_spares_services_of_another_cluster(
 
     owned_api = context.connections.kubernetes
     with open_context(
-        make_target(owned_api, context.strongbox.require(KUBECONFIG).reveal_text()), "hybrid"
+        make_target(owned_api, context.secret_store.require(KUBECONFIG).reveal_text()), "hybrid"
     ) as owned_context:
         settle(step, owned_context)
     assert owned_api.read(service) is None

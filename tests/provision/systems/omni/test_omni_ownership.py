@@ -208,7 +208,7 @@ def test_update_respects_locks_and_foreign_settings(site: BareMetalSite) -> None
 def test_stored_talosconfig_does_not_prove_ownership(site: BareMetalSite) -> None:
     create_foreign_cluster(site)
     with open_context(site.target, "lab") as context:
-        context.strongbox.put(TALOSCONFIG, Secret(site.client.talosconfig("lab")))
+        context.secret_store.put(TALOSCONFIG, Secret(site.client.talosconfig("lab")))
     with pytest.raises(NotOwned):
         plan_reboot(site.topology, site.target, ["worker-1"])
 
@@ -219,9 +219,9 @@ def test_a_revoked_kubeconfig_is_reissued(site: BareMetalSite) -> None:
     step = site.plan()["omni/kubeconfig"]
     with open_context(site.target, "lab") as context:
         create_operation(step).perform(context)
-        stored = context.strongbox.require(KUBECONFIG)
+        stored = context.secret_store.require(KUBECONFIG)
         signature = Kubeconfig.read(stored).token.reveal().rpartition(".")[2]
-        context.strongbox.update(
+        context.secret_store.update(
             {KUBECONFIG: Secret(stored.reveal_text().replace(signature, signature[::-1]))}
         )
 

@@ -309,7 +309,7 @@ def test_mode_comes_from_target_then_spec(cluster: Topology, target: Target) -> 
 def test_existing_cluster_keeps_its_mode(cluster: Topology, target: Target) -> None:
     with open_context(target, cluster.name) as context:
         talosconfig = Talosconfig.issue(SecretsBundle.generate(), cluster.name)
-        context.strongbox.put(TALOSCONFIG, talosconfig.to_yaml())
+        context.secret_store.put(TALOSCONFIG, talosconfig.to_yaml())
     assert detect_mode(cluster, replace(target, mode="omni")) == "direct"
     with pytest.raises(CannotPlan, match="omit --mode omni"):
         plan_bringup(cluster, target, mode="omni", compare_live=False)
@@ -325,7 +325,7 @@ def test_omni_options_round_trip_through_template(tmp_path: Path, cluster: Topol
     assert list(desired["schematic-hybrid"].extensions) == ["siderolabs/nvme-cli"]
     assert desired["hybrid-workers"].upgrade_strategy_config.rolling.max_parallelism == 2
     assert not desired["hybrid-control-planes"].HasField("upgrade_strategy_config")
-    (imported,) = [part.said for part in import_text(text, "t.yaml").parts if part.kind is Orchestrator]
+    (imported,) = [part.fields for part in import_text(text, "t.yaml").parts if part.kind is Orchestrator]
     assert imported == {"disk_encryption": False, **options}
 
 

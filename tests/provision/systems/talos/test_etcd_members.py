@@ -181,7 +181,7 @@ def test_node_rejoins_after_stuck_learner_is_removed(tmp_path: Path, target: Tar
                 return False
 
             with open_context(target, "hybrid") as context:
-                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+                context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 await call(clock.until, lambda: try_remove(last), "it to be out", pause_s=0.2)
                 assert nodes[0].etcd is not None
                 stuck_learner = (

@@ -72,7 +72,7 @@ def test_rejected_credentials_are_reported(tmp_path: Path, target: Target, confi
     async def scenario(site: TalosTestSite, context: OperationContext, step: Step) -> None:
         await wait_for_probe(step, context, Found)
         expired = Talosconfig.issue(shared_bundle(), "test", lifetime=timedelta(microseconds=1))
-        context.strongbox.put(TALOSCONFIG, expired.to_yaml(), replace=True)
+        context.secret_store.put(TALOSCONFIG, expired.to_yaml(), replace=True)
         with open_context(target, "hybrid") as later:
             probe = await call(create_operation(step).probe, later)
             assert isinstance(probe, Unreachable) and "certificate expired" in probe.reason
@@ -106,8 +106,8 @@ def test_talos_1_12_accepts_its_config(tmp_path: Path, cluster: Topology, target
                 for name in ("waits", "config")
             )
             with open_context(target, "hybrid") as context:
-                context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
-                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+                context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
+                context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 result = await wait_for_probe(wait_step, context, Found)
                 assert result == Found({"version": "v1.12.11", "configured": False})
                 await call(create_operation(config).perform, context)
@@ -121,9 +121,9 @@ def test_config_requires_matching_fingerprint(tmp_path: Path, target: Target, co
     async def apply_config(site: TalosTestSite, fingerprint: str) -> None:
         pinned = replace(target, fingerprints={site.address(21): fingerprint})
         with open_context(pinned, "hybrid") as context:
-            if not context.strongbox.get(TALOSCONFIG):
-                context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
-                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+            if not context.secret_store.get(TALOSCONFIG):
+                context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
+                context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
             await call(create_operation(readdress_step(config_step, site.address(21))).perform, context)
 
     async def scenario() -> None:
@@ -158,7 +158,7 @@ def test_two_etcd_clusters_require_manual_action(tmp_path: Path, cluster: Topolo
                 bootstrap.to_dict() | {"settings": {"node": addresses[0], "control_plane": addresses}}
             )
             with open_context(target, "hybrid") as context:
-                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+                context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 with pytest.raises(StepFailed, match="two separate etcd") as caught:
                     await call(create_operation(step).probe, context)
                 assert caught.value.reaction == "needs-you"
@@ -196,7 +196,9 @@ def test_unrecorded_reboot_is_detected_by_boot_id(
         assert journal is not None
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         journaling = context.with_changes(
-            say=lambda text: journal.add(plan.run, reboot_step.id, RecordKind.PROGRESS, text) and None
+            report_progress=lambda text: (
+                journal.add(plan.run, reboot_step.id, RecordKind.PROGRESS, text) and None
+            )
         )
         assert isinstance(await call(create_operation(reboot_step).probe, context), Absent)
         result = await call(create_operation(reboot_step).perform, journaling)
@@ -210,9 +212,9 @@ def test_unrecorded_reboot_is_detected_by_boot_id(
 def test_talosconfig_is_renewed_before_expiry(cluster: Topology, target: Target) -> None:
     renewal = create_operation(plan_bringup(cluster, target, compare_live=False)["strongbox/talosconfig"])
     with open_context(target, "hybrid") as context:
-        context.strongbox.put(TALOS_SECRETS, shared_bundle().to_yaml())
+        context.secret_store.put(TALOS_SECRETS, shared_bundle().to_yaml())
         old = Talosconfig.issue(shared_bundle(), "hybrid", lifetime=timedelta(days=20))
-        context.strongbox.put(TALOSCONFIG, old.to_yaml())
+        context.secret_store.put(TALOSCONFIG, old.to_yaml())
         result = renewal.probe(context)
         assert isinstance(result, Found) and result.reason.startswith("certificate expires on 2")
         assert result.differs[0].lines()[1] == "+ certificate: renewed"

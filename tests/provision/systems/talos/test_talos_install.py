@@ -51,8 +51,8 @@ def site(tmp_path: Path, loop: BackgroundLoop) -> Iterator[talos_site.TalosTestS
 @pytest.fixture
 def context(site: talos_site.TalosTestSite, target: Target) -> Iterator[OperationContext]:
     with open_context(target, "hybrid") as run_context:
-        run_context.strongbox.put(TALOS_SECRETS, site.bundle.to_yaml())
-        run_context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+        run_context.secret_store.put(TALOS_SECRETS, site.bundle.to_yaml())
+        run_context.secret_store.put(TALOSCONFIG, site.talosconfig.to_yaml())
         yield run_context
 
 

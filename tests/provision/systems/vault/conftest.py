@@ -25,5 +25,5 @@ def vault_servers(
 def on_vault(vault_servers: VaultSite, tmp_path_factory: pytest.TempPathFactory) -> OperationContext:
     """An operation context whose secret store has the servers' keys."""
     ctx = make_context(make_fast_target(tmp_path_factory.mktemp("state")))
-    vault_servers.initialize(lambda reply: ctx.strongbox.put(keys.INIT_REPLY, reply))
+    vault_servers.initialize(lambda reply: ctx.secret_store.put(keys.INIT_REPLY, reply))
     return ctx.with_changes(connections=vault_servers.connections)

@@ -104,7 +104,7 @@ def test_renewed_at_two_thirds_without_downtime(
         connections=SimpleNamespace(vault=on_vault.connections.vault, kubernetes=cluster)  # type: ignore[arg-type]
     )
     authority = vault_servers.authority
-    ctx.strongbox.update(
+    ctx.secret_store.update(
         {
             VAULT_AUTHORITY: Secret(f"{authority.certificate}\0{authority.key.reveal()}"),
             VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 240, monkeypatch),
@@ -122,11 +122,11 @@ def test_renewed_at_two_thirds_without_downtime(
     )
 
     old = issue_aged_certificate(vault_servers, 250, monkeypatch)
-    ctx.strongbox.update({VAULT_CERTIFICATE: old})
+    ctx.secret_store.update({VAULT_CERTIFICATE: old})
     assert "certificate expires on" in str(tls.probe(ctx))
     states = [vault_servers.client(n).health().code for n in range(3)]
     tls.perform(ctx)
-    assert ctx.strongbox.require(VAULT_CERTIFICATE).reveal_text() != old.reveal()
+    assert ctx.secret_store.require(VAULT_CERTIFICATE).reveal_text() != old.reveal()
     assert "outdated certificate" in str(pods["vault-1"].probe(ctx))
 
     cluster.reloaded.clear()
@@ -134,7 +134,7 @@ def test_renewed_at_two_thirds_without_downtime(
         pod.perform(ctx)
 
     assert cluster.reloaded == list(PODS)
-    newest = decode_key_pair(ctx.strongbox.require(VAULT_CERTIFICATE)).certificate
+    newest = decode_key_pair(ctx.secret_store.require(VAULT_CERTIFICATE)).certificate
     for pod in PODS:
         assert cluster.certificate(None, "vault", pod, 8200).strip() == newest.strip()
     assert [vault_servers.client(n).health().code for n in range(3)] == states
@@ -149,7 +149,7 @@ def test_interrupted_renewal_resumes(
     """The new certificate is stored but not applied. The next run applies it instead of issuing another."""
     ctx = on_vault.with_changes(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
     authority = vault_servers.authority
-    ctx.strongbox.update(
+    ctx.secret_store.update(
         {
             VAULT_AUTHORITY: Secret(f"{authority.certificate}\0{authority.key.reveal()}"),
             VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 300, monkeypatch),
@@ -164,10 +164,10 @@ def test_interrupted_renewal_resumes(
         patch.setattr(cluster, "apply", interrupt)
         with pytest.raises(KeyboardInterrupt):
             tls.perform(ctx)
-    new = ctx.strongbox.require(VAULT_CERTIFICATE)
+    new = ctx.secret_store.require(VAULT_CERTIFICATE)
     assert isinstance(tls.probe(ctx), Absent)
     tls.perform(ctx)
-    assert ctx.strongbox.require(VAULT_CERTIFICATE) == new
+    assert ctx.secret_store.require(VAULT_CERTIFICATE) == new
     assert cluster.secret is not None
     assert cluster.read_secret_file("tls.crt") == decode_key_pair(new).certificate
 
@@ -175,7 +175,7 @@ def test_interrupted_renewal_resumes(
 def test_expiry_and_renewal_dates_are_known_offline(
     on_vault: OperationContext, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    on_vault.strongbox.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 0, monkeypatch)})
+    on_vault.secret_store.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 0, monkeypatch)})
     dates = read_vault_certificate_dates(reference(), on_vault.target)
     assert dates is not None
     expires, renewed = (date.fromisoformat(dates[day]) for day in ("ends", "renewed_from"))
@@ -189,7 +189,7 @@ def test_stale_certificate_file_is_reported(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     ctx = on_vault.with_changes(connections=SimpleNamespace(kubernetes=cluster))  # type: ignore[arg-type]
-    ctx.strongbox.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 1, monkeypatch)})
+    ctx.secret_store.update({VAULT_CERTIFICATE: issue_aged_certificate(vault_servers, 1, monkeypatch)})
     monkeypatch.setattr(cluster, "merge", lambda item, change: None)  # the kubelet never updates the file
     operation = create_operation(
         plan_bringup(reference(), ctx.target, compare_live=False)["vault/certificate-vault-0"]

@@ -110,7 +110,7 @@ def test_seal_migration_survives_runner_kills(
     with open_context(embedded, moved.name) as context:
         with connect_to_active(context, PODS) as client:
             assert (client.read_seal().kind, client.audit_devices()) == (then, ("file/", "stdout/"))
-        assert bool(keys.get_current_keys(context.strongbox).recovery_keys) == (then == "awskms")
+        assert bool(keys.get_current_keys(context.secret_store).recovery_keys) == (then == "awskms")
         assert on_aws.role_exists(context.connections.aws, f"{moved.name}-vault") == (then == "awskms")
     with pytest.raises(CannotPlan, match=f"already uses the {then} seal"):
         plan_reseal(after, embedded)

@@ -20,7 +20,7 @@ def test_kubernetes_ca_change_is_applied(on_vault: OperationContext) -> None:
         id="a", system="vault", title="This", why="", operation="vault.kubernetes-auth", settings=settings
     )
     bundle = shared_bundle()
-    on_vault.strongbox.put(TALOS_SECRETS, bundle.to_yaml(), replace=True)
+    on_vault.secret_store.put(TALOS_SECRETS, bundle.to_yaml(), replace=True)
     live = SimpleNamespace(vault=on_vault.connections.vault, talos_secrets=bundle)
     context = on_vault.with_changes(connections=live)
     assert isinstance(create_operation(step).probe(context), Absent)

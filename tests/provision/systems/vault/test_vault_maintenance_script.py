@@ -77,7 +77,9 @@ def find_leader(ctx: OperationContext) -> int:
 def test_standby_snapshot_can_be_restored(on_vault: OperationContext, vault_servers: VaultSite) -> None:
     unseal_all(on_vault, vault_servers)
     pair = vault_servers.authority
-    on_vault.strongbox.put(VAULT_AUTHORITY, Secret(f"{pair.certificate}\0{pair.key.reveal()}"), replace=True)
+    on_vault.secret_store.put(
+        VAULT_AUTHORITY, Secret(f"{pair.certificate}\0{pair.key.reveal()}"), replace=True
+    )
     write_secret(on_vault, "of the night")
     perform_operation(on_vault, "vault.may-save")
     standby = (find_leader(on_vault) + 1) % 3

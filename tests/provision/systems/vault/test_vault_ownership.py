@@ -48,8 +48,8 @@ def test_foreign_settings_are_refused(
         connect_to_active(on_vault, steps["vault.kv"].settings["pods"]) as root,
     ):
         context = state.with_changes(connections=connections)
-        context.strongbox.put(INIT_REPLY, on_vault.strongbox.require(INIT_REPLY))
-        context.strongbox.put(VAULT_AUTHORITY, Secret(f"{vault_servers.authority.certificate}\0"))
+        context.secret_store.put(INIT_REPLY, on_vault.secret_store.require(INIT_REPLY))
+        context.secret_store.put(VAULT_AUTHORITY, Secret(f"{vault_servers.authority.certificate}\0"))
         for _, path, _ in PLANTED:
             root.request_secret("DELETE", path, {})
         for operation, path, body in PLANTED:

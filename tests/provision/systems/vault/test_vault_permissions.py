@@ -52,9 +52,9 @@ def ctx(
         base = make_context(
             replace(make_fast_target(folder / "state"), vault_token_file=str(folder / "token"))
         )
-        site.initialize(lambda reply: base.strongbox.put(keys.INIT_REPLY, reply))
+        site.initialize(lambda reply: base.secret_store.put(keys.INIT_REPLY, reply))
         authority = site.authority.certificate
-        base.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
+        base.secret_store.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
         kubernetes = SimpleNamespace(get=lambda *_: {"data": {"ca.crt": authority}}, list=lambda *_: [])
         yield base.with_changes(
             connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes)
@@ -63,7 +63,7 @@ def ctx(
 
 def reset_and_grant(here: OperationContext, permissions: set[Permission]) -> None:
     """Remove the mounts and devices that steps create, and give the target a token with only these permissions."""
-    with connect_to_active(here, PODS, keys.get_current_keys(here.strongbox).root_token) as root:
+    with connect_to_active(here, PODS, keys.get_current_keys(here.secret_store).root_token) as root:
         for path in CREATED_PATHS:
             with suppress(VaultError):  # OpenBao has its audit devices from its configuration
                 root.request_secret("DELETE", path)
@@ -128,7 +128,7 @@ def test_rekey_works_with_its_policy(ctx: OperationContext) -> None:
     step = plan_rekey(reference(), ctx.target, "3/4")["vault/rekey"]
     reset_and_grant(ctx, create_operation(step).permissions())
     run_step(ctx, step)
-    assert len(keys.get_current_keys(ctx.strongbox).shares) == 4
+    assert len(keys.get_current_keys(ctx.secret_store).shares) == 4
 
 
 def test_restore_requires_root_token(ctx: OperationContext) -> None:
@@ -145,7 +145,7 @@ def test_revoking_root_keeps_target_token_valid(ctx: OperationContext) -> None:
 
     with (
         pytest.raises(StepFailed, match="denied"),
-        connect_to_active(ctx, PODS, keys.get_current_keys(ctx.strongbox).root_token) as root,
+        connect_to_active(ctx, PODS, keys.get_current_keys(ctx.secret_store).root_token) as root,
     ):
         root.policies()
     until(lambda: create_operation(autopilot).probe(ctx) == Found())

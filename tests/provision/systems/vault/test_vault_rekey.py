@@ -61,7 +61,7 @@ def restart_and_unseal(here: OperationContext, site: VaultSite, number: int = 2)
 def check_key_sets(here: OperationContext, site: VaultSite) -> list[bool]:
     """Return whether Vault accepts each stored key set."""
     leader = next(n for n in range(3) if site.client(n).health().active)
-    sets = keys.list_key_sets(here.strongbox)
+    sets = keys.list_key_sets(here.secret_store)
     with site.client(leader, sets[0].root_token) as client:
         return [RekeyClient(client).are_keys_valid(key_set.unseal_keys) for key_set in sets]
 
@@ -82,7 +82,7 @@ def test_interrupted_rekey_keeps_keys_and_resumes(
 ) -> None:
     owner, name, path, marker = CRASH_POINTS[moment]
     original = getattr(owner, name)
-    stored = ctx.strongbox.require(keys.INIT_REPLY)
+    stored = ctx.secret_store.require(keys.INIT_REPLY)
 
     def call_then_crash(*args: Any, **kwargs: Any) -> Any:
         answer = original(*args, **kwargs)
@@ -94,28 +94,28 @@ def test_interrupted_rekey_keeps_keys_and_resumes(
         patch.setattr(owner, name, call_then_crash)
         with pytest.raises(Killed):
             rekey(ctx, moment, "2/4")
-    site.wait_for_voters(keys.get_current_keys(ctx.strongbox).root_token)
+    site.wait_for_voters(keys.get_current_keys(ctx.secret_store).root_token)
     restart_and_unseal(ctx, site)
 
     assert rekey(ctx, moment, "2/4")["shares"] == 4
 
-    assert ctx.strongbox.require(keys.INIT_REPLY) != stored
-    assert keys.PENDING_KEYS not in ctx.strongbox
-    assert len(keys.get_current_keys(ctx.strongbox).unseal_keys) == 4
+    assert ctx.secret_store.require(keys.INIT_REPLY) != stored
+    assert keys.PENDING_KEYS not in ctx.secret_store
+    assert len(keys.get_current_keys(ctx.secret_store).unseal_keys) == 4
     assert check_key_sets(ctx, site)[0]
     assert not any(check_key_sets(ctx, site)[1:])
 
 
 def test_rekey_is_idempotent_within_a_run(ctx: OperationContext) -> None:
     rekey(ctx, "once", "2/3")
-    stored = ctx.strongbox.require(keys.INIT_REPLY)
+    stored = ctx.secret_store.require(keys.INIT_REPLY)
     rekey(ctx, "once", "2/3")
-    assert ctx.strongbox.require(keys.INIT_REPLY) == stored
+    assert ctx.secret_store.require(keys.INIT_REPLY) == stored
 
 
 def test_foreign_rekey_is_not_cancelled(ctx: OperationContext, site: VaultSite) -> None:
     leader = next(n for n in range(3) if site.client(n).health().active)
-    with site.client(leader, keys.get_current_keys(ctx.strongbox).root_token) as client:
+    with site.client(leader, keys.get_current_keys(ctx.secret_store).root_token) as client:
         foreign = RekeyClient(client)
         foreign.begin(3, 2)
         with pytest.raises(StepFailed, match="another rekey") as caught:
@@ -125,7 +125,7 @@ def test_foreign_rekey_is_not_cancelled(ctx: OperationContext, site: VaultSite) 
 
 
 def test_offline_pod_unseals_with_previous_keys(ctx: OperationContext, site: VaultSite) -> None:
-    site.wait_for_voters(keys.get_current_keys(ctx.strongbox).root_token)
+    site.wait_for_voters(keys.get_current_keys(ctx.secret_store).root_token)
     offline = next(n for n in range(3) if not site.client(n).health().active)
     site.processes[offline].kill()
     rekey(ctx, "without one", "3/5")
@@ -150,13 +150,13 @@ def test_plan_reproduces_its_command(ctx: OperationContext) -> None:
 
 def test_rekey_is_refused_without_token(tmp_path: Path) -> None:
     target = make_fast_target(tmp_path)
-    make_context(target).strongbox.put(ROOT_REVOKED, Secret("yes"))
+    make_context(target).secret_store.put(ROOT_REVOKED, Secret("yes"))
     with pytest.raises(CannotPlan, match="root token was revoked"):
         plan_rekey(reference(), target, "3/5")
 
 
 def test_secret_store_changes_several_entries(ctx: OperationContext) -> None:
-    store: SecretStore = ctx.strongbox
+    store: SecretStore = ctx.secret_store
     store.update({"a": Secret("1"), "b": Secret("2")})
     store.update({"a": None, "b": Secret("3")})
     assert "a" not in store

@@ -124,7 +124,7 @@ def crash_and_retry(owner: Any, name: str, action: Callable[[], None]) -> None:
 def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
     with start_vault_site(tmp_path, server) as site, provide_auto_seal(server, tmp_path) as (kind, settings):
         ctx = make_context(replace(make_fast_target(tmp_path / "state"), patience=Patience.short()))
-        first = site.initialize(lambda reply: ctx.strongbox.put(keys.INIT_REPLY, reply))
+        first = site.initialize(lambda reply: ctx.secret_store.put(keys.INIT_REPLY, reply))
         kubelet = FakeKubelet(site, [(tmp_path / f"{number}.hcl").read_text() for number in range(3)])
         ctx = ctx.with_changes(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubelet))
         with connect_to_active(ctx, PODS) as client:
@@ -167,9 +167,9 @@ def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
             )
 
             assert {site.client(number).read_seal().kind for number in range(3)} == {seal}
-            assert bool(keys.get_current_keys(ctx.strongbox).unseal_keys) == (seal == "shamir")
-            assert keys.get_current_keys(ctx.strongbox).shares == first.shares
+            assert bool(keys.get_current_keys(ctx.secret_store).unseal_keys) == (seal == "shamir")
+            assert keys.get_current_keys(ctx.secret_store).shares == first.shares
             with connect_to_active(ctx, PODS) as client:
                 assert client.read("cubbyhole/kept") == {"since": "before"}
             perform(ctx.with_changes(token=seal), "vault.rekey", pods=PODS, shares=3, threshold=2)
-            first = keys.get_current_keys(ctx.strongbox)
+            first = keys.get_current_keys(ctx.secret_store)

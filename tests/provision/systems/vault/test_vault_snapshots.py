@@ -102,13 +102,13 @@ def test_restore_plan_lists_losses_and_needs_keys(
 def test_restore_reverts_to_earlier_keys(on_vault: OperationContext, vault_servers: VaultSite) -> None:
     write_secret(on_vault, "before the keys changed")
     snapshot = perform_operation(on_vault, "vault.save")["copy"]
-    before = keys.fingerprint_keys(keys.get_current_keys(on_vault.strongbox))
+    before = keys.fingerprint_keys(keys.get_current_keys(on_vault.secret_store))
     perform_operation(on_vault, "vault.rekey", shares=4, threshold=3)
     write_secret(on_vault, "later")
 
     perform_operation(on_vault, "vault.restore", copy=snapshot)
     unseal_all(on_vault, vault_servers)
-    assert keys.fingerprint_keys(keys.get_current_keys(on_vault.strongbox)) == before
+    assert keys.fingerprint_keys(keys.get_current_keys(on_vault.secret_store)) == before
     for number in range(3):
         vault_servers.restart(number)
     unseal_all(on_vault, vault_servers)
@@ -130,16 +130,16 @@ def test_restore_to_empty_disks_survives_crash(
             raise KeyboardInterrupt
         original(changes)
 
-    original = on_vault.strongbox.update
+    original = on_vault.secret_store.update
     with monkeypatch.context() as patch:
-        patch.setattr(on_vault.strongbox, "update", interrupt_on_key_removal)
+        patch.setattr(on_vault.secret_store, "update", interrupt_on_key_removal)
         with pytest.raises(KeyboardInterrupt):
             perform_operation(on_vault, "vault.restore", copy=snapshot)
     perform_operation(on_vault, "vault.restore", copy=snapshot)
     vault_servers.restart(0)
     unseal_all(on_vault, vault_servers)
 
-    assert TEMPORARY_KEYS not in on_vault.strongbox
+    assert TEMPORARY_KEYS not in on_vault.secret_store
     assert read_secret(on_vault) == "all that is left"
 
 

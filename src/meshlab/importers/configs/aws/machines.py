@@ -358,7 +358,7 @@ def _iter_sites_and_zones(
             f"{file}: {vpc.address}: a second VPC in one region (only the first is imported)"
         )
     for place in machines.places.values():
-        fields = dict(place.said)
+        fields = dict(place.fields)
         if place.kind is c.Site and vpcs and (network := normalize_cidr(vpcs[0].text("cidr_block"))):
             fields["network"] = network
         zone_cidrs = {
@@ -368,7 +368,7 @@ def _iter_sites_and_zones(
         } - {""}
         if place.kind is c.Zone and len(zone_cidrs) == 1:
             fields["subnet"] = zone_cidrs.pop()
-        yield PartialComponent(place.kind, place.name, fields, place.where, place.doubts)
+        yield PartialComponent(place.kind, place.name, fields, place.where, place.gaps)
 
 
 def _iter_disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:

@@ -75,8 +75,10 @@ def import_nodes(index: Index) -> PartialSpec:
         if len(non_talos_notes) == len(nodes)
         else frozenset(),
         left_out=tuple(non_talos_notes),
-        places=dict.fromkeys((*versions_by_software, "allow_scheduling", "overlay", "discovery"), file),
-        doubts=tuple(
+        field_locations=dict.fromkeys(
+            (*versions_by_software, "allow_scheduling", "overlay", "discovery"), file
+        ),
+        gaps=tuple(
             f"{key}: the nodes run {', '.join(v)}; using the first"
             for key, v in versions_by_software.items()
             if len(v) > 1

@@ -81,7 +81,7 @@ def build_partial_spec(
         _merge_first_wins(config.settings for config in configs),
         frozenset({c.Overlay, c.Discovery}) if kubespan_disabled else frozenset(),
         left_out=tuple(dict.fromkeys(line for config in configs for line in config.left_out)),
-        places={"overlay": nodes[0].where, **_merge_first_wins(c.places for c in configs)}
+        field_locations={"overlay": nodes[0].where, **_merge_first_wins(c.places for c in configs)}
         if nodes
         else shared.places,
         name=normalize_name(next((config.name for config in configs if config.name), "")),

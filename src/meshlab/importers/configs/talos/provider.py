@@ -88,8 +88,8 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
 
 
 def _without_placement(component: PartialComponent, existing: PartialComponent | None) -> PartialComponent:
-    fields = {key: value for key, value in component.said.items() if key not in ("site", "zone")}
-    return replace(component, said=fields, named=existing.named if existing else component.named)
+    fields = {key: value for key, value in component.fields.items() if key not in ("site", "zone")}
+    return replace(component, fields=fields, named=existing.named if existing else component.named)
 
 
 def _machine_keys(component: PartialComponent, resource: Resource | None) -> list[str]:

@@ -37,8 +37,8 @@ def parse_pasted_nodes(prose: str, file: str) -> PartialSpec:
     return PartialSpec(
         tuple(machines.values()),
         software,
-        places=dict.fromkeys(software, file),
-        doubts=(version_gap,) if version_gap else (),
+        field_locations=dict.fromkeys(software, file),
+        gaps=(version_gap,) if version_gap else (),
     )
 
 

@@ -101,13 +101,13 @@ def match_rows_to_diagram(
             (component for component in diagram_machines if is_same_machine(component, row)), None
         )
         if matching_machine:
-            values = {key: value for key, value in row.said.items() if key != "site"}
+            values = {key: value for key, value in row.fields.items() if key != "site"}
             components.append(PartialComponent(Machine, matching_machine.name, values, row.where))
         elif row.get("role") and not diagram_machines:
             components.append(row)
         elif row.get("role") in unnamed_roles:
-            values = {key: value for key, value in row.said.items() if key != "site"}
-            components.append(replace(row, said=values))
+            values = {key: value for key, value in row.fields.items() if key != "site"}
+            components.append(replace(row, fields=values))
         elif row.get("role"):
             left_out.append(f"{row.where}: {row.name} is in a table but not in any diagram")
         elif not diagram_machines:
@@ -118,7 +118,7 @@ def match_rows_to_diagram(
         if diagram_machines or not etcd
         else (describe_external_etcd([row.name for row in etcd], etcd[0].where),)
     )
-    return PartialSpec(tuple(components), left_out=tuple(left_out), doubts=gaps)
+    return PartialSpec(tuple(components), left_out=tuple(left_out), gaps=gaps)
 
 
 def is_same_machine(diagram_machine: PartialComponent, row: PartialComponent) -> bool:
@@ -176,7 +176,7 @@ def assume_worker_roles(rows: list[PartialComponent]) -> list[PartialComponent]:
     """Make generic nodes without a role workers, if the rows include a control-plane node."""
     has_control_plane = any(row.get("role") == "control-plane" for row in rows)
     return [
-        replace(row, said={**row.said, "role": "worker"})
+        replace(row, fields={**row.fields, "role": "worker"})
         if has_control_plane
         and row.kind is Machine
         and not row.get("role")

@@ -86,7 +86,7 @@ def _rejected(found: Exploration, basis: Basis) -> list[Table]:
     rows = [
         [one.design.name, first.constraint, first.reason, ", ".join(miss.constraint for miss in more)]
         for one in found.designs
-        for first, *more in ([one.missed] if one.missed else [])
+        for first, *more in ([one.missed_limits] if one.missed_limits else [])
     ]
     if not rows:
         return []

@@ -108,9 +108,9 @@ def margin(a: Answers, s: Sources) -> Section:
     rows = []
     for advice in a.advice:
         now = advice.now
-        basis = margin_basis(advice.group, [b.component for b in now.breakers], s)
-        enders = ", ".join(b.component for b in now.breakers) or "none"
-        rate = sum(b.reliability.rate for b in now.breakers) * formatting.YEAR
+        basis = margin_basis(advice.group, [b.component for b in now.critical_components], s)
+        enders = ", ".join(b.component for b in now.critical_components) or "none"
+        rate = sum(b.reliability.rate for b in now.critical_components) * formatting.YEAR
         rows.append(
             (
                 (advice.group,),

@@ -239,18 +239,18 @@ def safe(a: Answers, s: Sources) -> Row | None:
         return None
     pieces: list[str | Number] = []
     for one in a.advice:
-        basis = standing.margin_basis(one.group, [b.component for b in one.now.breakers], s)
+        basis = standing.margin_basis(one.group, [b.component for b in one.now.critical_components], s)
         pieces += ["; " if pieces else "", f"{one.group} "]
         pieces += _kept(one.now.margin, len(one.now.group.voters), basis)
-        if one.now.breakers and one.now.margin > 0:
-            rate = sum(b.reliability.rate for b in one.now.breakers) * formatting.YEAR
+        if one.now.critical_components and one.now.margin > 0:
+            rate = sum(b.reliability.rate for b in one.now.critical_components) * formatting.YEAR
             pieces += [
-                f", but loses quorum if {' or '.join(b.component for b in one.now.breakers)} fails (",
+                f", but loses quorum if {' or '.join(b.component for b in one.now.critical_components)} fails (",
                 Number(f"{rate:.2g} times per year", basis),
                 ")",
             ]
     least = min(one.now.margin for one in a.advice)
-    together = any(one.now.breakers for one in a.advice)
+    together = any(one.now.critical_components for one in a.advice)
     mark = BAD if least < 0 else LOOK if least == 0 or together else GOOD
     return (("Is a quorum safe?",), (mark,), tuple(pieces))
 

@@ -111,8 +111,8 @@ def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSourc
         with snapshot.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
         return RestoreSource({"file": str(snapshot), "sha256": digest}, taken_at)
-    unseal_keys = keys.find_by_fingerprint(context.strongbox, snapshot.name.rpartition("-")[2])
-    if unseal_keys and not keys.is_seal_compatible(context.strongbox, unseal_keys):
+    unseal_keys = keys.find_by_fingerprint(context.secret_store, snapshot.name.rpartition("-")[2])
+    if unseal_keys and not keys.is_seal_compatible(context.secret_store, unseal_keys):
         raise CannotPlan(f"cannot restore {snapshot}: it was taken under a different Vault seal")
     if not unseal_keys:
         raise CannotPlan(f"cannot restore {snapshot}: its unseal keys are not in the secret store")

@@ -105,7 +105,7 @@ def _add_steps(component: CaComponent, builder: PlanBuilder, observed: ObservedS
     topology = builder.topology
     target = builder.target
     context = observed.context
-    manages_vault = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
+    manages_vault = INIT_REPLY in context.secret_store and has_token(target, context.secret_store)
     workload = builder.find_vault() if manages_vault and component == "kubernetes" else None
     pods = (
         {pod: observed.read_vault_pod(pod)[0] for pod in vault.list_pod_names(workload.replicas)}
@@ -125,7 +125,7 @@ def _add_steps(component: CaComponent, builder: PlanBuilder, observed: ObservedS
             f"{target.kubeconfig} would stop working halfway through the CA rotation: remove `kubeconfig` from the"
             " target, and regenerate the file afterwards"
         )
-    if TALOS_SECRETS not in context.strongbox:
+    if TALOS_SECRETS not in context.secret_store:
         raise CannotPlan(f"{topology.name} has no CA to rotate yet: run `meshlab apply` first")
     bundle = context.connections.talos_secrets
     _require_known_cas(context, topology.machines, bundle, CA_BY_COMPONENT[component])

@@ -43,7 +43,7 @@ def is_jwt_rotation_plan(plan: Plan) -> bool:
 
 
 def _add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
-    store = observed.context.strongbox
+    store = observed.context.secret_store
     nodes = [
         (chain, *node)
         for chain in builder.list_chain_workloads()

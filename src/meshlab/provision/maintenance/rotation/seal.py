@@ -86,7 +86,7 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         names = require_vault_access(builder, observed, allow_migration=True)
-        store = observed.context.strongbox
+        store = observed.context.secret_store
         assert workload is not None
         if keys.INIT_REPLY not in store:
             raise CannotPlan(

@@ -197,7 +197,7 @@ class AwsOperation(Operation):
 
     def _require_owned(self, resources: list[Any], context: OperationContext) -> None:
         """Reads are eventually consistent, so a listing can contain what the check before the step did not."""
-        if context.look is None:  # a plan reports all such resources together
+        if context.query_cache is None:  # a plan reports all such resources together
             require_owned(self.classify(resource, context) for resource in resources)
 
     def find_all(self, context: OperationContext) -> list[Any]:
@@ -340,7 +340,7 @@ class AwsOperation(Operation):
                 removed = self._remove_when_free(context)
             if removed or started_at >= deadline:
                 return {"request_id": context.connections.pop_request_ids()}
-            context.say(_INTERRUPTED_MESSAGE)
+            context.report_progress(_INTERRUPTED_MESSAGE)
             self._wait(context, timeouts.poll)
 
     def _remove_when_free(self, context: OperationContext) -> list[Any]:
@@ -360,7 +360,7 @@ class AwsOperation(Operation):
                     message = f"still in use after {timeouts.deletion:g} s: {error}; delete its dependents and resume"
                     raise StepFailed(f"{self.step.title}: {message}", "needs-you", error.request_id) from None
                 if not reported:
-                    context.say(f"the resource is still in use: {error}")
+                    context.report_progress(f"the resource is still in use: {error}")
                 reported = True
             self._wait(context, timeouts.poll)
 

@@ -211,7 +211,7 @@ class Ec2Instance(AwsOperation):
         # The machine configuration is never user data: the metadata service would expose the cluster's private
         # keys. It is sent over the Talos API in maintenance mode, or comes from Omni, which needs only a
         # short-lived join token.
-        join_config = context.strongbox.require(JOIN_CONFIG) if self.settings.get("joins") else None
+        join_config = context.secret_store.require(JOIN_CONFIG) if self.settings.get("joins") else None
         instance = run_instance(
             aws,
             token=context.token,

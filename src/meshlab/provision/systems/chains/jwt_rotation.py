@@ -29,10 +29,10 @@ class RotateJwt(Operation):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
-        return Absent() if fingerprint_jwt(context.strongbox) == self.settings["former"] else Found()
+        return Absent() if fingerprint_jwt(context.secret_store) == self.settings["former"] else Found()
 
     def perform(self, context: OperationContext) -> Result:
-        context.strongbox.update({JWT: Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")})
+        context.secret_store.update({JWT: Secret(secrets.token_hex(32), name="Ethereum engine JWT secret")})
         return {}
 
 

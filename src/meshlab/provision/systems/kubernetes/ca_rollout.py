@@ -45,7 +45,7 @@ class RestartSystemPods(PodWatchingOperation):
     def _get_ca_fingerprint(self, context: OperationContext) -> str:
         from meshlab.live.talos.pki import compute_fingerprints
 
-        if TALOS_SECRETS not in context.strongbox:
+        if TALOS_SECRETS not in context.secret_store:
             return max(read_published_ca_fingerprints(context, self.step.title))
         (fingerprint,) = compute_fingerprints(context.connections.talos_secrets.kubernetes.certificate)
         return fingerprint

@@ -46,7 +46,7 @@ class LoadBalancerServices(Operation):
         from meshlab.live.kubernetes import KubernetesError
         from meshlab.provision.state.connections import KUBECONFIG
 
-        if KUBECONFIG not in context.strongbox:
+        if KUBECONFIG not in context.secret_store:
             return []
         try:
             services = context.connections.kubernetes.list("v1", "Service")

@@ -75,7 +75,7 @@ def identify_cluster(context: OperationContext) -> list[LiveResource]:
 
 def _list_owned_node_uids(context: OperationContext) -> set[str]:
     """Return the Node UIDs that the stored kubeconfig sees; none if it does not work from here."""
-    if KUBECONFIG not in context.strongbox:
+    if KUBECONFIG not in context.secret_store:
         return set()
     try:
         with context.connections.connect_with_stored_kubeconfig() as api:

@@ -27,8 +27,8 @@ def redact(context: OperationContext, text: str) -> str:
 
 
 def _iter_known_secrets(context: OperationContext) -> Iterator[str]:
-    for name in context.strongbox.names():
-        stored = context.strongbox.require(name).reveal().decode(errors="replace").strip()
+    for name in context.secret_store.names():
+        stored = context.secret_store.require(name).reveal().decode(errors="replace").strip()
         if len(stored) >= _MIN_SECRET_LENGTH:
             yield stored
             yield from _KEY_MATERIAL_PATTERN.findall(stored)

@@ -51,7 +51,7 @@ class _SecretObject(Operation):
         return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque"}
 
     def is_stored(self, context: OperationContext) -> bool:
-        return all(name in context.strongbox for name in self.settings["kept"])
+        return all(name in context.secret_store for name in self.settings["kept"])
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
         return find_existing_object(context, self.step.id, self.build_manifest())
@@ -106,12 +106,12 @@ class VaultTlsSecret(_SecretObject):
         if not isinstance(probe, Found) or not self.is_stored(context):
             return probe
         renewal = diff_certificate_expiry(
-            decode_key_pair(context.strongbox.require(VAULT_CERTIFICATE)).certificate
+            decode_key_pair(context.secret_store.require(VAULT_CERTIFICATE)).certificate
         )
         return Found(probe.result, (*probe.differs, *renewal))
 
     def perform(self, context: OperationContext) -> Result:
-        stored = context.strongbox.get(VAULT_CERTIFICATE)
+        stored = context.secret_store.get(VAULT_CERTIFICATE)
         if stored is not None and diff_certificate_expiry(decode_key_pair(stored).certificate):
             self._issue(context)
         return super().perform(context)
@@ -120,19 +120,19 @@ class VaultTlsSecret(_SecretObject):
         from meshlab.live.talos import pki
 
         issued = pki.issue(
-            decode_key_pair(context.strongbox.require(VAULT_AUTHORITY)),
+            decode_key_pair(context.secret_store.require(VAULT_AUTHORITY)),
             usage="both",
             common_name="vault",
             names=list(self.settings["names"]),
             addresses=list(self.settings["addresses"]),
             lifetime=timedelta(days=365),
         )
-        context.strongbox.put(VAULT_CERTIFICATE, _encode_key_pair(issued), replace=True)
+        context.secret_store.put(VAULT_CERTIFICATE, _encode_key_pair(issued), replace=True)
 
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         from meshlab.live.talos import pki
 
-        store = context.strongbox
+        store = context.secret_store
         if VAULT_AUTHORITY not in store:
             new_ca = pki.create_ca("ecdsa", organization="vault", common_name=f"{context.cluster} vault")
             store.put(VAULT_AUTHORITY, _encode_key_pair(new_ca))
@@ -179,9 +179,9 @@ class EngineJwt(_SecretObject):
     name = "kubernetes.jwt"
 
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
-        if JWT not in context.strongbox:
-            context.strongbox.put(JWT, Secret(secrets.token_hex(32), name="Ethereum engine JWT secret"))
-        return {"jwt.hex": context.strongbox.require(JWT).reveal()}
+        if JWT not in context.secret_store:
+            context.secret_store.put(JWT, Secret(secrets.token_hex(32), name="Ethereum engine JWT secret"))
+        return {"jwt.hex": context.secret_store.require(JWT).reveal()}
 
 
 class SolanaIdentity(_SecretObject):
@@ -191,13 +191,13 @@ class SolanaIdentity(_SecretObject):
 
     def ensure_content(self, context: OperationContext) -> dict[str, bytes]:
         (entry_name,) = self.settings["kept"]
-        if entry_name not in context.strongbox:
+        if entry_name not in context.secret_store:
             from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
             key = Ed25519PrivateKey.generate()
             pair = key.private_bytes_raw() + key.public_key().public_bytes_raw()
-            context.strongbox.put(entry_name, Secret(json.dumps(list(pair)), name="Solana identity"))
-        return {"identity.json": context.strongbox.require(entry_name).reveal()}
+            context.secret_store.put(entry_name, Secret(json.dumps(list(pair)), name="Solana identity"))
+        return {"identity.json": context.secret_store.require(entry_name).reveal()}
 
 
 OPERATIONS = (

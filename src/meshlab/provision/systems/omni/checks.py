@@ -155,7 +155,7 @@ class CheckOmniAccount(WaitOperation):
     name = "omni.account"
 
     def check(self, context: OperationContext) -> Probe:
-        creates_token = self.settings.get("joins") and JOIN_TOKEN not in context.strongbox
+        creates_token = self.settings.get("joins") and JOIN_TOKEN not in context.secret_store
         with connect_to_omni(context, self.step.title) as omni:
             version = _read_omni_version(omni)
             results = [
@@ -171,7 +171,7 @@ class CheckOmniAccount(WaitOperation):
             raise StepFailed(f"Omni {version}: {'; '.join(failed)}")
         for result in results:
             if result.status == "unknown":
-                context.say(f"warning: {result}")
+                context.report_progress(f"warning: {result}")
         return Found({"version": version})
 
 

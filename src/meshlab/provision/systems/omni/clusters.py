@@ -435,7 +435,7 @@ class FetchOmniTalosconfig(Operation):
 
         with connect_to_omni(context, self.step.title) as omni:
             text = omni.talosconfig(context.cluster)
-        context.strongbox.put(TALOSCONFIG, Secret(text, name="talosconfig"), replace=True)
+        context.secret_store.put(TALOSCONFIG, Secret(text, name="talosconfig"), replace=True)
         return {"kept": TALOSCONFIG}
 
 
@@ -448,7 +448,7 @@ class IssueOmniKubeconfig(Operation):
     def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.kubeconfig import Kubeconfig as Credentials
 
-        stored = context.strongbox.get(KUBECONFIG)
+        stored = context.secret_store.get(KUBECONFIG)
         if stored is None:
             return Absent()
         expires_at = Credentials.read(stored).token_expires_at
@@ -479,7 +479,7 @@ class IssueOmniKubeconfig(Operation):
     def perform(self, context: OperationContext) -> Result:
         with connect_to_omni(context, self.step.title) as omni:
             kubeconfig = omni.kubeconfig(context.cluster, "meshlab", [ADMIN_GROUP], TOKEN_LIFETIME)
-        context.strongbox.put(KUBECONFIG, kubeconfig, replace=True)
+        context.secret_store.put(KUBECONFIG, kubeconfig, replace=True)
         return {"kept": KUBECONFIG}
 
 

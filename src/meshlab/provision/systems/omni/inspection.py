@@ -171,7 +171,7 @@ def inspect_machine(
         if result and result.status == "fail":
             raise StepFailed(str(result), "needs-you")
         if result and result.status == "unknown":
-            context.say(f"warning: {result}")
+            context.report_progress(f"warning: {result}")
     _refuse_other_disk(context, omni, machine.id, disk_settings)
     return guard_disks(context, disk_settings, read_machine_disks(context, omni, machine.id))
 
@@ -253,7 +253,7 @@ def guard_installation(
             disk_description = inspect_machine(
                 context, omni, machines[uuid], disk_settings, settings["cluster"]["talos_version"]
             )
-            context.say(f"{name}: {disk_description}")
+            context.report_progress(f"{name}: {disk_description}")
         else:
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {BOOT_MEDIA_HINT}", "needs-you")
         node = settings["nodes"][name]

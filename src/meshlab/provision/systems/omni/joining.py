@@ -41,7 +41,7 @@ class JoinToken(Operation):
     marks_resources = True
 
     def probe(self, context: OperationContext) -> Probe:
-        stored = context.strongbox.get(JOIN_TOKEN)
+        stored = context.secret_store.get(JOIN_TOKEN)
         if stored is None and self.step.intent != "remove":
             return Absent()
         with connect_to_omni(context, self.step.title) as omni:
@@ -112,8 +112,8 @@ class JoinToken(Operation):
                 _token_name(context.cluster, context.ownership.owner_id()), TOKEN_LIFETIME
             )
             configuration = omni.join_config(new_token)
-        context.strongbox.put(JOIN_CONFIG, configuration, replace=True)
-        context.strongbox.put(JOIN_TOKEN, new_token, replace=True)
+        context.secret_store.put(JOIN_CONFIG, configuration, replace=True)
+        context.secret_store.put(JOIN_TOKEN, new_token, replace=True)
         return {"kept": JOIN_TOKEN}
 
     def undo(self, context: OperationContext) -> Result:
@@ -181,7 +181,7 @@ def find_stored_token(context: OperationContext, omni: OmniClient) -> Resource |
     """Return Omni's record of the token in the secret store. Its id is the secret."""
     from meshlab.live.omni import resources as types
 
-    stored = context.strongbox.get(JOIN_TOKEN)
+    stored = context.secret_store.get(JOIN_TOKEN)
     if stored is None:
         return None
     # Listed, because an error from a Get would quote the id.
@@ -225,7 +225,7 @@ def _list_valid_tokens(omni: OmniClient, cluster: str) -> list[Resource]:
 def list_owned_tokens(context: OperationContext, omni: OmniClient) -> list[str]:
     """Return the valid join tokens that this state created, including those whose response was lost."""
     ownership = context.ownership
-    stored = context.strongbox.get(JOIN_TOKEN)
+    stored = context.secret_store.get(JOIN_TOKEN)
     names = {_token_name(context.cluster, owner) for owner in ownership.owner_ids}
 
     def is_owned(token: Resource) -> bool:

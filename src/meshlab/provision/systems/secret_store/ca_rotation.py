@@ -58,7 +58,7 @@ class AdvanceCaRotation(Operation):
         credentials = (
             _reissue_talosconfig(context, bundle) if ca_name == "os" else _reissue_kubeconfig(context, bundle)
         )
-        context.strongbox.update({TALOS_SECRETS: bundle.to_yaml(), **credentials})
+        context.secret_store.update({TALOS_SECRETS: bundle.to_yaml(), **credentials})
         return {"turn": stage}
 
 
@@ -92,7 +92,7 @@ def _issue_admin_kubeconfig(
         issuer, usage="client", organizations=["system:masters"], common_name="admin", lifetime=lifetime
     )
     return replace_credentials(
-        context.strongbox.require(KUBECONFIG), trusted, key_pair.certificate, key_pair.key
+        context.secret_store.require(KUBECONFIG), trusted, key_pair.certificate, key_pair.key
     )
 
 

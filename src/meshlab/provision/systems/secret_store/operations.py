@@ -16,13 +16,13 @@ class TalosSecrets(Operation):
     name = "strongbox.talos-secrets"
 
     def probe(self, context: OperationContext) -> Probe:
-        stored = context.strongbox.get(TALOS_SECRETS)
+        stored = context.secret_store.get(TALOS_SECRETS)
         return Absent() if stored is None else Found({"kept": TALOS_SECRETS})
 
     def perform(self, context: OperationContext) -> Result:
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
-        context.strongbox.put(TALOS_SECRETS, SecretsBundle.generate().to_yaml())
+        context.secret_store.put(TALOS_SECRETS, SecretsBundle.generate().to_yaml())
         return {"kept": TALOS_SECRETS}
 
 
@@ -51,7 +51,7 @@ class AdminTalosconfig(Operation):
         config = Talosconfig.issue(
             context.connections.talos_secrets, context.cluster, endpoints=endpoints, nodes=endpoints
         )
-        context.strongbox.put(TALOSCONFIG, config.to_yaml(), replace=True)
+        context.secret_store.put(TALOSCONFIG, config.to_yaml(), replace=True)
         return {"kept": TALOSCONFIG}
 
 
@@ -69,12 +69,12 @@ class ArchiveSecrets(Operation):
 
     def undo(self, context: OperationContext) -> Result:
         assert context.journal is not None
-        context.strongbox.retire(self._list_active_names(context), context.journal.read_generation())
+        context.secret_store.retire(self._list_active_names(context), context.journal.read_generation())
         return {}
 
     @staticmethod
     def _list_active_names(context: OperationContext) -> tuple[str, ...]:
-        return tuple(name for name in context.strongbox.names() if not name.startswith("retired/"))
+        return tuple(name for name in context.secret_store.names() if not name.startswith("retired/"))
 
 
 class AdoptResources(Operation):

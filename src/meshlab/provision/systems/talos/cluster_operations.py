@@ -264,7 +264,7 @@ class FetchKubeconfig(Operation):
     def probe(self, context: OperationContext) -> Probe:
         from meshlab.live.kubeconfig import Kubeconfig as Credentials
 
-        stored = context.strongbox.get(KUBECONFIG)
+        stored = context.secret_store.get(KUBECONFIG)
         if stored is None:
             return Absent()
         return Found(
@@ -275,7 +275,7 @@ class FetchKubeconfig(Operation):
         def fetch() -> Probe:
             address = str(self.settings["node"])
             with translate_talos_errors(self.step.title), context.connections.talos(address) as client:
-                context.strongbox.put(KUBECONFIG, client.kubeconfig(), replace=True)
+                context.secret_store.put(KUBECONFIG, client.kubeconfig(), replace=True)
             return Found({"kept": KUBECONFIG})
 
         return context.wait_until(

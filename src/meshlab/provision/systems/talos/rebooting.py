@@ -70,7 +70,7 @@ class RebootMachine(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         old_boot_id = self._read_boot_id(context)
-        context.say(f"{self.BOOT_ID_PREFIX}{old_boot_id}")
+        context.report_progress(f"{self.BOOT_ID_PREFIX}{old_boot_id}")
         with translate_talos_errors(self.step.title, mutating=True), self._connect(context) as client:
             self.trigger_reboot(client)
         started_at = time.monotonic()
@@ -105,7 +105,7 @@ class UpgradeTalos(RebootMachine):
         if running == desired:
             return Found({"version": running})
         if isinstance(super().probe(context), Found):
-            context.say(self.ROLLBACK_NOTE)  # lets an explicit resume try again
+            context.report_progress(self.ROLLBACK_NOTE)  # lets an explicit resume try again
             raise StepFailed(
                 f"{self.step.title}: Talos {desired} failed to boot and the node rolled back to {running}. The upgrade"
                 " has stopped; check the node's console and `talosctl dmesg`"

@@ -114,7 +114,7 @@ class ReloadVaultCertificate(WaitsOnVault):
 
 
 def _get_stored_certificate(context: OperationContext) -> str:
-    return decode_key_pair(context.strongbox.require(VAULT_CERTIFICATE)).certificate
+    return decode_key_pair(context.secret_store.require(VAULT_CERTIFICATE)).certificate
 
 
 def _is_same_certificate(first_pem: str, second_pem: str) -> bool:

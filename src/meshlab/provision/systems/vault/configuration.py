@@ -44,7 +44,7 @@ class ConfigureVault(VaultOperation):
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
         """A policy has no unique id or metadata, so a name is owned once this state has written or adopted it."""
-        if not self.get_resource_names() or not keys.has_token(context.target, context.strongbox):
+        if not self.get_resource_names() or not keys.has_token(context.target, context.secret_store):
             return []
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             listings = {
@@ -79,7 +79,7 @@ class ConfigureVault(VaultOperation):
         raise NotImplementedError
 
     def probe(self, context: OperationContext) -> Probe:
-        if not keys.has_token(context.target, context.strongbox):
+        if not keys.has_token(context.target, context.secret_store):
             return Found({"note": "not checked: the root token is revoked"})
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             return (
@@ -262,7 +262,7 @@ class KubernetesAuth(ConfigureVault):
 
     def _get_kubernetes_ca(self, context: OperationContext) -> str:
         """Return the Kubernetes CAs from the secret store, or else from the kube-root-ca.crt ConfigMap."""
-        if TALOS_SECRETS in context.strongbox:
+        if TALOS_SECRETS in context.secret_store:
             return context.connections.talos_secrets.get_trusted_cas("kubernetes")
         with translate_kubernetes_errors(self.step.title):
             api = context.connections.kubernetes
@@ -286,13 +286,13 @@ class RevokeRoot(VaultOperation):
     name = "vault.revoke-root"
 
     def probe(self, context: OperationContext) -> Probe:
-        return Found() if ROOT_REVOKED in context.strongbox else Absent("the root token is still valid")
+        return Found() if ROOT_REVOKED in context.secret_store else Absent("the root token is still valid")
 
     def perform(self, context: OperationContext) -> Result:
-        root = keys.get_current_keys(context.strongbox).root_token
+        root = keys.get_current_keys(context.secret_store).root_token
         with connect_to_active(context, self.pods, root) as client, translate_vault_errors(self.step.title):
             client.revoke_self()
-        context.strongbox.put(ROOT_REVOKED, Secret("yes", name=ROOT_REVOKED))
+        context.secret_store.put(ROOT_REVOKED, Secret("yes", name=ROOT_REVOKED))
         return {}
 
 

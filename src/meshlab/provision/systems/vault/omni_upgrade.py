@@ -39,7 +39,7 @@ class KeepUnsealed(VaultOperation):
         return status.sealed or not status.initialized
 
     def perform(self, context: OperationContext) -> Result:
-        share_sets = keys.list_unseal_shares(context.strongbox)
+        share_sets = keys.list_unseal_shares(context.secret_store)
         unsealed_pods = []
 
         def unseal() -> str:
@@ -52,7 +52,7 @@ class KeepUnsealed(VaultOperation):
                         ):
                             is_unsealed = submit_unseal_keys(client, share_sets)
                         if is_unsealed:
-                            context.say(f"unsealed {pod}")
+                            context.report_progress(f"unsealed {pod}")
                             unsealed_pods.append(pod)
                 except StepFailed:
                     continue  # the pod is starting or terminating

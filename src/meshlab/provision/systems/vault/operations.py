@@ -105,7 +105,7 @@ def connect_to_active(
         No reachable pod is active.
     """
     if token is None:
-        token = keys.get_token(context.target, context.strongbox)
+        token = keys.get_token(context.target, context.secret_store)
     any_unreachable = False
     for pod in pods:
         try:
@@ -195,7 +195,7 @@ class InitializeVault(WaitsOnVault):
         )
 
     def probe(self, context: OperationContext) -> Probe:
-        has_keys = INIT_REPLY in context.strongbox
+        has_keys = INIT_REPLY in context.secret_store
         if not has_keys:
             context.require_present(*self.step.reads)
         states, connection_error = self._fetch_init_states(context)
@@ -223,7 +223,7 @@ class InitializeVault(WaitsOnVault):
         A pod whose configured seal differs from its data's cannot be unsealed until it is migrated (OpenBao and
         Vault, "Seal migration"). Without this check, that would surface only at the next restart.
         """
-        if keys.SEAL_MIGRATION_FLAG in context.strongbox:
+        if keys.SEAL_MIGRATION_FLAG in context.secret_store:
             raise StepFailed(f"{UNFINISHED_MIGRATION_MESSAGE}; nothing was changed", "needs-you")
         with translate_vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
             actual = client.read_seal().kind
@@ -291,7 +291,7 @@ class InitializeVault(WaitsOnVault):
         return bool(self.wait_until(context, check, timeout_s)["initialised"])
 
     def perform(self, context: OperationContext) -> Result:
-        context.strongbox.verify_writable()
+        context.secret_store.verify_writable()
         # If an earlier attempt was interrupted, the pods may still be restarting.
         reinitialize = self._was_reply_lost(context, performing=True)
         if self._wait_for_init_state(context):
@@ -304,7 +304,7 @@ class InitializeVault(WaitsOnVault):
             # discard the keys if another runner took over, but not if the disk is full
             with suppress(JournalError):
                 permission.check_allowed()
-            context.strongbox.put(INIT_REPLY, reply, replace=reinitialize)
+            context.secret_store.put(INIT_REPLY, reply, replace=reinitialize)
 
         shares = int(self.settings["shares"])
         threshold = int(self.settings["threshold"])
@@ -339,7 +339,7 @@ class UnsealVault(WaitsOnVault):
 
     def perform(self, context: OperationContext) -> Result:
         pod = self.pods[0]
-        share_sets = keys.list_unseal_shares(context.strongbox)
+        share_sets = keys.list_unseal_shares(context.secret_store)
 
         def try_unseal() -> Probe:
             if share_sets:

@@ -51,7 +51,7 @@ class Rekey(VaultOperation):
         from meshlab.live.vault import VaultError
         from meshlab.live.vault.rekeying import RekeyClient
 
-        store = context.strongbox
+        store = context.secret_store
         store.verify_writable()
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             rekey = RekeyClient(client, recovery=bool(keys.get_current_keys(store).recovery_keys))
@@ -73,7 +73,7 @@ class Rekey(VaultOperation):
         }
 
     def _rekey(self, context: OperationContext, rekey: RekeyClient) -> None:
-        store = context.strongbox
+        store = context.secret_store
         rekey.begin(int(self.settings["shares"]), int(self.settings["threshold"]))
         keys.store_pending_keys(
             store, rekey.generate_keys(keys.get_current_keys(store).shares), context.token
@@ -83,7 +83,7 @@ class Rekey(VaultOperation):
 
     def _resolve_earlier_attempt(self, context: OperationContext, rekey: RekeyClient) -> None:
         """Finish or cancel an interrupted rekey, so that the valid keys are known and no rekey is in progress."""
-        store = context.strongbox
+        store = context.secret_store
         status = rekey.read_status()
         if keys.PENDING_KEYS not in store:
             if status.nonce and not self._has_unfinished_attempt(context):

@@ -74,7 +74,7 @@ class AllowSnapshots(ConfigureVault):
 
 
 def _get_vault_ca(context: OperationContext) -> str:
-    return decode_key_pair(context.strongbox.require(VAULT_AUTHORITY)).certificate
+    return decode_key_pair(context.secret_store.require(VAULT_AUTHORITY)).certificate
 
 
 class WaitForSnapshots(PodWatchingOperation, WaitOperation):

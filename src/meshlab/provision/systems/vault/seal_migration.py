@@ -48,14 +48,14 @@ class FlagSealMigration(Operation):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
-        return Found() if keys.SEAL_MIGRATION_FLAG in context.strongbox else Absent()
+        return Found() if keys.SEAL_MIGRATION_FLAG in context.secret_store else Absent()
 
     def perform(self, context: OperationContext) -> Result:
-        context.strongbox.update({keys.SEAL_MIGRATION_FLAG: Secret("yes", name=keys.SEAL_MIGRATION_FLAG)})
+        context.secret_store.update({keys.SEAL_MIGRATION_FLAG: Secret("yes", name=keys.SEAL_MIGRATION_FLAG)})
         return {}
 
     def undo(self, context: OperationContext) -> Result:
-        context.strongbox.update({keys.SEAL_MIGRATION_FLAG: None})
+        context.secret_store.update({keys.SEAL_MIGRATION_FLAG: None})
         return {}
 
 
@@ -202,7 +202,7 @@ def _try_unseal(context: OperationContext, pod: str, target_seal: str) -> str:
     """
     try:
         with translate_vault_errors(f"unsealing {pod}"), context.connections.vault(pod) as client:
-            seal, shares = client.read_seal(), keys.get_current_keys(context.strongbox).shares
+            seal, shares = client.read_seal(), keys.get_current_keys(context.secret_store).shares
             if seal.sealed and seal.migrating and seal.kind != target_seal:
                 return f"{pod} is waiting to migrate to the {seal.kind} seal"
             if seal.sealed and seal.migrating:
@@ -238,12 +238,12 @@ class RelabelKeyShares(Operation):
     repeatable = True
 
     def probe(self, context: OperationContext) -> Probe:
-        has_unseal_keys = bool(keys.get_current_keys(context.strongbox).unseal_keys)
+        has_unseal_keys = bool(keys.get_current_keys(context.secret_store).unseal_keys)
         return Found() if has_unseal_keys == (self.settings["seal"] == "shamir") else Absent()
 
     def perform(self, context: OperationContext) -> Result:
         if isinstance(self.probe(context), Absent):
-            keys.record_seal_migration(context.strongbox)
+            keys.record_seal_migration(context.secret_store)
         return {}
 
 

@@ -56,7 +56,7 @@ class SaveVaultSnapshot(VaultOperation):
         from meshlab.live.vault.archive import NotASnapshot, verify_snapshot
 
         timestamp = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-        name = f"vault-{timestamp}-{keys.fingerprint_keys(keys.get_current_keys(context.strongbox))}"
+        name = f"vault-{timestamp}-{keys.fingerprint_keys(keys.get_current_keys(context.secret_store))}"
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
             client.write(MARKER_PATH, {"policy": f"# {name}"})
             size = open_snapshot_store(context).save(name, client.snapshot())
@@ -85,7 +85,7 @@ class RestoreVaultSnapshot(VaultOperation):
         return Absent()
 
     def perform(self, context: OperationContext) -> Result:
-        store = context.strongbox
+        store = context.secret_store
         key_set_name = (
             keys.find_by_fingerprint(store, str(self.settings["copy"]).rpartition("-")[2])
             if "copy" in self.settings
@@ -109,7 +109,7 @@ class RestoreVaultSnapshot(VaultOperation):
 
     def _initialize_and_restore(self, context: OperationContext) -> None:
         """Initialise the first pod with temporary keys, then restore the snapshot."""
-        store = context.strongbox
+        store = context.secret_store
         store.verify_writable()
 
         def store_keys(reply: Secret[bytes]) -> None:
@@ -125,7 +125,7 @@ class RestoreVaultSnapshot(VaultOperation):
         from meshlab.live.vault import InitKeys, VaultError
 
         pod = self.pods[0]
-        temporary_keys = InitKeys.parse(context.strongbox.require(TEMPORARY_KEYS))
+        temporary_keys = InitKeys.parse(context.secret_store.require(TEMPORARY_KEYS))
 
         def unseal_and_check_leader() -> Probe:
             with translate_vault_errors(self.step.title), context.connections.vault(pod) as client:
@@ -152,7 +152,7 @@ class RestoreVaultSnapshot(VaultOperation):
             except VaultError as error:
                 if error.kind not in ("denied", "sealed"):
                     raise
-        context.strongbox.update({TEMPORARY_KEYS: None})
+        context.secret_store.update({TEMPORARY_KEYS: None})
 
     def _read_snapshot_chunks(self, context: OperationContext) -> Iterable[bytes]:
         if "copy" in self.settings:

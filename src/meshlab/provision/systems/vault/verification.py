@@ -51,7 +51,7 @@ def check_raft_group(context: OperationContext, subject: VerificationSubject) ->
         len(placement) == len(states) == len(set(placement.values()))
         and set(placement.values()) <= control_plane,
     )
-    if not keys.has_token(context.target, context.strongbox):
+    if not keys.has_token(context.target, context.secret_store):
         reason = "the root token was revoked; set vault_token_file in the target"
         yield VerificationResult.skipped("all Vault replicas vote", reason)
         yield VerificationResult.skipped("Vault audit logging is enabled", reason)

@@ -73,7 +73,7 @@ class Rewind(FaultKind):
         workload = topology.workload(fault.targets[0])
         effects.rewound.setdefault(workload.name, []).append((fault.at, fault.back))
         for machine in workload.machines[: workload.replicas]:
-            effects.ended.setdefault((workload.name, machine), []).append(self.window(fault, "was killed"))
+            effects.crashed.setdefault((workload.name, machine), []).append(self.window(fault, "was killed"))
 
     def describe(self, fault: FaultArguments) -> str:
         return f"{fault.targets[0]} is killed and loses the last {humanize_duration(fault.back)} of blocks"

@@ -81,7 +81,7 @@ class Effects:
     - ``clean_stops``: the times of graceful shutdowns.
     - ``stalled``: its disk writes block.
     - ``no_node``: its Node object is missing.
-    - ``narrow``: large packets between it and the control plane are dropped.
+    - ``mtu_black_holes``: large packets between it and the control plane are dropped.
 
     By component:
 
@@ -93,9 +93,9 @@ class Effects:
 
     By process:
 
-    - ``ended``, ``held``: it has crashed and cannot run, or it is paused.
+    - ``crashed``, ``paused``: it has crashed and cannot run, or it is paused.
     - ``removed``: it is not a member of its Raft group.
-    - ``sealed``, ``mute``: Vault is sealed, or cannot write its audit log.
+    - ``sealed``, ``audit_blocked``: Vault is sealed, or cannot write its audit log.
 
     ``disks`` lists data disk losses as (machine, time, duration), ``paths`` the network faults, and ``no_pods``
     the windows in which the API rejects new pods.
@@ -110,15 +110,15 @@ class Effects:
     stalled: dict[str, list[Window]] = field(default_factory=dict)
     clean_stops: dict[str, set[float]] = field(default_factory=dict)
     paths: list[PathFault] = field(default_factory=list)
-    ended: dict[Process, list[Window]] = field(default_factory=dict)
-    held: dict[Process, list[Window]] = field(default_factory=dict)
+    crashed: dict[Process, list[Window]] = field(default_factory=dict)
+    paused: dict[Process, list[Window]] = field(default_factory=dict)
     removed: dict[Process, list[Window]] = field(default_factory=dict)
     sealed: dict[Process, list[Window]] = field(default_factory=dict)
-    mute: dict[Process, list[Window]] = field(default_factory=dict)
+    audit_blocked: dict[Process, list[Window]] = field(default_factory=dict)
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     no_node: dict[str, list[Window]] = field(default_factory=dict)
     dead_voters: dict[str, list[Window]] = field(default_factory=dict)
-    narrow: dict[str, list[Window]] = field(default_factory=dict)
+    mtu_black_holes: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: list[Window] = field(default_factory=list)
 
 

@@ -78,7 +78,7 @@ class Fail(FaultKind):
         window = self.window(fault, "failed")
         if fault.machine:
             process = resolve_process(fault.targets[0], fault.machine, topology)
-            effects.ended.setdefault(process, []).append(window)
+            effects.crashed.setdefault(process, []).append(window)
             return
         component = topology[fault.targets[0]]
         if isinstance(component, (Site, Zone, Host, Machine, MachineGroup)):
@@ -110,7 +110,7 @@ class Restart(OfMachine):
         name = fault.targets[0]
         window = self.window(fault, "was restarted")
         if fault.machine:
-            effects.ended.setdefault(resolve_process(name, fault.machine, topology), []).append(window)
+            effects.crashed.setdefault(resolve_process(name, fault.machine, topology), []).append(window)
             return
         effects.off.setdefault(name, []).append(window)
         effects.clean_stops.setdefault(name, set()).add(fault.at)
@@ -130,7 +130,7 @@ class Pause(OfMachine):
         window = self.window(fault, "was paused")
         if fault.machine:
             process = resolve_process(fault.targets[0], fault.machine, topology)
-            effects.held.setdefault(process, []).append(window)
+            effects.paused.setdefault(process, []).append(window)
         else:
             effects.frozen.setdefault(fault.targets[0], []).append(window)
 

@@ -162,7 +162,7 @@ class MtuBlackHole(NetworkFaultKind):
         a, b = (group[0] for group in fault.groups)
         cause = f"large packets are lost between {a} and {b} since {humanize_duration(fault.at)}"
         for machine in find_remote_workers(a, b, topology):
-            effects.narrow.setdefault(machine, []).append((fault.at, fault.until, cause))
+            effects.mtu_black_holes.setdefault(machine, []).append((fault.at, fault.until, cause))
 
     def describe(self, fault: FaultArguments) -> str:
         return f"large packets are lost between {' and '.join(group[0] for group in fault.groups)}"

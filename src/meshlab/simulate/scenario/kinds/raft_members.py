@@ -142,7 +142,9 @@ class BlockAudit(RaftMemberFaultKind):
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         for member in self.select_members(fault, topology):
-            effects.mute.setdefault(member, []).append(self.window(fault, "stopped writing its audit log"))
+            effects.audit_blocked.setdefault(member, []).append(
+                self.window(fault, "stopped writing its audit log")
+            )
 
     def describe(self, fault: FaultArguments) -> str:
         return f"{format_target(fault)} cannot write its audit log"

@@ -162,7 +162,7 @@ def _stream_etcd_data(client: Any, context: OperationContext) -> Iterator[bytes]
 
 def open_snapshot_store(context: OperationContext) -> EncryptedSnapshotStore:
     """Return the store of the cluster's encrypted snapshots."""
-    return EncryptedSnapshotStore(Workspace.locate(context.target, context.cluster), context.strongbox)
+    return EncryptedSnapshotStore(Workspace.locate(context.target, context.cluster), context.secret_store)
 
 
 def read_chunks(path: Path) -> Iterator[bytes]:
