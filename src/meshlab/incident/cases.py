@@ -94,6 +94,7 @@ def save_case(folder: Path, causes: Sequence[KnownCause]) -> tuple[CaseResult, P
     component_names = {component.name for component in incident.topology} | {
         row.component for row in incident.rows
     }
+    # A finding about a pair of machines has the component "a--b".
     component_names |= {name for finding in incident.findings for name in finding.component.split("--")}
     for name in (name for cause in causes for name in cause.components if name not in component_names):
         hint = next(
@@ -153,6 +154,10 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[KnownCause, ..
 def _evaluate_case(
     incident: Incident, causes: Sequence[KnownCause], profile: str | None = None
 ) -> tuple[CaseResult, Scenario | None]:
+    """Return the rank of the known causes, and their scenario if they can be simulated.
+
+    `profile` overrides the incident's own. ``"embedded"`` selects the timing parameters of the emulated cluster.
+    """
     scenarios: dict[str, Scenario] = {}
     if incident.recorded_timeline is None:
         assert incident.folder is not None

@@ -123,7 +123,7 @@ def _find_removed_members(samples: WatchSamples, topology: Topology) -> list[str
 
 
 def _list_caveats(timeline: Timeline, topology: Topology) -> Iterator[str]:
-    end = timeline.horizon - 1e-6
+    end = timeline.horizon - 1e-6  # just inside the last interval
     if all(
         timeline.state_at(machine.name, end) in (None, State.UNREACHABLE) for machine in topology.machines
     ):

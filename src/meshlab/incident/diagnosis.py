@@ -62,6 +62,7 @@ def diagnose(
     checks_pass = capture.passing and not capture.scope.gaps
     has_errors = not checks_pass and any(burst.template.level != "warning" for burst in bursts)
     no_fault_probability = nothing_failed(findings, complaints=has_errors, healthy=checks_pass)
+    # Errors logged shortly before the capture that are unusual, or recur more than once per `GAP_S` on average.
     active_errors = (
         burst
         for burst in bursts
@@ -148,6 +149,7 @@ class _DiagnosisWriter:
         self._events = sorted(event for event in events if math.isfinite(event[0]))
         self._findings = findings
         self._texts = {row.evidence: row.text for row in reversed(evidence.rows)}
+        # (JSON object, key to fill in, file:line) for each original line that `fill_quotes` must read.
         self._quotes: list[tuple[Json, str, str]] = []
 
     def fill_quotes(self, read_lines: Callable[[Iterable[str]], Mapping[str, str]]) -> None:
@@ -203,6 +205,7 @@ class _DiagnosisWriter:
         }
 
     def _get_events_between(self, start: float, end: float) -> list[tuple[float, int]]:
+        """Return (time, finding index) of the findings in a period that are neither faults nor state changes."""
         return self._events[
             bisect_left(self._events, (start, 0)) : bisect_left(self._events, (end, math.inf))
         ]

@@ -54,7 +54,10 @@ def open_incident(
 
 
 def get_stored_options(incident: Incident) -> dict[str, Any]:
-    """Return the arguments of `analyse_files` that an incident was created with."""
+    """Return the arguments of `analyse_files` that an incident was created with.
+
+    They are stored under ``"asked"``. ``"designed"`` means that the topology came from a spec, not from the logs.
+    """
     options = incident.about.get("asked", {})
     return {
         "topology": incident.topology if options.get("designed", True) else None,

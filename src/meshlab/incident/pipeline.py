@@ -75,7 +75,11 @@ _REQUIRED_KEYS = {
     ),
     **dict.fromkeys(("not_understood", "heard", "ranking"), dict),
 }
-"""The keys that a stored summary must have, and their types."""
+"""The keys that a stored summary must have, and their types.
+
+``heard`` holds the periods that the logs cover, ``silent`` the machines without logs, and ``not_understood``
+the numbers of each file's unparsed lines.
+"""
 _REQUIRED_EPISODE_KEYS = {"episodes": list, "background": list, "other_errors": list, "capture": dict}
 _REINGEST_HINT = "read the files again: meshlab incident ingest"
 
@@ -115,6 +119,8 @@ def analyse_files(
 
     Parameters
     ----------
+    given
+        User-supplied machine aliases, passed to `ingest` as `aliases`.
     within
         Limit findings and episodes to this period (Unix seconds). Names, clocks, the state at capture and the
         baseline of normal messages still come from all lines, and lines without a timestamp always count.

@@ -37,8 +37,11 @@ class Incident:
     """The evidence and findings of one incident.
 
     `rows` are the notable log records. `findings` are detected in those rows and in the recording, if there is
-    one. `not_collected` lists missing evidence with the reason. `about` is metadata, such as the analysis
-    options.
+    one. `not_collected` lists missing evidence with the reason.
+
+    `about` is metadata. Its keys include ``asked`` (the analysis options), ``gathered`` (true if there are only
+    logs), ``watch`` (the samples file), ``read`` (file sizes at the last analysis of a recording) and
+    ``profile`` (``"live"``, or ``"embedded"`` for the emulated cluster).
     """
 
     name: str

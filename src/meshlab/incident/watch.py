@@ -159,7 +159,7 @@ def record_cluster(
     missing: tuple[str, ...] = ()
     if gather:
         timeline = samples_to_timeline(observer.samples(), connections.topology)
-        end = timeline.horizon - 1e-6
+        end = timeline.horizon - 1e-6  # just inside the last interval
         unreachable = frozenset(
             machine.name
             for machine in connections.topology.machines

@@ -36,6 +36,7 @@ class Impairment(NamedTuple):
 
 ETCD = "etcd"
 VAULT = "hashicorp"
+"""The name of Vault's Raft engine, the hashicorp/raft library."""
 _IDLE_ETCD_ADVICE = FaultAdvice(
     "check the status and log of etcd on {component}",
     "its node responds, but the member is unresponsive or has no leader",
@@ -208,12 +209,14 @@ def infer_condition_from_recording(observed: Timeline, topology: Topology) -> Cl
 
     A Raft group that is not serving is listed as down only if no unavailable voter explains it.
     """
+    # Just inside the last interval.
     end = observed.horizon - 1e-6
     down_machines = tuple(
         machine.name for machine in topology.machines if observed.state_at(machine.name, end) in _DOWN_STATES
     )
     group_state = observed.state_at("etcd", end)
     etcd_serving = group_state is not None and group_state.serving
+    # Having no leader is a member's own problem only while the group as a whole is serving.
     idle_states = (State.DOWN, State.UNREACHABLE, State.DEGRADED, *[State.NO_LEADER] * etcd_serving)
     etcd_states = dict.fromkeys(
         _find_machines_ending_in(observed, topology, "etcd", idle_states), "idle-etcd"
@@ -309,6 +312,7 @@ def _advise_on_group(condition: ClusterCondition, topology: Topology, group: Raf
     non_voters = condition.get_components_in(*_NON_VOTER_STATES) if group.engine == ETCD else set()
     voters = tuple(name for name in group.voters if name not in non_voters) or group.voters
     dead_voters = condition.name_dead_voters(group.name)
+    # Model each dead voter as an extra machine that is down, so that it counts towards the quorum size.
     for name in dead_voters:
         topology = topology.with_component(replace(topology.machine(voters[0]), name=name, address=""))
     topology = topology.with_component(replace(group, voters=(*voters, *dead_voters)))

@@ -32,16 +32,23 @@ class Signature:
     not_program: tuple[str, ...] = ()
     operation: str = ""
     error: str = ""
+    """`operation` and `error` are patterns that must both match, and `unless` is one that must not."""
     unless: str = ""
     event: tuple[str, ...] = ()
+    """The accepted record kinds, as assigned by a parser. Empty means any."""
     level: str = ""
+    """The minimum log level."""
     component: str = ""
+    """A fixed component to report instead of the line's node or pod."""
     fallback: bool = False
+    """Apply only if no other signature matches."""
     min_count: int = 1
     min_seconds: float = 0.0
     max_gap: float = BURST_GAP_S
+    """Seconds of silence after which `min_count` and `min_seconds` start counting again."""
     matches: tuple[str, ...] = ()
     ignores: tuple[str, ...] = ()
+    """`matches` and `ignores` are example lines that the signature must accept and reject."""
 
 
 @dataclass(frozen=True)
@@ -61,13 +68,19 @@ class InjectedLog:
     """Log lines that the emulator writes for a fault it cannot cause; data/faults/README.md explains the fields."""
 
     by: str
+    """The writer: ``kernel``, ``kubelet``, ``etcd``, ``events`` or a container."""
     source: str
+    """Where the real program has this text."""
     lines: str
     times: int = 1
     every: float = 0.0
+    """Seconds between repeats. Each repeat writes `times` copies."""
     about: str = ""
+    """The kind of object that a Kubernetes event refers to."""
     by_peer: bool = False
+    """Logged by Vault on another machine."""
     anywhere: bool = False
+    """Logged wherever the program runs."""
 
 
 @dataclass(frozen=True)
@@ -87,24 +100,33 @@ class FaultDefinition:
     id: str
     title: str
     kind: str = ""
+    """The kind of its findings. Rule files default to the id."""
     role: str = "cause"
     severity: str = "major"
     subject: str = "node"
     state: str = "degraded"
+    """The state of the affected component, whose type is `subject`."""
     persistent: bool = False
+    """The fault lasts after its logging stops."""
     during_boot: bool = False
+    """Its log lines are normal during a boot."""
     leads_to: tuple[str, ...] = ()
     explained_by: tuple[str, ...] = ()
+    """Logged faults that an outside observer cannot distinguish from this one."""
     check: tuple[str, ...] = ()
+    """Templates of read-only commands. The first whose variables are known is shown."""
     advice: FaultAdvice = FaultAdvice("read the quoted line and the lines before it")
     signatures: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     recovery: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     confirmation: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     scenario: tuple[str, ...] = ()
+    """Simulator faults that reproduce it. `pod_scenario` replaces them for a finding about a pod."""
     pod_scenario: tuple[str, ...] = ()
     names_scenario: bool = False
+    """Simulator faults of this kind are reported under this id."""
     injection: Injection = Injection()
     source: str = ""
+    """Where the vendor emits the message."""
     group: str = ""
     """The built-in file that defines it, such as ``etcd``; empty for a user's rule."""
 

@@ -43,6 +43,7 @@ class RuleReader:
     """Builds the faults of one file and collects its `problems`."""
 
     def __init__(self, file: str, document: Any, group: str = "") -> None:
+        """Read a parsed rule file. `group` names a built-in file, and is empty for a user's rules."""
         self.file = file
         self.document = document
         self.problems: list[Problem] = []

@@ -43,6 +43,7 @@ class Matcher:
             name.lower() in f"{program} {file}".lower() for name in signature.program
         ):
             return True
+        # If the program is unknown, only a signature with both patterns is specific enough.
         return not program and bool(signature.operation and signature.error)
 
 
@@ -83,6 +84,7 @@ class Catalogue:
 
     @cached_property
     def _matchers_by_hits(self) -> dict[tuple[frozenset[int], str], list[Matcher]]:
+        """A cache of candidate matchers, keyed by the indexes of the matching patterns and the event."""
         return {}
 
     def classify(

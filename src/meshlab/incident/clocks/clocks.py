@@ -57,7 +57,9 @@ class ClockAligner:
         self._now = time.time() if now is None else now
         self._observations = ClockObservations()
         self._streams: dict[tuple[str, str], dict[_TimestampFormat, TimestampStream]] = defaultdict(dict)
+        # The stretch names in use, shared by all streams to keep them unique.
         self._names: set[str] = set()
+        # The UTC offset in seconds that a journald header states, by source file.
         self._header_offsets: dict[str, float] = {}
         self._extractors_by_kind: dict[str, list[ConstraintExtractor]] = defaultdict(list)
         self._extractors_by_program: dict[str, list[ConstraintExtractor]] = defaultdict(list)
@@ -207,6 +209,7 @@ class ClockAligner:
         streams = self._streams[source, machine]
         timestamp_format = (depth, missing_field, resolution) if missing_field else depth
         if (stream := streams.get(timestamp_format)) is None:
+            # A wrapper's timestamp, or one in syslog format (no year, whole seconds), was added by the host.
             host_added = bool(record.inner) or (missing_field == "year" and resolution == 1.0)
             stream = TimestampStream(
                 source, machine, self._names, missing_field, resolution, entry.record.program, host_added

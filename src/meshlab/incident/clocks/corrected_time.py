@@ -69,6 +69,7 @@ class ClockCorrections:
     """
 
     shifts: Mapping[str, StretchCorrection] = field(repr=False)
+    """The correction of each stretch, by name."""
     clocks: Sequence[ClockSummary] = ()
     contradictions: Sequence[str] = ()
 

@@ -225,6 +225,7 @@ class DateResolver:
             if abs(difference_s - round_to_quarter_hour(difference_s)) <= SAME_LINE_TOLERANCE_S:
                 votes[target.stretch][round_to_quarter_hour(difference_s)] += 1
                 evidence = evidence or (reference, target)
+        # At least a third of the pairs must differ by a whole number of quarter hours.
         if sum(map(Counter.total, votes.values())) * 3 < len(pairs) or evidence is None:
             return None
         zone_s = votes[min(votes, key=lambda stretch: stretch.line)].most_common(1)[0][0]

@@ -96,7 +96,11 @@ class DownsampledList(Generic[T]):
 
 
 class EventSighting(NamedTuple):
-    """One source's report of an event. `rank` is 0 for the cause and 1 for an effect."""
+    """One source's report of an event. `rank` is 0 for the cause and 1 for an effect.
+
+    `within_s` is the usual maximum delay between reports. `repeated` means that the same stream reported the
+    event again, more than `within_s` apart.
+    """
 
     at: ClockReading
     rank: int
@@ -148,6 +152,7 @@ class DuplicateLineIndex:
 
     def __init__(self) -> None:
         self.window = QUARTER_HOUR_S
+        # The reading of each line prefix, or None if one stream repeats the line.
         self._lines: dict[str, ClockReading | None] = {}
         self._lookups = 0
 

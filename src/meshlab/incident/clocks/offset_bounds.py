@@ -40,6 +40,7 @@ class OffsetBoundBuilder:
             key, position = self._locate(reading)
             other, _ = self._locate(ClockReading(clock, 0.0))
             if key != other:
+                # Weight 3 marks a measurement, and weight 1 a heuristic (see `ReadingLink`).
                 measurement = ReadingLink(reading, reading, min_s - reading.resolution, max_s, 3, lag, reason)
                 yield OffsetBound(other, position % BACKWARD_STEP_SPACING + min_s, key, position, measurement)
         for reading, step_s in observations.steps:

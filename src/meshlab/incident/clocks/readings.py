@@ -99,6 +99,7 @@ class ClockHistory:
         """Return the jumps that match a step's size, allowing for a short idle period."""
         jumps = self._iter_backward_jumps() if step_s < 0 else self._find_gaps(step_s)
         return [
+            # The modulo removes the `BACKWARD_STEP_SPACING` that a backward jump adds to positions.
             (jump_start, jump_end)
             for jump_start, jump_end in jumps
             if -JUMP_TOLERANCE_S

@@ -1,5 +1,8 @@
 """Solve for the true time of log timestamps: resolve dates and zones, then find clock offsets and steps.
 
+A clock's key is (name, zone group), where a nonzero group means that its time zone was assumed. An `Era` is
+(key, era number).
+
 A step is a sudden clock adjustment, a cut is the window that contains it, and an era is the period between two
 steps. The result is one correction per stretch, a section of a log without a backward jump or date rollover.
 """

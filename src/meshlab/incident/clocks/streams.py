@@ -66,6 +66,7 @@ class TimestampStretch:
     stream: TimestampStream = field(repr=False)
     name: str
     line: int = 0
+    """The first line number, or 0 for times that are only quoted in messages."""
     low: float = math.inf
     high: float = -math.inf
     backward_jumps: int = 0
@@ -118,10 +119,12 @@ class TimestampStream:
     host_added: bool = False
     year: int | None = None
     unordered: bool = False
+    """The lines are not chronological, so a backward jump does not indicate a clock step."""
     stretches: list[TimestampStretch] = field(default_factory=list)
     current_stretch: TimestampStretch = field(init=False, repr=False)
     last_timestamp: float = math.inf
     next_split_at: float = -math.inf
+    """The timestamp at which a new stretch must start: 1 March, if the year is missing."""
     pair_difference_s: float = 0.0
     pair_count: int = 0
     _previous_stretch: TimestampStretch | None = None
@@ -213,6 +216,7 @@ class TimestampStream:
     def _detect_rollover(self, delta_s: float) -> int:
         """Return 1 if a jump wraps into the next day or year, -1 for the previous one, and otherwise 0."""
         if self.lacks == "year":
+            # Half a year.
             max_forward_s = max_backward_s = 183 * DAY_S
         elif self.lacks == "date":
             max_forward_s, max_backward_s = DAY_S - HOUR_S, HOUR_S

@@ -1,4 +1,8 @@
-"""Describe each clock's offset, the evidence for it, and contradictions between log lines."""
+"""Describe each clock's offset, the evidence for it, and contradictions between log lines.
+
+A step is a sudden clock adjustment, a cut is the window that contains it, and an era is the period between two
+steps. A link of weight 1 is a heuristic.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +38,7 @@ def summarize_clock(
 ) -> ClockSummary:
     """Summarize the offset, steps and evidence of a stream's clock."""
     zone_s = stream.stretches[0].zone_s or 0.0
+    # Remove the whole days that `zone_s` includes for timestamps without a date.
     zone_s -= round(zone_s / DAY_S) * DAY_S
     low, high = clock_profile.intervals[0]
     steps = tuple(

@@ -65,6 +65,7 @@ def add_possible_steps(
             (*clock_profile.intervals, trailing_offset),
             (*clock_profile.cuts, StepWindow(last_position, last_position + _EPSILON_S)),
         )
+    # A key is (clock name, zone group). Skip this clock and those whose time zone was only assumed.
     other_clocks = (other for other in profiles if other[0] != key[0] and not other[1])
     other_log_ends = [
         histories[other[0]].end % BACKWARD_STEP_SPACING + profiles[other].intervals[-1][1]

@@ -221,6 +221,7 @@ def _skip_prefix(skip_bytes: int, chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 
 def _close_source(source: ArtifactSource) -> tuple[()]:
+    """Close a source. Return an empty iterable, because `BackgroundCall.run` expects chunks."""
     source.close()
     return ()
 

@@ -172,6 +172,7 @@ def capture_state(
     snapshot: Snapshot, evidence: Evidence, at: float, not_read: Sequence[UnreadFile] = ()
 ) -> Capture:
     """Return the status of each object in a snapshot. `at` is the last timestamp of the evidence, or NaN."""
+    # The negated comparison is also true if `at` is NaN.
     if snapshot.at is not None and not at > snapshot.at:
         at = snapshot.at
     starting_pods = {pod for pod in snapshot.get_records("Pod") if _is_starting(pod, at)}

@@ -20,6 +20,7 @@ from meshlab.model.units import humanize_duration
 
 def detect_expired_certificates(evidence: Evidence) -> Iterator[IncidentFinding]:
     """Certificates rejected as expired, checked against the clock of the node that rejects them."""
+    # "remote" marks a TLS alert from the peer, and "limit" is the certificate's expiry time.
     rejections = (row for row in find_certificate_rejections(evidence, "after") if not row.keys.get("remote"))
     skew_by_machine = {
         row.component: skew_s

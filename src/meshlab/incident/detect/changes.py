@@ -92,6 +92,7 @@ def _detect_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
     for (component, actor), rows in group_by(version_rows, lambda row: (row.component, row.actor)).items():
         versions = [(str(row.keys["version"]), row) for row in rows]
         version_changes = [pair for pair in pairwise(versions) if pair[0][0] != pair[1][0]]
+        # With n versions, exactly n - 1 changes means that no version returned.
         if len(version_changes) == len({version for version, _ in versions}) - 1:
             for (old_version, old_row), (new_version, new_row) in version_changes:
                 program = {"kernel": "the kernel"}.get(actor, actor) or "it"

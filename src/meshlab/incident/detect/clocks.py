@@ -130,4 +130,5 @@ def get_clock_skew_s(row: EvidenceRow) -> float:
         if (skew_s := parse_seconds(row.keys.get(name))) is not None:
             return skew_s
     offset_s = parse_seconds(row.keys.get("offset")) or 0.0
+    # An NTP offset is positive for a clock that is behind, unless the line calls the clock "fast".
     return offset_s if row.keys.get("way") == "fast" else -offset_s

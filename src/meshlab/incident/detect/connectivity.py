@@ -97,6 +97,7 @@ def detect_dns_failures(evidence: Evidence) -> Iterator[IncidentFinding]:
     for client, rows in group_bursts(
         (row for row in failure_rows if not _NO_ROUTE_PATTERN.search(row.text)), get_subject
     ):
+        # "asked" is the DNS name that was looked up.
         names = collect_values(rows, "asked")
         resolvers = collect_values(rows, "resolver")
         text = f"{client or 'a program'} cannot resolve {summarize_names(names) or 'names'}"

@@ -168,6 +168,7 @@ class SignatureMatch(NamedTuple):
 
 
 def _parse_bounds(middle: str | None, edge: str | None) -> TimeBounds | None:
+    """Rebuild time bounds from their midpoint and either end, both in RFC 3339. Return None if one is missing."""
     if middle is None or edge is None:
         return None
     middle_s, edge_s = (datetime.fromisoformat(text).timestamp() for text in (middle, edge))

@@ -200,6 +200,7 @@ def _describe_counter_changes(gap: _SampleGap, rows: Sequence[EvidenceRow]) -> I
             continue
         name = str(samples_before[-1].keys["metric"])
         old_value = samples_before[-1].keys["value"]
+        # A row summarizes a run of samples: "value" is the last, and "low" the minimum.
         new_value = samples_after[0].keys["low"]
         if name not in _UNCHANGED_COUNTER_TEXTS or new_value is None:
             continue

@@ -1,4 +1,8 @@
-"""Detect symptoms in Prometheus metrics: etcd, disk and Vault problems, failed scrapes and false alerts."""
+"""Detect symptoms in Prometheus metrics: etcd, disk and Vault problems, failed scrapes and false alerts.
+
+Each row summarizes a run of samples that lasts `took` seconds. Its keys ``low``, ``high`` and ``value`` are the
+minimum, maximum and last value.
+"""
 
 from __future__ import annotations
 

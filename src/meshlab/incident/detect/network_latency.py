@@ -54,6 +54,7 @@ def _find_common_endpoint(
     """
     candidates = []
     for component in sorted({end for pair in slow_paths for end in pair}):
+        # Score the component as either end, as the callee only, and as the caller only.
         for order, ends in enumerate(((0, 1), (1,), (0,))):
             pairs = [pair for pair in slow_paths if any(pair[end] == component for end in ends)]
             normal_count = sum(any(pair[end] == component for end in ends) for pair in normal_paths)

@@ -40,7 +40,11 @@ _EVENT_RULES = {
     "disk-gone": _EventRule("disk-back", "hardware", "disk-lost"),
     "narrow": _EventRule("wide", "mtu", "mtu"),
 }
-"""Rules by the kind of the starting event (see `collect.observe.changes`)."""
+"""Rules by the kind of the starting event (see `collect.observe.changes`).
+
+``-away`` means that a service is down, ``founded`` that a second etcd cluster was bootstrapped, and ``narrow``
+that large packets are lost.
+"""
 
 
 def detect_recorded_findings(recording: Timeline, topology: Topology) -> tuple[IncidentFinding, ...]:

@@ -120,6 +120,7 @@ def detect_one_way_paths(evidence: Evidence) -> Iterator[IncidentFinding]:
     exchanges: dict[tuple[str, str], list[EvidenceRow]] = defaultdict(list)
     for row in evidence.select("packet"):
         ends = evidence.resolve_name(row.keys["source"]), evidence.resolve_name(row.keys["target"])
+        # Key by (client, server). "asks" is true for a request and false for a response.
         exchanges[ends if row.keys["asks"] else ends[::-1]].append(row)
     captured_hosts = {row.component for row in evidence.select("packet")}
     for (client, server), rows in (
@@ -147,6 +148,7 @@ def _find_loss_direction(
     client: str, server: str, rows: Sequence[EvidenceRow], captured_hosts: set[str]
 ) -> tuple[str, str, str] | None:
     """Return the source and destination of the lost packets and the reason for that conclusion, or None."""
+    # The (requests, responses) captured on each host.
     packets_by_host: dict[str, tuple[list[EvidenceRow], list[EvidenceRow]]] = defaultdict(lambda: ([], []))
     for row in rows:
         packets_by_host[row.component][not row.keys["asks"]].append(row)

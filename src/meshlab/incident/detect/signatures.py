@@ -135,6 +135,7 @@ def detect_signature_findings(
     groups = group_by(
         matches, lambda match: (match.role, match.fault.id, _resolve_component(match, evidence))
     )
+    # Groups of (pod names, their matches) to merge into one finding, by fault id and workload.
     pods: dict[tuple[str, str], list[tuple[list[str], MatchBurst]]] = defaultdict(list)
     results = []
     for (role, fault, component), group in sorted(groups.items()):

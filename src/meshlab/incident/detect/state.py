@@ -125,7 +125,7 @@ def find_machines_without_logs(summary: Mapping[str, Any], machines: Iterable[st
     Parameters
     ----------
     summary
-        The incident summary, with the keys ``heard``, ``findings`` and ``members``.
+        The incident summary, with the keys ``findings``, ``members`` and ``heard`` (logged periods by component).
     machines
         The machines in the spec; empty if there is no spec.
     """

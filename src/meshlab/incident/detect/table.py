@@ -126,6 +126,7 @@ _NONSPECIFIC_FAULTS = ("ended", "certificate-shown", "no-answer", "killed")
 def detect_findings(evidence: Evidence, rules: Sequence[Detector] = DETECTORS) -> tuple[IncidentFinding, ...]:
     """Return the findings of the signatures and of `rules` in time order, undated ones last."""
     matches = [match for match in evidence.signature_matches if match.role in ("fault", "harmless")]
+    # Hide harmless lines from the detectors, and those that match a user's rule (which has no `group`).
     relevant_evidence = evidence.exclude_matches(
         match for match in matches if match.role == "harmless" or not match.fault.group
     )

@@ -111,6 +111,7 @@ def stream_rankings(folder: Path) -> Iterator[AnalysisUpdate]:
     """Yield the current ranking of causes indefinitely."""
     os.nice(RANKING_NICENESS)
     topology = load(folder / TOPOLOGY_FILE)
+    # The "embedded" profile means that the emulated cluster is being recorded, which has its own timings.
     embedded = read_json(folder / HEADER_FILE, "start a new recording")["about"].get("profile") == "embedded"
     parameters = Parameters.embedded() if embedded else None
     tracker = RankingTracker()

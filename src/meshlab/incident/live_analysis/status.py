@@ -71,7 +71,11 @@ def summarize_ranking(
 
 
 def summarize_state(samples: WatchSamples, timeline: Timeline, topology: Topology) -> dict[str, Any]:
-    """Return the current state for JSON. `timeline` comes from `build_timeline_without_blackouts`."""
+    """Return the current state for JSON. `timeline` comes from `build_timeline_without_blackouts`.
+
+    ``silent_since`` is when all machines stopped responding, or None. ``not_well`` holds the unhealthy
+    components, and ``parts`` counts all observed ones.
+    """
     epoch = samples.epoch
     recommended_actions, prohibited_actions = (
         _merge_advice(*advise_on_condition(infer_condition_from_recording(timeline, topology), topology))

@@ -92,7 +92,9 @@ class NameResolver:
     """
 
     def __init__(self, topology: Topology | None = None, aliases: Mapping[str, str] | None = None) -> None:
+        # Union-find links from an alias towards its machine's preferred name.
         self._parents: dict[str, str] = {}
+        # Machine names from the spec or the user. Two of these are never merged.
         self._declared_names: set[str] = set()
         self._components: set[str] = set()
         self._resolution_cache: dict[tuple[str, str, str], ResolvedName] = {}
@@ -102,9 +104,11 @@ class NameResolver:
         self._seen_alias_groups: set[tuple[str, ...]] = set()
         self._vault_server_ids: set[str] = set()
         self._node_addresses: dict[str, str] = {}
+        # Addresses from Talos discovery members, used only if there are no Kubernetes Nodes.
         self._member_addresses: dict[str, str] = {}
         self._node_names: dict[str, str] = {}
         self.roles: dict[str, str] = {}
+        """The role of each machine, such as ``control-plane`` or ``worker``."""
         self.pod_nodes: dict[str, str] = {}
         if topology is not None:
             self._components = {component.name for component in topology}
@@ -392,6 +396,7 @@ _MACHINE_NAME_PATTERN = re.compile(
 )
 _MEMBER_ID_PATTERN = re.compile(r"(?<![\w.-])[0-9a-f]{8,16}(?![\w.-])")
 _METHOD_BY_RANK = ("name", "name", "address", "id")
+"""The `ResolvedName.resolved_by` for each result of `NameResolver._rank_identifier`."""
 
 
 def _extract_host(name: str) -> str:

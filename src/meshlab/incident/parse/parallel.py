@@ -108,6 +108,7 @@ class _ParserPool:
             stack.enter_context(tempfile.TemporaryDirectory(prefix=".read-", dir=folder))
         )
         self._submitted_count = 0
+        # None is a worker that failed to start. Its files are parsed in the main process.
         self._idle_workers: SimpleQueue[Popen[bytes] | None] = SimpleQueue()
         self._threads = ThreadPoolExecutor(count, "meshlab-reads")
         processes = [_start_worker() for _ in range(count)]
@@ -150,6 +151,7 @@ def _start_worker() -> Popen[bytes] | None:
 
 
 def _serve() -> None:
+    """Run a worker: read a JSON [input path, spool path] per line, and print a dot when that file is done."""
     for line in sys.stdin:
         _write_spool(*map(Path, json.loads(line)))
         print(end=".", flush=True)

@@ -120,6 +120,7 @@ class LineCounts:
 
     lines: int = 0
     rows: int = 0
+    """The number of lines that belong to parsed records."""
     blank: int = 0
     not_understood: int = 0
     formats: set[str] = field(default_factory=set)
@@ -206,6 +207,7 @@ class FileParser:
         }
         self._shapes = ShapeCache([reader.detect_shape for reader in self._fast_path_readers.values()])
         self._previous_readers = [self._readers[0]] * (MAX_WRAPPER_DEPTH + 2)  # one per wrapper depth
+        # The latest record, held back because the next line may continue it.
         self._pending_record: LocatedRecord | None = None
         self._pending_text = ""
         self._indent = ""
@@ -229,6 +231,7 @@ class FileParser:
             self.counts.lines += block.count
             self.counts.cut += block.truncated
             matches = self._shapes.match_block(block)
+            # A negative code marks a line without a known shape, which ends a run.
             run_ends = chain((matches.codes < 0).nonzero()[0].tolist(), (block.count,))
             index = 0
             end = next(run_ends)
@@ -320,6 +323,10 @@ class FileParser:
     def _handle_line(
         self, line: SourceLine, text: str, *, standalone: bool = False
     ) -> Iterator[LocatedRecord]:
+        """Parse a line, or add it to the pending record or a new multi-line block.
+
+        `standalone` marks a line left over from a block, which must not start another one.
+        """
         if not text.strip() or _CODE_FENCE_PATTERN.match(text):
             self.counts.blank += 1
             return
@@ -617,6 +624,7 @@ def _parse_json_line(text: str) -> dict[str, object] | None:
 
 def _salvage_pairs(text: str) -> dict[str, object]:
     """Extract the complete scalar key-value pairs, at any depth, from truncated JSON."""
+    # Fewer than three quoted strings.
     if text.count('"') < 6:
         return {}
     tokens = _JSON_TOKEN_PATTERN.findall(text)

@@ -48,6 +48,8 @@ def fold_lines(lines: Iterable[FoldableLine]) -> dict[int, str]:
 
 @dataclass(slots=True)
 class _Burst:
+    """A run of similar lines. `index` identifies its first line, which is the only line kept."""
+
     index: int
     first_time: float
     last_time: float

@@ -21,6 +21,7 @@ class DuplicateFinder:
     """Collects events, and pairs them one to one across files, so that true repetitions keep their count."""
 
     def __init__(self) -> None:
+        # (time, row number) pairs by (node, message) and then by file.
         self._events: dict[tuple[str, str], dict[str, list[tuple[float, int]]]] = defaultdict(dict)
 
     def add(self, row: int, node: str, file: str, text: str, time: float) -> None:

@@ -196,7 +196,10 @@ def require_lines_in_window(ingested: IngestResult, within: tuple[float, float])
 def summarize_ingest(
     ingested: IngestResult, within: tuple[float, float] = UNBOUNDED_WINDOW
 ) -> dict[str, Any]:
-    """Return the document that `meshlab incident ingest --json` prints."""
+    """Return the document that `meshlab incident ingest --json` prints.
+
+    ``cut`` is present if the logs extend beyond the requested period.
+    """
     components, earliest, latest = read_extent(ingested.folder)
     is_clipped = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
     earliest = max(earliest, within[0])

@@ -23,6 +23,7 @@ class LogOrigin(NamedTuple):
     writer: str = ""
     """The machine that wrote it, or the pod if its node is unknown."""
     clock: str = ""
+    """The name of the clock that produced its timestamp."""
     program: str = ""
 
 

@@ -138,6 +138,7 @@ def _resolve_components(subject_columns: Sequence[pa.Array], names: NameResolver
     for column in subject_columns:
         encoded = column.dictionary_encode()
         dictionaries.append(encoded.dictionary.to_pylist())
+        # Pack the three dictionary indexes into one integer. The `divmod` calls below unpack it.
         codes = codes * len(dictionaries[-1]) + encoded.indices.to_numpy()
     combinations, rows = np.unique(codes, return_inverse=True)
     components = []

@@ -35,6 +35,8 @@ def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> It
                 ends = starts + batch["length"][file_rows].to_numpy()
                 with (folder / SOURCES / name).open("rb") as file:
                     lines = _find_matching_ranges(file, int(starts.min()), int(ends.max()), expressions)
+                # A record overlaps a matching line if more of them start before its end than end before its
+                # start.
                 started_before_end = np.searchsorted(lines[:, 0], ends)
                 ended_before_start = np.searchsorted(lines[:, 1], starts, "right")
                 is_selected[file_rows] |= started_before_end > ended_before_start

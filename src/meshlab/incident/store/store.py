@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 ENTRIES_FILE = "evidence.parquet"
 RESOLUTIONS_FILE = "concluded.parquet"
+"""One `EntryResolution` for each row of `ENTRIES_FILE`, in the same order."""
 _ROW_GROUP_SIZE = 50_000
 _MAX_PENDING_ROWS = 1_000
 """Kept small because the garbage collector repeatedly scans rows that are still Python objects."""

@@ -98,6 +98,7 @@ def build_templates(folder: Path) -> list[LogTemplate]:
     """
     import numpy as np
 
+    # The first message, the times and the line numbers of each template.
     groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
     cache: dict[bytes, str] = {}
     with SourceFiles(folder) as sources:

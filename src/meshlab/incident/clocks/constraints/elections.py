@@ -28,7 +28,7 @@ _VOTE_REQUEST_PATTERN = re.compile(
 
 
 class ElectionExtractor(ConstraintExtractor):
-    """Match campaigns, votes and leaders by Raft term."""
+    """Match campaigns, votes and leaders by Raft term. Causes are recorded with rank 0 and effects with rank 1."""
 
     kinds = ("election", "leader-known", "campaign", "follower")
     program = "etcd"

@@ -20,7 +20,7 @@ _LEASE_PATH_PATTERN = re.compile(r"/kube-node-lease/leases/([\w.-]+)")
 
 
 class NodeLeaseExtractor(ConstraintExtractor):
-    """Match a NodeStatusUnknown event to the node's first failed lease renewal."""
+    """Match a node's first failed lease renewal (the cause, rank 0) to its NodeStatusUnknown event (rank 1)."""
 
     kinds = ("lease", "unhealthy")
 

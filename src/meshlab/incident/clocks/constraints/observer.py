@@ -16,11 +16,12 @@ MAX_POLL_DELAY_S = 10.0
 
 
 class ObserverSampleExtractor(ConstraintExtractor):
-    """Order logged boots and elections before the samples that first report them."""
+    """Order logged boots and elections (causes, rank 0) before the samples that first report them (rank 1)."""
 
     kinds = ("booted", "sample")
 
     def __init__(self) -> None:
+        # The last Raft term seen in each stream. Only an observed change of term is known to be recent.
         self._terms: dict[TimestampStream, int] = {}
 
     def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:

@@ -58,6 +58,7 @@ def _find_negative_cycle(edges: Edges[Node]) -> list[tuple[Node, Node]]:
     _, predecessor, last_relaxed = _run_bellman_ford(edges, {node: 0.0 for edge in edges for node in edge})
     if last_relaxed is None:
         return []
+    # The node may only be downstream of the cycle. Walking back once per node always ends inside it.
     for _ in predecessor:
         last_relaxed = predecessor[last_relaxed]
     cycle = [(predecessor[last_relaxed], last_relaxed)]

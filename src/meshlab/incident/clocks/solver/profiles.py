@@ -84,6 +84,7 @@ def _infer_clock_profile(name: str, profiles_by_clock: Mapping[ClockKey, OffsetP
 def _find_candidate_zones(stream_profile: OffsetProfile, clock: OffsetProfile) -> list[float]:
     """Return the first few zone offsets that could explain the difference between a stream and its clock."""
     (low, high), (clock_low, clock_high) = stream_profile.intervals[-1], clock.intervals[-1]
+    # An infinite bound is replaced by 10,000 quarter hours.
     first = math.ceil((low - clock_high) / QUARTER_HOUR_S) if low > -math.inf else -10_000
     last = math.floor((high - clock_low) / QUARTER_HOUR_S) if high < math.inf else 10_000
     return [number * QUARTER_HOUR_S for number in range(first, min(last, first + _MAX_ZONE_CANDIDATES) + 1)]

@@ -47,4 +47,5 @@ def _compute_skew_penalty(clock: Era, offset_s: float) -> float:
     (_, zone_group), _ = clock
     if zone_group and abs(offset_s - round_to_quarter_hour(offset_s)) <= ZONE_TOLERANCE_S:
         return 0.2
+    # A positive offset means that the clock is behind. The extra 0.02 only breaks ties.
     return 1.0 if offset_s > 0 else 1.02

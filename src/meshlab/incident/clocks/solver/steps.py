@@ -174,6 +174,7 @@ def _find_corroborated_offsets(
 
 def _could_be_zone(era: Era, other_era: Era, offset: float) -> bool:
     """Return whether a time zone could explain an offset. One heuristic suffices for a zone, but not for skew."""
+    # `era[0][1]` is the zone group, which is nonzero if the time zone was only assumed.
     return bool(era[0][1] or other_era[0][1]) and abs(offset - round_to_quarter_hour(offset)) <= SLACK_S
 
 

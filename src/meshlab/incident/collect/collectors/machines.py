@@ -174,6 +174,7 @@ def _fetch_events(client: TalosClient) -> Iterator[bytes]:
             if error.code != "DEADLINE_EXCEEDED" or (not events and timeout_s == EVENT_TIMEOUTS_S[-1]):
                 failure = error
                 break
+        # The stream was idle for at least half of the timeout, so all buffered events have arrived.
         if last_event_s < timeout_s / 2:
             break
     for event in events:

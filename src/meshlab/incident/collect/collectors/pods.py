@@ -72,6 +72,7 @@ def _build_log_artifact(
 def _list_via_talos(clients: TalosClientPool, machine: Machine, containers: list[Any]) -> Iterator[Artifact]:
     seen = set()
     for container in containers:
+        # A container without a PID has exited, so its log is the "previous" one.
         key = container.pod_id, container.name, not container.pid
         namespace = container.pod_id.partition("/")[0]
         if namespace in NAMESPACES and not container.status.startswith("SANDBOX") and key not in seen:

@@ -28,6 +28,7 @@ _CLUSTER_COUNT_QUERY = (
     'node_memory_MemAvailable_bytes|kubelet_running_pods|kube_pod_container_status_restarts_total"})'
 )
 _CLUSTER_POINTS = 50
+"""The points per series for `_CLUSTER_COUNT_QUERY`, which detects data from several clusters."""
 _P99_QUERY_TEMPLATE = "histogram_quantile(0.99, sum by ({}, le) (rate({}_bucket{{}}[5m])))"
 _CPU_LIMIT_RATIO_QUERY = (
     'sum by (namespace, pod, container) (rate(container_cpu_usage_seconds_total{container!=""}[2m]))'

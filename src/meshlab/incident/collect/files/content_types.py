@@ -20,6 +20,7 @@ _ENCRYPTED_REASON = (
 )
 _BINARY_JOURNAL_REASON = "is a binary systemd journal: convert it with journalctl --file FILE -o json"
 _PACKET_CAPTURE_REASON = "is a packet capture: convert it with tcpdump -tttt -n -r FILE"
+# (byte offset, magic bytes, reason for rejecting the file)
 _UNSUPPORTED_SIGNATURES: tuple[tuple[int, bytes, str], ...] = (
     (0, b"age-encryption.org/", _ENCRYPTED_REASON),
     (0, b"-----BEGIN AGE ENCRYPTED", _ENCRYPTED_REASON),
@@ -65,6 +66,7 @@ def find_rejection_reason(head: bytes) -> str:
     if detect_wide_encoding(head):
         return ""
     text = _ZERO_RUN_PATTERN.sub(b"", head)
+    # Text may contain about 3 % control bytes, and a journal export 25 % because of its binary lengths.
     max_control_bytes = len(text) // 4 if _JOURNAL_EXPORT_PATTERN.match(head) else len(text) // 32 + 4
     return (
         "is a binary file" if not text or len(_CONTROL_BYTE_PATTERN.findall(text)) > max_control_bytes else ""

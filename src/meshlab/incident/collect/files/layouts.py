@@ -223,6 +223,8 @@ def infer_node_file_origin(name: str, folders: set[str]) -> Mapping[str, str]:
     parts = name.split("/")
     for depth in range(len(parts) - 1, 0, -1):
         if "/".join(parts[:depth]) in folders:
+            # Substitute a placeholder address for the folder, because `LAYOUTS` may not recognize the node's
+            # name.
             origin, generated = infer_origin("/".join(("0.0.0.0", *parts[depth:])))
             if generated and origin.get("machine") == "0.0.0.0":
                 return {**origin, "machine": parts[depth - 1]}

@@ -20,7 +20,11 @@ _FAILURE_PHRASES = {"silent": "did not respond", "refused": "refused", "cut shor
 
 
 def list_missing_evidence(name: str, chunks: Iterable[bytes]) -> list[UnreadFile]:
-    """Return the failures in a manifest, grouped by source and reason."""
+    """Return the failures in a manifest, grouped by source and reason.
+
+    Each entry of ``pieces`` is an artifact, with its source (``holder``), description (``what``) and failure
+    reason (``why``).
+    """
     text = bytearray()
     for chunk in chunks:
         text += chunk

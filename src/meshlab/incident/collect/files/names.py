@@ -40,6 +40,7 @@ class FileNameAllocator:
     def __init__(self) -> None:
         self._files: set[str] = set()
         self._folders: set[str] = set()
+        # The next suffix to try for each requested name.
         self._numbers: dict[str, Iterator[int]] = {}
 
     def allocate(self, candidates: Iterable[str], *, folder: bool = False) -> str:

@@ -71,6 +71,7 @@ class EvidenceImporter:
         self._paths = paths
         self._store = EvidenceFileStore(folder, self._limits)
         self.copied: list[EvidenceFile] = []
+        # The copies with each SHA-256 digest, and whether a tool generated their paths.
         self._sources_by_digest: dict[str, list[tuple[EvidenceFile, bool]]] = {}
         self._file_count = 0
         self._skipped_names: list[str] = []

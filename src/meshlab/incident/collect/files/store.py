@@ -50,6 +50,7 @@ class EvidenceFileStore:
         self._remaining_bytes = limits.size
         self._bytes_since_disk_check = _DISK_CHECK_INTERVAL_BYTES
         self._created_folders: set[Path] = set()
+        # Copies left by an earlier run. `finish` deletes those that this run did not replace.
         self._previous_names: set[str] = set()
 
     def begin(self, paths: Iterable[Path], size: int) -> None:

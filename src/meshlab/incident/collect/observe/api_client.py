@@ -68,7 +68,10 @@ class ApiProbeResponse:
 
 
 class _Endpoint:
-    """The current address and connection pool of one API server, or of a proxy for several."""
+    """The current address and connection pool of one API server, or of a proxy for several.
+
+    `relay` names the proxy, and is empty for a direct connection. `route_error` is empty while there is a route.
+    """
 
     def __init__(
         self, host: str, port: int, dial: Callable[[str], str], pool: PoolManager, relay: str = ""

@@ -110,6 +110,7 @@ class SampleChangeDetector:
         for sample in self._samples.select_answered("etcd"):
             term = int(sample.answer.get("term", 0))
             leader = str(sample.answer.get("leader") or "0")
+            # etcd reports leader 0 when it has none.
             if leader == "0" or term < last_term_and_leader[0]:
                 continue
             if (term, leader) != last_term_and_leader:
@@ -242,6 +243,7 @@ class SampleChangeDetector:
                 ("disk-gone", f"a data disk of {name} is gone"),
                 ("disk-back", f"{name} has its data disks"),
             )
+            # "width" is the path MTU check.
             if part.kind == "width":
                 labels = (
                     ("narrow", f"large packets to {name} are lost"),

@@ -59,6 +59,7 @@ class ObserverConnections:
     omni: Callable[[], object] | None = None
     vault_pods: dict[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
+    """Limitations of these connections, which the incident lists as missing evidence."""
     routes: AccessRouter | None = None
     through_omni: bool = False
     _talos_connections: list[TalosProbeConnection] = field(default_factory=list, repr=False)
@@ -91,6 +92,7 @@ class ObserverConnections:
         return tuple(probes)
 
     def _build_pod_probes(self, api_client: ApiProbeClient) -> Iterable[Probe]:
+        # Besides Vault and the blockchain nodes, probe each blockchain machine's path MTU ("width").
         for pod, machine in self.vault_pods.items():
             proxy = PodProxyClient(api_client, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
             yield CallProbe("vault", machine, partial(live.probe_vault, proxy, pod))

@@ -1,4 +1,8 @@
-"""Cross-check probe samples and reclassify those that would misrepresent the cluster's state."""
+"""Cross-check probe samples and reclassify those that would misrepresent the cluster's state.
+
+The outcome ``silent`` means that the target did not respond. ``no-path`` means that the observer had no route
+to it, so its state is unknown. The ``management`` probe checks Omni.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Derive the state of etcd, Vault and the KubeSpan mesh from their members' responses."""
+"""Derive the state of etcd, Vault and the KubeSpan mesh from their members' responses.
+
+Reports are keyed by machine, with None for a member that could not be probed. A state of None is unknown.
+"""
 
 from __future__ import annotations
 
@@ -124,6 +127,7 @@ def evaluate_vault(group: RaftGroup, reports: VaultReports) -> tuple[State | Non
     for name, role in sorted(roles.items()):
         by_role.setdefault(role, []).append(name)
     unsealed_pods = by_role.get("active", []) + by_role.get("standby", [])
+    # "fresh" is uninitialized, "silent" is unresponsive, and "gone" is not running.
     sealed_pods = by_role.get("sealed", []) + by_role.get("fresh", [])
     unresponsive = by_role.get("silent", []) + by_role.get("gone", [])
     unprobed_count = len(group.voters) - len(roles)

@@ -119,6 +119,7 @@ class MachineProbe:
             self._probe_count += 1
             return answer
         except (NoResponseError, ProbeRefusedError, ProbePathError):
+            # Read the boot ID on the next probe, in case the machine rebooted.
             self._probe_count = 0
             raise
 

@@ -23,7 +23,10 @@ Progress = Callable[[float, float, str], None]
 
 
 INTERVAL_MULTIPLIERS = {"disks": 4, "width": 3, "nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
-"""These probes run less often. They are more expensive, and other probes already time the changes."""
+"""These probes run less often. They are more expensive, and other probes already time the changes.
+
+``width`` probes the path MTU, and ``management`` probes Omni.
+"""
 MAX_WAKE_DELAY_S = 0.1
 """A longer delay in waking a thread means that the observing machine is overloaded."""
 LOAD_REPORT_INTERVAL_S = 5.0
@@ -44,6 +47,8 @@ class Observer:
         The JSONL output file. An existing file is overwritten.
     interval_s
         The time between runs of a probe.
+    topology
+        The cluster's name, written to the file header.
     through_omni
         Whether Omni proxies the requests. If so, its outages are not attributed to the cluster.
 

@@ -26,6 +26,7 @@ SLOW_PATH_WINDOW = 5
 """Consecutive slow responses that indicate a slow path. A busy machine causes only isolated ones."""
 MIN_LARGE_PACKET_LOSSES = 3
 """Consecutive lost large requests that indicate a low MTU. Random packet loss causes only isolated ones."""
+# "fresh" is uninitialized, "gone" is missing or not listening, and "silent" is unresponsive.
 _VAULT_POD_STATES = {
     "sealed": State.SEALED,
     "fresh": State.SEALED,
@@ -229,6 +230,7 @@ def _evaluate_network_paths(samples: WatchSamples, topology: Topology) -> PartMa
                 reports.append((window[-1], state, "answers are late"))
         # The first requests are slow because they open connections.
         reports_after_warmup = dropwhile(lambda report: report[1] is not State.UP, reports)
+        # A "way" part is the network path to a machine.
         yield ClusterPart.create("way", blockchain.machines[0]), _build_marks(reports_after_warmup)
 
 
@@ -254,7 +256,7 @@ def _collect_control_plane_latencies(samples: WatchSamples, topology: Topology) 
 
 
 def evaluate_mtu(samples: WatchSamples) -> PartMarks:
-    """Detect machines that repeatedly lose large requests while small ones succeed."""
+    """Detect machines that repeatedly lose large requests while small ones succeed. "width" means the path MTU."""
     for name, history in samples.group_by_component("width").items():
         marks: list[ProbeMark[State]] = []
         for large_request_ok, group in groupby(history, key=lambda sample: sample.answer.get("large")):

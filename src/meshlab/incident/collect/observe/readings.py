@@ -145,6 +145,7 @@ def build_etcd_marks(
     previous_index: int | None = None
     second_last_sent = 0.0
     last_sent = 0.0
+    # For each sample: whether the Raft index grew, and whether a leader responded recently.
     progress: list[tuple[bool, bool]] = []
     for sample in samples:
         answer = sample.answer

@@ -77,6 +77,7 @@ class WatchSamples:
     items: tuple[ProbeSample, ...]
     source: str = "samples.jsonl"
     ended: float | None = None
+    """Seconds from `epoch` to the end of the watch, or None if it is still running or was killed."""
     through_omni: bool = False
 
     @property

@@ -242,6 +242,7 @@ class _ObservedTimelineBuilder:
         return next((group for group in self.topology.raft_groups if group.name == name), None)
 
     def find_unresponsive_at(self, time: float) -> Iterator[str]:
+        """Yield the machines that are unreachable, booting, down or unobserved at a time."""
         for name, segments in self.machine_segments.items():
             segment = find_segment_at(segments, time)
             if segment is None or segment.value in (State.UNREACHABLE, State.BOOTING, State.DOWN):

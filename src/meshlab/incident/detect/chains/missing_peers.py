@@ -36,9 +36,11 @@ def detect_missing_peers(evidence: Evidence) -> Iterator[IncidentFinding]:
     for node, rows in group_by_node(
         evidence, evidence.select("chain-stands", "chain-behind", "bad-block", *_EXIT_KINDS)
     ).items():
+        # "too_old" means that the client does not support an active fork or protocol rule.
         if any(row.keys.get("too_old") for row in rows):
             continue
         behind_s = max(get_int(row, "behind") for row in rows) * ETHEREUM_SLOT_S
+        # "lacks" names the missing dependency: peers, the execution client or the consensus client.
         for dependency, burst in group_bursts(
             rows, lambda row: str(row.keys.get("lacks") or ""), MAX_REPEAT_GAP_S
         ):

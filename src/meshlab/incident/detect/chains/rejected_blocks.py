@@ -74,6 +74,7 @@ def detect_missed_upgrades(evidence: Evidence) -> Iterator[IncidentFinding]:
     sends requests that its execution client cannot serve (sigp/lighthouse#4202).
     """
     for node, rows in _split_at_recoveries(evidence):
+        # "too_old" names the unsupported feature: a fork, or else a protocol rule.
         unsupported_rows = [row for row in rows if row.keys.get("too_old")]
         lag_rows = [row for row in rows if row.kind in _LAG_KINDS]
         rejection = max(_find_rejections(rows), key=lambda candidate: candidate.rows[-1].t_lo, default=None)

@@ -34,6 +34,7 @@ def detect_slow_disks(evidence: Evidence) -> Iterator[IncidentFinding]:
     leader_terms = list_leader_terms(evidence)
     for machine, rows in group_bursts(evidence.select("slow-disk", by="etcd"), get_subject):
         syncs = deduplicate_rows(row for row in rows if row.took)
+        # "late" is the delay of a leader's heartbeat, in seconds.
         delay_s = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
         if syncs:
             longest = humanize_duration(max(row.took for row in syncs))

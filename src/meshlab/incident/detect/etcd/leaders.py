@@ -48,6 +48,7 @@ class LeaderTerm:
     number: int
     leader: str
     start_row: EvidenceRow
+    """The row that dates the election: the earliest from the leader's log, or else from any log."""
     previous_leader: str = ""
     rows: list[EvidenceRow] = field(default_factory=list)
 

@@ -58,6 +58,7 @@ def detect_stuck_learners(evidence: Evidence) -> Iterator[IncidentFinding]:
     refusals = evidence.select("learner-stuck")
     rows = [row for learner_rows in learners.values() for row in learner_rows]
     duration_s = _measure_learner_duration_s(evidence, set(learners), rows, refusals)
+    # "blocked" marks a join that was refused with "too many learner members".
     blocked_rows = [row for row in refusals if row.keys.get("blocked")]
     start, _ = get_time_span(rows)
     if not blocked_rows and duration_s < NORMAL_PROMOTION_S and start != UNKNOWN_TIME:

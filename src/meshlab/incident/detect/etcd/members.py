@@ -44,6 +44,7 @@ def detect_removed_running_members(evidence: Evidence) -> Iterator[IncidentFindi
     """
     reports: dict[str, list[EvidenceRow]] = defaultdict(list)
     for row in evidence.select("membership"):
+        # "expelled" is the member's own report. "refused" is a peer rejecting its messages.
         if row.keys.get("expelled"):
             reports[row.component].append(row)
         elif row.keys.get("change") == "refused":

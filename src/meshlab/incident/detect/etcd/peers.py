@@ -102,6 +102,7 @@ def detect_lost_peers_in_metrics(evidence: Evidence) -> Iterator[IncidentFinding
             for scrape in successful_scrapes
         )
     ]
+    # Rows in which `up` fell from 1 to 0.
     for failed_scrape in (row for row in scrapes if row.keys.get("first") == 1 and row.keys.get("low") == 0):
         target = failed_scrape.keys["target"]
         nearby_events = [

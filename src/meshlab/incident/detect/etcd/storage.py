@@ -64,6 +64,7 @@ def detect_damaged_data(evidence: Evidence) -> Iterator[IncidentFinding]:
     for machine, rows in group_bursts(
         filter(_is_local_damage, deduplicate_rows(evidence.select("corrupt", by="etcd"))), get_subject
     ):
+        # "counted" is the Raft index that the member had acknowledged, but that its log no longer reaches.
         lost_entry_rows = [row for row in rows if row.keys.get("counted")]
         startup_rows = (
             evidence.select_near(lost_entry_rows[0].time, MAX_STARTUP_S, 0.0, "state")
@@ -102,6 +103,7 @@ def _find_alarm_periods(
         row for row in evidence.select("healthy", by="etcd") if row.dated and row.keys.get("alarm") == alarm
     ]
     for burst in split_bursts(sort_rows(rows + disarms), math.inf if disarms else BURST_GAP_S, ("healthy",)):
+        # Errors just after a disarm come from requests in flight, unless they name the alarm again.
         in_flight = any(
             0 <= burst[0].time + burst.seconds - disarm.time < MAX_STARTUP_S for disarm in disarms
         )

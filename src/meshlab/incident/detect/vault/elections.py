@@ -32,6 +32,7 @@ FAILOVER_WINDOW_S = 300.0
 MAX_ELECTION_S = 10.0
 """Vote requests arrive immediately, so a server that campaigned for longer than this was partitioned."""
 _STEP_DOWN_KINDS = ("deposed", "no-quorum", "stopped")
+"""The order matters: ``[:2]`` leaves out shutdowns, and ``[1:]`` leaves out being deposed."""
 _RESTART_KINDS = ("unsealed", "started")
 
 

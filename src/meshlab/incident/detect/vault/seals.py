@@ -29,6 +29,7 @@ def detect_uninitialized_servers(evidence: Evidence) -> Iterator[IncidentFinding
 
     A joining server is also empty until it receives a snapshot from an unsealed one, so joins are excluded.
     """
+    # "empty" marks a server that is not initialized.
     rows = deduplicate_rows(
         row for row in evidence.select("sealed") if row.actor == "vault" and row.keys.get("empty")
     )

@@ -60,6 +60,7 @@ def detect_removed_servers(evidence: Evidence) -> Iterator[IncidentFinding]:
         else:
             supporting_rows = _find_removal_requests(evidence, removal)
             text += " on request (raft remove-peer)" if supporting_rows else "; the logs do not show by whom"
+        # "outside" marks a server's own report that it is not a member.
         non_member_rows = [
             row
             for row in select_vault_rows(evidence, "membership")

@@ -29,6 +29,7 @@ class JsonBlock(MultilineBlock):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._depth = self._size = 0
+        # `_wrapped` means that a terminal broke a line inside a string, so lines are joined without newlines.
         self._in_string = self._wrapped = False
         self._max_size = int(JSON_LIMITS.with_env_overrides().size)
         self._continues(text)

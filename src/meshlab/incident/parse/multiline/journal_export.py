@@ -25,6 +25,7 @@ class JournalEntryBlock(MultilineBlock):
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._item: dict[str, object] = {}
+        # The key whose length-prefixed value is being collected in `_buffer`, or "" if there is no such key.
         self._binary_key = ""
         self._buffer = b""
         self._continues(text)

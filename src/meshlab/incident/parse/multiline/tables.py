@@ -64,6 +64,7 @@ class CompactTableBlock(MultilineBlock):
 
     def _continues(self, text: str) -> object:
         cells = text.split(None, len(self._headings) - 1)
+        # The fourth column is numeric in both `df` and `iostat`, which distinguishes a row from other text.
         return 3 < len(cells) == len(self._headings) and (cells[3][0].isdigit() or cells[3] == "-")
 
     def iter_records(self) -> Iterator[BlockRecord]:
@@ -91,6 +92,7 @@ class BoxTableBlock(MultilineBlock):
             if len(self._lines) < 4:  # just a separator line
                 return
             yield from (BlockRecord(0, 1), BlockRecord(1, 1))
+            # Only a top and a bottom border, so there is no heading row. Line 3 is the first data row.
             if sum(line[:1] == "+" for line in self._lines) == 2:
                 headings = [str(index) for index in range(self._lines[3].count("|") - 1)]
         for number, line in enumerate(self._lines[start:], start):

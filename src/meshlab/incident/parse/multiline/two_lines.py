@@ -10,6 +10,7 @@ from meshlab.incident.parse.multiline.interface import BlockRecord, MultilineBlo
 _DATE_LINE_PATTERN = re.compile(r"\d\d/\d\d/\d{4},? \d\d?:\d\d:\d\d$")
 _EVENT_HEADINGS_PATTERN = re.compile(r"NODE +ID +EVENT +(?:ACTOR +)?SOURCE +MESSAGE$")
 _EVENT_LINE_PATTERN = re.compile(r"(?:(\S+) +)?([0-9a-v]{20}) +(talos/runtime/\S+)(?: +(.*))?$")
+"""Captures the node, the event ID, its type, and the remaining columns if they share the line."""
 _COLUMN_GAP_PATTERN = re.compile(r" {2,}")
 
 

@@ -72,7 +72,10 @@ _TRANSITIONS = {
     **dict.fromkeys(("running", "pending", "RunInstances", "StartInstances", "Launching"), "launched"),
     "RebootInstances": "rebooted",
 }
-"""The lifecycle transition that an instance state, API call or scaling activity implies."""
+"""The lifecycle transition that an instance state, API call or scaling activity implies.
+
+It is stored in the ``became`` field. ``ended`` means terminated.
+"""
 _TRANSITION_REASON_PATTERN = re.compile(r"(.*?) \((\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) (?:GMT|UTC)\)")
 _FLOW_LOG_PATTERN = re.compile(
     r"[2-9] (?:\d{12}|unknown) (eni-\w+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\S+) (\d{9,11}) (\d{9,11}) "
@@ -304,6 +307,7 @@ def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
     fields = {
         "actor": "AutoScaling",
         "service": True,
+        # The group's name is unknown. This placeholder completes the phrase "the group ..." in findings.
         "group": "it is in",
         "instance": instance,
         "became": "ended",

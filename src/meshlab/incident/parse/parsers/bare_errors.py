@@ -15,7 +15,10 @@ _ERROR_START_PATTERN = re.compile(
     r"|[a-z][a-z-]{1,20}: (?:failed|error|cannot|could not|unable) \S"
     r"|[Ff]ailed to (?:[^\s:=]+ ){1,8}(?:err(?:or)?=|[^\s:=]+: )\S",
 )
-"""The start of such a line: an error keyword and an optional subject, up to a colon."""
+"""The start of such a line: an error keyword and an optional subject, up to a colon.
+
+The group ``last`` marks a fatal error, and ``warns`` a warning.
+"""
 
 
 def parse_bare_error(text: str) -> LogRecord | None:

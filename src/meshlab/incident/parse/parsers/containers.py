@@ -209,6 +209,7 @@ def _parse_compose_exit(text: str) -> LogRecord | None:
     if code == 0:
         kind, level = "stopped", "notice"
     else:
+        # Exit code 137 is 128 + SIGKILL.
         kind, level = "killed" if code == 137 else "crash", "error"
     return LogRecord(text, None, level, "compose", f"container/{match['name']}", kind, {"code": code})
 

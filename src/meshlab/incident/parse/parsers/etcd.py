@@ -303,6 +303,7 @@ def _get_list(item: Item, key: str) -> list[Any]:
 def normalize_member_id(member: object) -> str:
     """Format an etcd member ID as Raft logs it: hexadecimal without leading zeros."""
     text = str(member).lower()
+    # A hexadecimal ID has at most 16 digits, so a longer number is decimal.
     if type(member) is int or (text.isascii() and text.isdigit() and len(text) > 16):
         return f"{int(text):x}"
     return text.lstrip("0") or "0"
@@ -398,7 +399,10 @@ def _get_duration_s(fields: Mapping[str, Any]) -> float:
 
 
 def _parse_membership_change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the version-independent fields `change`, `member`, `peers` and `learner`."""
+    """Return the version-independent fields `change`, `member`, `peers` and `learner`.
+
+    The pattern group ``whom`` is the ID of the affected member.
+    """
     message = text.removeprefix("etcdserver/membership: ").removeprefix("rafthttp: ")
     change = _MEMBERSHIP_CHANGES.get(message.partition(" ")[0], "")
     if message.endswith("from store"):

@@ -47,6 +47,7 @@ class MeshlabFileParser(LogParser):
 
     def __init__(self) -> None:
         self._epoch: float | None = None
+        # The last result by (probe, component), and the last boot ID by ("boot", component).
         self._previous_results: dict[tuple[str, str], object] = {}
 
     def for_new_file(self) -> Reader:

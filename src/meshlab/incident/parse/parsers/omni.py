@@ -39,11 +39,13 @@ _UI_LINE_PATTERN = re.compile(
 )
 _CONTEXT_FIELD_PATTERN = re.compile(r" (?:caller=\S+\.go:\d+|controller=[\w.]+|time=\d{4}-)")
 _FIELD_KEY_PATTERN = re.compile(r" ([\w.-]+)=")
+# Captures the timestamp, level, caller, message and JSON fields.
 _TEXT_LOG_PATTERN = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4}))\t(\w+)\t([\w./@-]+\.go:\d+)\t(.*?)\t(\{.*\})$",
     re.S,
 )
 _DATED_LINE_PATTERN = re.compile(r"(\d\d)/(\d\d)/(\d{4}),? (\d\d):(\d\d):(\d\d)(?: (.*))?$", re.S)
+"""Captures the day and month (in either order), year, hour, minute, second and text."""
 _STATUS_TREE_PATTERN = re.compile(
     r"Cluster \"([^\"]+)\" (\w+) (.*\(healthy/total\))$"
     r"|[│ ]*[├└]── (?:(?:Kubernetes Upgrade|Talos Upgrade|Load Balancer|Status Checks) |[A-Z][\w ]* \")"

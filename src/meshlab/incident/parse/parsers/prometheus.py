@@ -113,6 +113,7 @@ class _SeriesSegment:
     low: float
     high: float
     trend: str = ""
+    """``same``, ``rises``, ``falls`` or ``varies``. Empty for a single sample."""
     count: int = 1
     before: float | None = None
 
@@ -145,6 +146,7 @@ class PrometheusParser(LogParser):
             return None
         labels = {"__name__": match[1], **dict(_LABEL_PATTERN.findall(match[2] or ""))}
         time = float(match[4]) if match[4] else None
+        # A value this large is in milliseconds.
         if time is not None and time > 1e11:
             time /= 1000
         value = _parse_value(match[3])
@@ -257,6 +259,7 @@ def _compute_threshold(name: str, values: Iterable[float]) -> float:
         # A negative latency is impossible, so it shows the measurement error of the other samples.
         error_s = -finite_values[0] if finite_values else 0.0
         return max(SLOW_PATH_FACTOR * max(baseline, error_s), baseline + SLOW_PATH_MARGIN_S)
+    # The metric is a share of the CPU limit. It must also be at least halfway from its baseline to the limit.
     return max(CPU_SATURATION_RATIO, (baseline + 1.0) / 2)
 
 

@@ -97,6 +97,7 @@ class ShapeMatches(NamedTuple):
     names: list[str]
     subject_codes: np.ndarray
     outer_seconds: np.ndarray
+    """The timestamp of each line's container runtime (CRI) prefix, or 0 without one."""
 
 
 def mask_variable_parts(data: bytes) -> bytes:
@@ -108,8 +109,10 @@ def mask_variable_parts(data: bytes) -> bytes:
     masked = np.frombuffer(bytearray(b" %b " % data.translate(_DIGITS_TO_ZERO)), np.uint8)
     letters = masked - ord("a") < 6
     hex_runs = letters | (masked == ord("0"))
+    # After these three doublings, an entry is true where eight hexadecimal characters start.
     for step in (1, 2, 4):
         hex_runs = hex_runs[step:] & hex_runs[:-step]
+    # Convert to the (start, end) of each run. A run is an ID if it has a letter and is not part of a word.
     edges = np.flatnonzero(hex_runs[1:] != hex_runs[:-1]).reshape(-1, 2) + np.array([1, 8])
     inside_word = ((masked[edges - (1, 0)] | 0x20) - ord("a") < 26).any(axis=1)
     ids = edges[np.logical_or.reduceat(letters, edges.ravel())[::2] & ~inside_word].ravel()
@@ -267,6 +270,7 @@ def _convert_timestamps(shape: LineShape, stamps: np.ndarray) -> np.ndarray:
     characters = stamps.view(np.uint8).reshape(len(stamps), -1)
     time = characters[:, shape.time.start - start : shape.time.stop - start]
     digits = time.astype(np.int64) - ord("0")
+    # The columns are "HH:MM:SS.fraction": tens at 0, 3 and 6, units at 1, 4 and 7, and the fraction from 9.
     hour, minute, second = (10 * digits[:, 0:8:3] + digits[:, 1:8:3]).T
     decimal_places = digits[:, 9:].shape[1]
     fraction = digits[:, 9:] @ 10 ** np.arange(decimal_places)[::-1] / 10**decimal_places

@@ -46,6 +46,7 @@ from meshlab.model.snapshot.files.talos import PEER_DOWN_S
 from meshlab.model.units import GO_UNITS
 
 _CLASSIFIER = MessageClassifier("talos.machined")
+# Captures the node, facility, priority, timestamp and message.
 _KERNEL_MESSAGE_PATTERN = re.compile(
     r"\s*(?:(\S+): )?(kern|user|mail|daemon|auth|syslog|lpr|news|uucp|cron|authpriv|local\d): +"
     r"(emerg|alert|crit|err|warning|notice|info|debug): \[([^\]]+)\]: ?(.*)",
@@ -57,6 +58,7 @@ _NODE_PREFIX_PATTERN = re.compile(
     r": +(.*)",
     re.S,
 )
+# Captures the uptime, timestamp and message.
 _MACHINED_LINE_PATTERN = re.compile(
     r"(?:\[ *(\d+\.\d+)\] (?:(?:kern|user): )?)?\[[Tt]alos\] (?:\[initramfs\] )?"
     r"(?:(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) )?(.*)",
@@ -68,6 +70,7 @@ _CONTROLLER_LOG_PATTERN = re.compile(
 )
 _GO_TIMESTAMP_PATTERN = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})? ")
 _API_CALL_PATTERN = re.compile(r"(?:\S+ )?(\w+) \[/[\w.]+/(\w+)\] (\S+) (?:unary|stream) (.*)", re.S)
+"""Captures the gRPC status, method, duration and response."""
 _ROUTINE_LINE_PATTERN = re.compile(
     r"type=\S+ msg=audit\((?P<unix>\d+\.\d+):|(?P<time>[\d/-]{10}[T ][\d:.]+Z?) "
     r"(?:DEBUG |(?:\S+ )?(?:\w+/authz/|OK \[\S+\] (?P<took>\d+(?:\.\d+)?)(?P<unit>[mµ]?s) ))",
@@ -76,6 +79,7 @@ _ROUTINE_LINE_PATTERN = re.compile(
 _AUDIT_RECORD_PATTERN = re.compile(r"type=\S+ msg=audit\((\d{10}\.\d{3}):\d+\):")
 _SERVICE_STATE_PATTERN = re.compile(r"service\[([^\]]+)\]\((\w+)\): (.*)", re.S)
 _SEQUENCE_STATUS_PATTERN = re.compile(r"(\w+) sequence: (?:(\d+) phase|(done): (\S+)|(failed))")
+"""Captures the sequence, then its phase count (at the start), "done" and the duration, or "failed"."""
 _TASK_DONE_PATTERN = re.compile(r"(?:phase|task) (\S+) \((\d+/\d+)\): done, (\S+)")
 _HEX_ESCAPE_PATTERN = re.compile(r"(?:\\x[0-9a-f]{2})+")
 _JSON_STRING_FIELD_PATTERN = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*)')

@@ -87,7 +87,10 @@ _AUTO_UNSEAL_ERROR = re.compile(
     r"|seal (?:health test|backend may be unreachable)|[Ee]rror (?:parsing Seal|finalizing seals|creating auto seal)"
     r"|unseal with stored key failed|seal wrapper|transit seal"
 )
-"""Errors from the external key service that auto-unseal depends on (vault/seal.go)."""
+"""Errors from the external key service that auto-unseal depends on (vault/seal.go).
+
+Matching records get the field ``keeper``.
+"""
 _CONSUL_MODULE_PATTERN = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
 _AUDIT_DEVICE_ERROR = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
 """Captures the failed audit device and the system error."""
@@ -196,6 +199,7 @@ class VaultParser(LogParser):
             return (_parse_audit_entry(item),)
         if "sealed" in item and "initialized" in item:
             return (_parse_status(item),)
+        # The underline of a "Key  Value" table, which was parsed as a pair.
         if item.get("---") == "-----":
             return (_parse_key_value_table(item),)
         return _parse_raft_state(item)

@@ -70,7 +70,10 @@ def _mask_spans(data: bytes, begin: int, end: int, spans: list[Span]) -> bytes:
 
 
 def _find_secrets(data: bytes, begin: int, counts: Counter[str], *, ended: bool) -> tuple[int, list[Span]]:
-    """Return the offset up to which the scan is conclusive, and the secret spans before it."""
+    """Return the offset up to which the scan is conclusive, and the secret spans before it.
+
+    `ended` means that no more data follows.
+    """
     size = len(data)
     resolved_end = size if ended else max(data.rfind(b"\n", begin) + 1, begin, size - MAX_SECRET_BYTES)
     secrets: list[tuple[int, str, list[Span]]] = []

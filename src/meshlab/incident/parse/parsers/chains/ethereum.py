@@ -55,6 +55,7 @@ ERROR_SUBSTRINGS = (
     ("annot allocate memory", "overload", "error"),
 )
 """Substrings that classify any warning or error. Most omit their first letter to match either case."""
+# The missing dependency of a stalled node (kind "chain-stands"), stored in the field "lacks".
 _MISSING_DEPENDENCIES = (
     ("consensus client", re.compile(r"(?i:consensus (?:updates|client)|beacon client)")),
     ("execution client", re.compile(r"No execution client|[Ee]xecution (?:engine|endpoint)")),

@@ -24,6 +24,7 @@ _LOG_LINE_PATTERN = re.compile(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
     re.S,
 )
+# The group "said" holds the panic's location and message.
 _PANIC_PATTERN = re.compile(
     r"(?:\n?thread '(?P<thread>[^'\n]*)'(?: \(\d+\))? (?:panicked at |(?=has overflowed its stack)))"
     r"(?P<said>.*)",
@@ -83,6 +84,7 @@ class SolanaParser(LogParser):
 def _parse_log_line(timestamp: str, level: str, module: str, text: str) -> LogRecord:
     program = "solana" if module.startswith(("solana", "agave", "jito")) else module.split("::")[0]
     is_datapoint = text.startswith("datapoint: ")
+    # `text[11:]` is the text after that prefix.
     if is_datapoint:
         kind, severity, fields = _DATAPOINT_CLASSIFIER.classify(text[11:])
         if kind:
@@ -101,6 +103,7 @@ def _parse_log_line(timestamp: str, level: str, module: str, text: str) -> LogRe
         fields = {**fields, "limit": limit_name}
     duration_s = parse_spelled_duration(str(fields.get("took", ""))) or 0.0
     continuation = _CONTINUATION if (is_datapoint and text.count('"') % 2) or not text else None
+    # A placeholder for a message that starts on the next line.
     text = text or "what stands below"
     return LogRecord(
         text,
@@ -158,6 +161,7 @@ def _parse_rpc_response(result: object, error: object) -> LogRecord | None:
         data = error.get("data")
         slots_behind = data.get("numSlotsBehind") if isinstance(data, dict) else None
         text = str(error.get("message", ""))
+        # -32005 is Solana's JSON-RPC error for an unhealthy node.
         if error.get("code") == -32005 or slots_behind is not None:
             kind, fields = ("chain-behind", {"behind": slots_behind}) if slots_behind else ("unhealthy", {})
             return LogRecord(text, None, "warning", "solana", "", kind, fields)

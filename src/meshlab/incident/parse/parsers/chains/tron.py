@@ -83,6 +83,7 @@ def _make_record(timestamp: ParsedTimestamp | None, level: str, text: str) -> Lo
     if kind == "overload" and (limit_name := find_exceeded_limit(text)):
         fields = {**fields, "limit": limit_name}
     return LogRecord(
+        # The fallback is a placeholder for a message that starts on the next line.
         _STACK_FRAME_PATTERN.sub("", text) or "what stands below",
         timestamp,
         severity or level,

@@ -34,6 +34,8 @@ _SMART_CONTINUATION = re.compile(
     r"|St +Op |Id +Fmt |SMART |# *\d|\d+ +[+-] |(?:If |Selective |General |Supported |Device )\S)"
 )
 _SMART_VERDICT_PATTERN = re.compile(r"(?:self-assessment test result|SMART Health Status): *([^\n]+)")
+# SMART attributes for reallocated sectors (5), uncorrectable errors (187, 198), pending sectors (197) and CRC
+# errors (199).
 _SMART_ATTRIBUTE_PATTERN = re.compile(
     r"\n *(?:5|187|197|198|199) (\w+) +0x[0-9a-f]{4} +\d+ +\d+ +\S+ +\S+ +\S+ +(\S+) +(\d+)"
 )

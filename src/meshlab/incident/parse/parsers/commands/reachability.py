@@ -230,6 +230,7 @@ def parse_curl(text: str) -> LogRecord | None:
     code = int(failure[1])
     message = failure[2]
     kind, level = _CURL_KINDS.get(code, ("unhealthy", "error"))
+    # Exit code 7 is "failed to connect", which covers both cases.
     if code == 7:
         kind = "timeout" if re.search(r"timed out|No route|unreachable", text) else "refused"
     endpoint = re.search(r"(?:connect to|resolve host:?|Connection to) (\S+)(?: port (\d+))?", message)

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from meshlab.incident.parse.parsers.commands import disks, interfaces, reachability, settings
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, dispatch_by_first_character
 
+# Each parser is listed with the characters that its lines can start with.
 _parse_line = dispatch_by_first_character(
     (" ", disks.parse_free),
     (" ", reachability.parse_tracepath),

@@ -31,6 +31,7 @@ from meshlab.incident.parse.timestamps import (
 )
 
 _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")
+"""The level for each syslog severity, from 0 (emerg) to 7 (debug)."""
 
 _HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
 _PROGRAM = r"(?P<program>[^\s:\[\]]+)"
@@ -211,6 +212,7 @@ def _parse_journal_marker(text: str) -> LogRecord | None:
     if match is None:
         return None
     if match["begin"]:
+        # `[4:]` skips the weekday, as in "Tue 2026-07-14 08:09:05 UTC".
         timestamps = {name: parse_iso_timestamp(match[name][4:]) for name in ("begin", "end")}
         bounds = {
             name: timestamp.seconds
@@ -352,6 +354,7 @@ def _classify(record: LogRecord) -> LogRecord:
 
 
 def _parse_priority(priority: str | None) -> str:
+    """Return the level of a syslog priority, whose low three bits are the severity. Return "" if it is invalid."""
     return _SEVERITIES[int(priority) & 7] if priority and priority.isascii() and priority.isdigit() else ""
 
 
@@ -374,6 +377,7 @@ _PROGRAMS_WITHOUT_PID = frozenset(DAEMON_CLASSIFIERS) | {
 }
 
 
+# Each parser is listed with the characters that its lines can start with, such as the initials of months.
 _parse_line = dispatch_by_first_character(
     ("JFMASONDEGL<0123456789", _parse_short_format),
     ("MTWFS", _parse_zoned_format),

@@ -10,6 +10,7 @@ _TOOLS = (
     r"(?:kubectl|talosctl|etcdctl|etcdutl|omnictl|helm|vault|bao|aws|docker|crictl|ctr|nerdctl|systemctl|journalctl"
     r"|dmesg|ping|curl|wg|nft|ip|ss|df|free|uptime|date|chronyc|ntpq|timedatectl|cat|tail|grep|sudo)"
 )
+# One alternative per prompt style. The last group of each holds the command.
 _PROMPT_LINE = re.compile(
     r"(?P<user>[a-z_][\w.-]*)@(?P<host>[\w.-]+)(?::[^$#\n]{0,200}[$#]| \S{1,200} [%$#]) (?P<prompt>\S.*)"
     r"|\[(?P<admin>[a-z_][\w.-]*)@(?P<machine>[\w.-]+) [^\]\n]{0,200}\][$#] (?P<brackets>\S.*)"

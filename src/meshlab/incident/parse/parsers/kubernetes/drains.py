@@ -22,6 +22,7 @@ _EVENT_FIELD = re.compile(
 )
 """The field names of the event store, and of versions before 1.13."""
 _DRAIN_FIELD_PATTERN = re.compile(r" (instance-id|node-name|kind)=(\S+)")
+# The initiator (stored in the field "by") and a description, by event ID prefix.
 _INITIATORS = {
     "asg-lifecycle-term": ("group", "its Auto Scaling group is terminating it"),
     "spot-itn": ("spot", "Spot Instance interruption"),

@@ -123,6 +123,7 @@ def detect_shape(text: str, reader: str) -> LineShape | None:
     record = parse_text_line(text)
     if not (record and record.text and IDENTITY_FIELDS.isdisjoint(record.fields)):
         return None
+    # The first 21 characters are the level and timestamp: "Lmmdd hh:mm:ss.ffffff".
     shape = LineShape(reader, record.program, record.level, record.kind, slice(0, 21), _parse_timestamp)
     if record.of:
         pod = _POD_FIELD_PATTERN.match(text)

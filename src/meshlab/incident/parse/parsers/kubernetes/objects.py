@@ -191,6 +191,7 @@ def _convert_termination(
     if reason == "OOMKilled":
         kind = "oom-kill"
         level = "critical"
+    # Signal 9 is SIGKILL, which gives exit code 128 + 9.
     elif code == 137 or parse_integer(terminated.get("signal")) == 9:
         kind = "killed"
     text = f"pod {pod}: container {container} terminated: {reason or 'no reason'}, exit code {code}"
@@ -227,6 +228,7 @@ def _convert_node(node: Record) -> Iterator[LogRecord]:
         taints=taints,
         version=info.get("kubeletVersion"),
         boot=info.get("bootID"),
+        # The time of the kubelet's last heartbeat.
         heard=heartbeat and heartbeat.seconds,
     )
     readiness = {"True": "ready", "False": "not ready"}.get(ready, "status unknown")

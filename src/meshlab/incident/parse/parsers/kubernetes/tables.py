@@ -160,6 +160,7 @@ def parse_kubectl_message(text: str) -> LogRecord | None:
         kind, subject = (
             ("pending", format_subject("Pod", match["pod"])) if match["pod"] else (classification.kind, "")
         )
+        # "No resources found", "Warning:" and "Flag ..." are not errors.
         return LogRecord(
             text, None, "info" if first_character in "NWF" else "error", "kubectl", subject, kind, fields
         )

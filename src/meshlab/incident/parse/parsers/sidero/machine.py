@@ -135,4 +135,5 @@ def format_plain(value: Any, separator: str = ", ") -> str:
 
 def decode_xid_time(text: str) -> int | None:
     """Return the Unix creation time of an xid (20 characters, base32hex), or None if it is invalid."""
+    # Seven characters encode 35 bits, of which the first 32 are the timestamp.
     return int(text[:7], 32) >> 3 if re.fullmatch("[0-9a-v]{20}", text) else None
