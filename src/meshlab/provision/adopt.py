@@ -221,7 +221,10 @@ def store_credentials(discovered: DiscoveredCluster, topology: Topology, target:
 
 
 def is_adopted(topology: Topology, target: Target) -> bool:
-    """Return whether meshlab did not create the cluster: it was imported, or is bound without stored state."""
+    """Return whether meshlab did not create the cluster.
+
+    Either it was imported, or it is reached through clients passed to `bind()` and has no stored state.
+    """
     with open_context(target, topology.name) as context:
         return context.connections.is_foreign_cluster or ADOPTED in context.secret_store
 

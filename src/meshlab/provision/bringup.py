@@ -151,7 +151,7 @@ def _require_control_plane_routes(topology: Topology) -> None:
 
 
 def _require_explicit_addresses(builder: PlanBuilder) -> None:
-    """Refuse to contact real on-premises machines at addresses that an import assumed."""
+    """Refuse to contact real on-premises machines at addresses that an import assumed (a `gap` in the spec)."""
     hostnames = [
         machine.name
         for machine in builder.topology.machines

@@ -44,6 +44,7 @@ class MissingPrerequisite:
     """A step cannot be probed because another step's resource, or a credential, is missing."""
 
     missing: str
+    """The id of the step whose resource is missing, or a description of the credential."""
 
 
 ProbeOutcome = Probe | MissingPrerequisite
@@ -81,6 +82,7 @@ def compare_with_results(
             and step.id not in completed_steps
             and journal
         ):
+            # The resource exists although the journal has no record of creating it.
             action = Action.UNCHANGED if is_wait_step(step) else Action.ADOPT
         actions[step.id] = action
         if reason:
@@ -159,6 +161,7 @@ def _probe_all(plan: Plan, context: OperationContext) -> dict[str, ProbeOutcome]
                 ):
                     absent_steps.add(step_id)
     kubeconfig = probes.get(_OMNI_KUBECONFIG)
+    # Failures are tolerated only if an outdated kubeconfig, which the plan reissues, explains them.
     if failures and not (isinstance(kubeconfig, Found) and kubeconfig.differs):
         raise next(iter(failures.values()))
     return probes

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 DrainAction = Literal["reboot", "drain", "remove"]
 EvictionOutcome = Literal["blocked", "pending", "waits", "moves"]
+"""`waits`: a local volume ties the pod to its node. `pending`: it is not rescheduled anywhere."""
 _HEADINGS = {
     "blocked": "blocked by",
     "pending": "Pending:",
@@ -178,6 +179,7 @@ def _iter_batches(
             elif step.operation == "omni.version" and step.settings["software"] == "talos":
                 yield (step.id,), (machine,), "drain"
             elif step.operation == "talos.reboot":
+                # Reboots with the same dependencies run together.
                 reboots.setdefault(tuple(step.needs), {})[step.id] = machine
     for batch in reboots.values():
         yield tuple(batch), tuple(batch.values()), "reboot"
@@ -190,6 +192,7 @@ def _take_down(
     cluster = scheduler.cluster
     nodes = [cluster.node_index[name] for name in machines]
     was_schedulable = scheduler.open[nodes]
+    # Cordon the nodes. Below, a pod is a (workload index, replica number) pair.
     scheduler.open[nodes] = False
     leaving_pods = {
         pod: node
@@ -220,6 +223,7 @@ def _take_down(
 
 
 def _count_running(scheduler: Scheduler, workload_index: int) -> int:
+    # An unscheduled replica has node index -1.
     return sum(node >= 0 for node in scheduler.where[workload_index])
 
 
@@ -258,6 +262,7 @@ def _classify_pod(
         )
     if blocked:
         return PodOutcome(*subject, "blocked", reason="its PodDisruptionBudget allows no further eviction")
+    # `homes` holds the previous node of each pod that is still unscheduled.
     if pod not in scheduler.homes:
         return PodOutcome(*subject, "moves", names[scheduler.where[pod[0]][pod[1]]])
     if workload.mobility == "none":

@@ -30,6 +30,7 @@ MAX_ATTEMPTS = 3
 ItemT = TypeVar("ItemT")
 ResponseT = TypeVar("ResponseT")
 VaultPodStatus = Literal["leads", "has data", "empty", "silent"]
+"""In order: active, initialized but not active, uninitialized, unreachable."""
 
 
 @dataclass(frozen=True)
@@ -66,6 +67,7 @@ class ObservedState:
         return "omni" if (existing or requested or target.mode or spec_mode) == "omni" else "direct"
 
     def _read_existing_mode(self) -> str:
+        """Return the mode of an unfinished run or of the existing cluster, or "" if there is neither."""
         status = read_run_status(self.context.target, self.topology.name)
         connections = self.context.connections
         if status is not None and status.open:

@@ -47,6 +47,7 @@ ALLOWED_WITHOUT_STATE = frozenset(
     }
 )
 """Reboots and snapshots change no configuration or data. Binding one's own credentials is enough for them."""
+# The systems through which an operation changes the cluster, where its name does not imply them.
 _CHANGED_SYSTEMS_OVERRIDES = {
     "omni.join-token": (),
     "omni.token-revoked": (),

@@ -89,6 +89,7 @@ def build_plan(
         if purpose in DECLARATIVE_PURPOSES and not compare_live:
             return plan
         journal = observed.journal
+        # `life` is the cluster's generation, which advances with each destroy.
         plan = replace(plan, life=journal.read_generation(), serial=journal.next_serial())
         if purpose in DECLARATIVE_PURPOSES:
             return (

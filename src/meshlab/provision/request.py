@@ -31,6 +31,7 @@ OPTION_NAMES = {
 The Python API also accepts the field names as options, so they cannot change.
 """
 _MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
+"""Fields that modify an operation. Every other field selects one."""
 
 
 def _format_flag(field: str) -> str:
@@ -274,7 +275,10 @@ class PlanRequest:
         return plan_bringup(topology, target, mode, compare_live=compare_live)
 
     def format_command(self, spec: str, target: str = "embedded") -> str:
-        """Return the shell command that starts or resumes this operation."""
+        """Return the shell command that starts or resumes this operation.
+
+        The default target, ``embedded``, is the built-in emulator and needs no flag.
+        """
         argv = ["meshlab", "destroy" if self.destroy else "apply", spec]
         argv += [] if target == "embedded" else ["--target", target]
         for name, value in asdict(self).items():

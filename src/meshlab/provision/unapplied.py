@@ -10,6 +10,7 @@ from meshlab.model.observed import without_observed_values
 from meshlab.provision.systems.talos.node_metadata import select_labels, select_taints
 from meshlab.provision.systems.talos.sizes import format_size_notices
 
+# Space-separated field names by component kind.
 _UNAPPLIED_FIELDS = {
     "machine": "unschedulable reserved_cores reserved_memory max_pods",
     "workload": "ephemeral_storage extended_resources controller namespace labels node_selector node_affinity "

@@ -175,6 +175,7 @@ def _check_instance_reachability(
     context: OperationContext, builder: PlanBuilder, plan: Plan
 ) -> Iterator[CheckResult]:
     try:
+        # The check runs only if the VPC is to be created, so assume that for a plan without actions.
         require_reachable_machines(
             builder, plan if plan.actions else replace(plan, actions={"aws/vpc": Action.CREATE})
         )

@@ -109,6 +109,7 @@ def _check_fingerprint(context: OperationContext, machine: Machine) -> Iterator[
 
 
 def _check_boot_version(machine: Machine, booted: str, spec_version: str, *, installed: bool) -> CheckResult:
+    # `installed` means that a disk already holds Talos. `[:2]` is a version's major and minor number.
     check_id = f"talos.version/{machine.name}"
     fix = f"boot Talos {spec_version}, or change `versions.talos`"
     if parse_version(booted)[:2] < parse_version(spec_version)[:2]:

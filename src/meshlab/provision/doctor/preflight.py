@@ -79,6 +79,7 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
     ):
         return Preflight(Checklist())
     with open_context(target, plan.cluster) as context:
+        # A run that has already started is resumed without the checks.
         if context.journal and context.journal.run(plan.run):
             return Preflight(Checklist())
         checklist = check_plan(plan, topology, context)
@@ -119,6 +120,7 @@ def approve_more_wipes(plan: Plan, target: Target, phrase: str) -> None:
     NotApproved
         The phrase is for another plan.
     """
+    # The second part of the approval phrase lists the disks to wipe.
     if split_phrase(phrase)[1]:
         with Workspace.locate(target, plan.cluster).open_journal() as journal:
             if journal.run(plan.run):

@@ -80,6 +80,7 @@ def build_terraform_config(plan: Plan, region: str) -> dict[str, Any]:
 
 
 ResourceBlocks = list[tuple[str, str, Attributes]]
+"""The Terraform type, name and attributes of each resource."""
 
 
 def _escape_templates(value: Any) -> Any:
@@ -92,6 +93,7 @@ def _escape_templates(value: Any) -> Any:
 
 
 def _build_tags(step: Step, plan: Plan) -> dict[str, str]:
+    # `part` names the resource within its cluster, such as "vpc".
     part = str(step.settings["part"])
     return {"Name": f"{plan.cluster}-{part}", CLUSTER_TAG: plan.cluster, PART_TAG: part}
 

@@ -59,6 +59,7 @@ def _export_machine_configs(plan: Plan, omni_version: str) -> dict[str, str]:
             if "classes" in step.settings:
                 class_members = {name: name for name in step.settings["classes"]}
                 resources = rendering.build_extra_resources(step.settings, class_members)
+                # From Omni 1.11, install disks are separate resources.
                 if not omni_version or parse_version(omni_version) >= (1, 11):
                     resources = list(install_disks.extract_disk_resources(resources))
                 files[CLASSES_FILE] = _UUID_HEADER + _APPLY_FIRST_HEADER + machine_labels.as_yaml(resources)

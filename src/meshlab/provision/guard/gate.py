@@ -49,10 +49,12 @@ class QuorumGate:
         self._guard = guard
         self._get_completed_steps = get_completed_steps
         self._is_overridden = is_overridden
+        """Returns whether the user has approved the run despite the guard's refusals."""
         self._teardown_groups = find_teardown_groups(plan, topology)
         self._condition = threading.Condition()
         self._in_flight: dict[str, Step] = {}
         self._last_disrupted_at: dict[str, float] = {}
+        """By Raft group name, the monotonic time at which the last step that affected it ended."""
 
     @contextmanager
     def admit(
@@ -97,6 +99,7 @@ class QuorumGate:
         if not membership.find_affected_groups(step):
             return False
         bootstrapped = find_bootstrapped_groups(self._plan, self._topology, set(self._get_completed_steps()))
+        # Groups that do not exist yet, or that the plan destroys, need no protection.
         if not bootstrapped - self._teardown_groups or self._is_overridden():
             return False
         concurrent = membership.find_concurrent_steps(step, self._in_flight.values(), self._plan)

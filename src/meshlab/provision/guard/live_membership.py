@@ -45,6 +45,8 @@ class MembershipObserver:
     def __init__(self, topology: Topology, connections: Connections) -> None:
         self._topology = topology
         self._connections = connections
+        # The monotonic read time and the value, by Raft group name. The key "machines" holds those that are
+        # down.
         self._cache: dict[str, tuple[float, Any]] = {}
 
     def read_down_machines(self) -> frozenset[str]:
@@ -91,6 +93,7 @@ class MembershipObserver:
             if not member.is_learner
         }
         if not voters_by_id:
+            # No node returned a member list: use the spec's voters, and count the reachable ones as idle.
             return RaftMembers(frozenset(group.voters), frozenset(reachable_nodes))
         by_address = {self._topology.machine(name).address: name for name in group.voters}
         name_by_id = {

@@ -77,6 +77,7 @@ class VoterPlacement:
         disrupted = get_disrupted_components(step)
         if not disrupted:
             return ()
+        # `step.only` restricts the step's effects to one Raft engine; empty means all.
         groups = (group for group in list_guarded_groups(self.topology) if step.only in ("", group.engine))
         return tuple(
             group for group in groups if self.filter_up(group.voters, disrupted) != set(group.voters)

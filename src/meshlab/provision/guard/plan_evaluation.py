@@ -218,6 +218,7 @@ class PlanEvaluator:
 
     def _split_rollout(self, step: Step) -> tuple[Step, ...]:
         """Split a rollout into substeps that last as long as the whole rollout, not just the call that starts it."""
+        # `until` is the id of the step that waits for the rollout; it is empty for other steps.
         if not step.until:
             return (step,)
         return replace(step, duration=self._plan[step.until].duration).substeps

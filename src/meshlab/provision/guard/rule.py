@@ -50,6 +50,7 @@ class GuardVerdict:
     ruling: Ruling
     text: str
     group: str = ""
+    """The Raft group that caused the refusal, or else the first affected one that exists, if any."""
     margins: tuple[QuorumMargin, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:

@@ -32,6 +32,7 @@ def parse_installer_images(topology: Topology, values: Sequence[str]) -> dict[st
                 INSTALLER_FLAG, problem, "use MACHINE=IMAGE once for each machine that differs"
             )
         if name:
+            # Raises if the machine is not in the spec.
             topology.machine(name)
         images[name] = _ensure_version_tag(image, topology.versions.talos)
     if default := images.pop("", ""):

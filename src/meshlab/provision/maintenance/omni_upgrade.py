@@ -139,6 +139,7 @@ def add_omni_kubernetes_upgrade(
         settings={"software": "kubernetes", "version": target_version},
         natural_key=f"the cluster {builder.topology.name} in Omni",
     )
+    # API server, controller manager and scheduler on each control-plane node, plus every kubelet.
     component_count = 3 * len(builder.control_plane) + len(addresses)
     completion_step = builder.add(
         "omni/kubernetes-upgraded",

@@ -93,6 +93,7 @@ def _only_talos_is_bound(observed: ObservedState) -> bool:
 
 
 def _add_talos_only_reboot(builder: PlanBuilder, machine: Machine) -> None:
+    # Without a Kubernetes client, the waits for the Node and its workloads are omitted.
     last_step = add_control_plane_waits(builder, machine, add_reboot_step(builder, machine, ()))
     add_vault_and_chain_recovery(
         builder,

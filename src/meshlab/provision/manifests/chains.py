@@ -66,6 +66,7 @@ class ChainDeployment:
     mode: str
     containers: tuple[ChainContainer, ...]
     grace_s: int
+    """The default termination grace period, as the vendor recommends."""
     host_network: bool = False
 
     @property
@@ -290,6 +291,7 @@ def _build_container(container_spec: ChainContainer, image: str, cores: float, m
         env.append({"name": "JAVA_OPTS", "value": f"-Xms{heap}m -Xmx{heap}m"})
     peers = [
         {
+            # Kubernetes limits a port name to 15 characters.
             "name": f"peers-{protocol.lower()}-{port}"[:15],
             "containerPort": port,
             "hostPort": port,

@@ -229,6 +229,8 @@ def build_stateful_set(
 
     Parameters
     ----------
+    keeper
+        The optional audit and snapshot volumes, and the script that maintains them.
     storage, memory
         In MiB, per pod.
     """

@@ -50,6 +50,7 @@ class VaultMaintenance:
         """
         if not self.volumes:
             return server
+        # Arguments: the server's program and PID, the two volume sizes in KiB, and the snapshot interval.
         script = (
             f"sh config/{SCRIPT} {server[0]} 1 {self.audit_mib * 1024}"
             f" {self.snapshots_mib * 1024} {self.snapshot_interval_s}"

@@ -27,6 +27,7 @@ class Action(StrEnum):
 
     CREATE = "create"
     ADOPT = "adopt"
+    """The resource already matches, but the journal has no record of creating it."""
     UNCHANGED = "unchanged"
     CHANGE = "change"
     DELETE = "delete"
@@ -76,7 +77,9 @@ class Plan:
     purpose: Purpose
     cluster: str
     target: str
+    """The target's name; ``embedded`` is the built-in emulator."""
     mode: str
+    """``omni`` if Omni configures the machines, or ``direct`` if meshlab does."""
     steps: tuple[Step, ...]
     life: int = 0
     serial: int = 0

@@ -120,6 +120,7 @@ def build_step_rows(
             "needs": list(step.needs),
         }
         | ({"edits": [edit.to_dict() for edit in plan.edits[step.id]]} if step.id in plan.edits else {})
+        # "stands" is the JSON key for the step's state in the run.
         | ({"stands": states[step.id]} if states else {})
         | ({"guard": dict(verdict_by_step[step.id])} if step.id in verdict_by_step else {})
         for step in plan

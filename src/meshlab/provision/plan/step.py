@@ -100,6 +100,7 @@ class Step:
     until: str = ""
     caution: str = ""
     only: Literal["", "etcd", "hashicorp"] = ""
+    """``hashicorp`` is Vault's Raft engine. Empty means that the whole machine is affected."""
 
     @property
     def substeps(self) -> tuple[Step, ...]:

@@ -51,6 +51,7 @@ class ProgressEvent:
     """An event in a run, such as a step starting, waiting, completing or failing."""
 
     seq: int
+    """The journal record's sequence number, which `RunHandle.follow` accepts as `after`."""
     time: float
     step: str
     kind: RecordKind
@@ -149,6 +150,7 @@ class RunHandle:
         self.plan = plan
         self.topology = topology
         self._runner = tuple(runner)
+        """The command that starts a detached runner process."""
         self._workspace = Workspace.locate(target, plan.cluster)
         self._directory = self._workspace.run(plan.run)
         self.target = target
@@ -268,6 +270,7 @@ class RunHandle:
             self._ensure_runner()
 
     def _advance(self, until: str | None, *, single_step: bool = False) -> None:
+        """Move the stop point to the step `until`, or remove it with None, and continue the run."""
         status = self.read_status()
         if status.outcome is Outcome.DONE:
             return
@@ -385,7 +388,8 @@ class RunHandle:
     def follow(
         self, after: int = 0, *, stop_on_hold: bool = False, timeout_s: float | None = None
     ) -> Iterator[ProgressEvent]:
-        """Yield the run's events from row `after` on, until it ends, reaches a stop point or has no runner.
+        """Yield the run's events after sequence number `after`, until it ends, reaches a stop point or has no
+        runner.
 
         A runner that hangs is replaced once, when its lease has run out.
 

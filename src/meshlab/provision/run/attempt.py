@@ -40,7 +40,11 @@ BACKOFF_CEILING_S = 15.0
 
 
 class StepAttempt:
-    """Run one step to completion or failure, with retries, journaling each stage."""
+    """Run one step to completion or failure, with retries, journaling each stage.
+
+    `run` is the run's id. `boundary` is called before and after the intent and result records are written, and
+    after the side effect. Without a `gate`, quorum is not checked.
+    """
 
     def __init__(
         self,
@@ -60,6 +64,7 @@ class StepAttempt:
         self._operation: Operation = create_operation(step)
         self._attempts = 0
         self._token_generation = 0
+        """The number of idempotency tokens that failures have used up ("spent"). Each requires a new token."""
 
     def execute(self) -> Result:
         """Complete the step and return its result. A failure is journaled and raised as `StepFailed`."""
@@ -110,6 +115,7 @@ class StepAttempt:
         return self._perform()
 
     def _read_history(self) -> list[Record]:
+        """Return this step's records from all runs since the cluster was last destroyed."""
         return [
             record
             for record in self._journal.records()
@@ -231,6 +237,7 @@ class StepAttempt:
         else:
             result = self._operation.perform(context)
         self._on_boundary("after-effect", self._step.id)
+        # In a result, `holds` is whether a check passed, and `said` is the step's message.
         if self._step.intent == "check" and not result.get("holds", True):
             raise VerificationFailed(
                 f"{self._step.title}: {result.get('said', 'a claim does not hold')}", result

@@ -36,6 +36,7 @@ class Charge:
     usd_per_month: float
     confirmed: bool
     unpriced: str
+    """Names the items that have no known price; empty if all are priced."""
 
 
 @dataclass(frozen=True)
@@ -92,6 +93,7 @@ def compute_billing(
         rows = history.get(name, [])
         last_completion = next((row for row in reversed(rows) if row.kind in COMPLETION_KINDS), None)
         open_intent = find_open_intent(rows)
+        # A removal's id has the prefix "remove/". "of_others" marks a resource that meshlab does not manage.
         exists = (
             last_completion is not None
             and last_completion.step == name
@@ -120,6 +122,7 @@ def compute_billing(
         name.replace("aws/", "aws/address-", 1) for name in charges
     }  # priced with their instances
     billed_charges = tuple(charge for name, charge in charges.items() if name not in bundled_addresses)
+    # "embedded" is the name of the built-in emulator's target.
     emulated = plan.target == "embedded"
     return Billing(
         billed_charges,

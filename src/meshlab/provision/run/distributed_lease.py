@@ -32,6 +32,7 @@ def describe_lease(lease: dict[str, Any]) -> str:
     """Describe the lease's holder and plan, or return "" if it is free."""
     if not _get_holder(lease):
         return ""
+    # The first 19 characters are the timestamp without fractional seconds.
     return f"{_describe_activity(lease)}; lease last renewed at {lease['spec']['renewTime'][:19]}Z"
 
 
@@ -136,7 +137,9 @@ class DistributedLease:
         self._clock = clock
         self._identity = _make_identity(workspace)
         self._last_observed: tuple[Any, float] = (None, 0.0)
+        """The `resourceVersion` of another holder's lease, and the `clock` time when it was first seen."""
         self._acquired = False
+        """Whether this object has ever held the lease."""
         self._denial_message = ""
         self._stop_event = threading.Event()
         self._renewal_thread: threading.Thread | None = None

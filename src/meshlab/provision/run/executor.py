@@ -42,6 +42,8 @@ class Executor:
         The maximum number of concurrent steps.
     topology, guard
         Used to check quorum safety just before each change. Without them, as in tests, nothing is checked.
+    boundary
+        Called with (boundary name, step id) around each step's journal writes and side effect, for crash tests.
     waits_on_hold
         Whether to wait while the hold flag is set, as the runner does, instead of returning.
     permit
@@ -82,8 +84,10 @@ class Executor:
         self._results: dict[str, Result] = {}
         self._in_flight: dict[Future[Result | None], Step] = {}
         self._strictly_ordered_steps = {step.id for step in plan if not _is_in_place(plan, step)}
+        """The steps that cannot be adopted early, and so wait for all of their dependencies."""
         self._failed_steps: list[str] = []
         self._halted = False
+        """Whether no further step may start."""
         self._outcome = Outcome.DONE
         self._outcome_message = ""
 
@@ -163,7 +167,7 @@ class Executor:
         )
 
     def _pick_next_step(self) -> Step | None:
-        # The flag is read first: viewers move the stop point before they clear it.
+        # The flag is read first: `RunHandle` moves the stop point before it clears the flag.
         on_hold = self._journal.held
         if on_hold and self._context.stop.is_set():
             return None

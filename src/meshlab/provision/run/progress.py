@@ -129,8 +129,11 @@ class PhaseReporter(ProgressReporter):
         super().__init__(plan, completed, report)
         self._draw_status = status
         self._phases = phases
+        """The phase name of each step, by step id."""
         self._slow_deadlines: dict[str, float] = {}
+        """For each running step, the monotonic time at which it is next reported as slow."""
         self._reasons: dict[str, str] = {}
+        """The latest progress message of each step."""
         self._failed_steps: set[str] = set()
         self._lock = threading.Lock()
 
@@ -171,6 +174,7 @@ class PhaseReporter(ProgressReporter):
         if event.kind is not RecordKind.PROGRESS or event.step not in self._phases:
             return False
         step = self._plan[event.step]
+        # `made_by` lists the steps that launch the machine. Without any, the user must boot it.
         manual_boot = step.operation == "omni.joined" and not step.settings["made_by"]
         manual = manual_boot or step.operation == "kubernetes.pod-network"
         return manual or event.text.startswith(("warning:", "FAILED"))

@@ -102,6 +102,7 @@ def execute_run(
         if directory.in_process.exists():
             raise ClientsRequired(plan.run)
         target = Target.load(directory.target)
+    # If the stop file exists now, its later disappearance must not read as "no stop points".
     has_stops = directory.stops.exists()
     topology = _load_topology(directory)
     workspace = directory.workspace

@@ -61,6 +61,7 @@ class RunStatus:
     stops: StopPoints = field(default_factory=StopPoints)
     in_process: bool = False
     workspace: Workspace | None = field(default=None, compare=False, repr=False)
+    """The cluster's state directory, from which `billing` is read. With None, there is no billing."""
 
     @classmethod
     def read(cls, workspace: Workspace, plan: Plan) -> RunStatus:

@@ -59,6 +59,7 @@ class StopPoints:
     ) -> set[str]:
         """Return the unfinished steps that may run before the next pause."""
         allowed: set[str] = set()
+        # A time-critical sequence that has started runs to its end, despite the hold flag or a stop point.
         for sequence in find_critical_sequences(plan):
             if sequence.steps[0] in completed_steps:
                 allowed.update(sequence.steps)

@@ -118,9 +118,11 @@ def _build_state_intervals(
 ) -> list[Interval]:
     initial = State.DOWN if plan.purpose == "bring-up" else State.UP
     cause = NOT_CREATED_YET if plan.purpose == "bring-up" else ""
+    # (time, state, cause) by component. A state of None restores the previous one.
     changes: dict[str, list[tuple[float, State | None, str]]] = {}
     for step, start, end in spans:
         for effect in resolve_effects(step, topology):
+            # The step affects only a Raft member, so the machine itself stays up.
             if step.only:
                 continue
             transitions = changes.setdefault(effect.component, [])

@@ -27,6 +27,7 @@ class Approval:
     plan_hash: str
     purpose: Literal["apply", "override"]
     expires: float
+    """Unix time."""
     wipes: tuple[str, ...] = ()
     """The occupied disks that the run may wipe, each as ``machine:device:serial``."""
 

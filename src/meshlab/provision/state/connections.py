@@ -65,16 +65,21 @@ class Connections:
         self.cluster = cluster
         self.secret_store = secret_store
         self.reach = AccessRouter(target, cluster)
+        """Routes connections to machine addresses according to the target's `reach` rules."""
         self._bound_clients = target.clients or Clients()
         self._lock = threading.RLock()
         self._exit_stack = ExitStack()
         self._probe_exit_stack = ExitStack()
+        """Closes the clients and caches of a `probe_session` when it ends."""
         self._aws: AwsSession | None = None
         self._kubernetes: KubernetesApi | None = None
         self._active_kubeconfig: Secret[bytes] | None = None
         self._aws_requests = threading.local()
         self._breaker: CircuitBreaker | None = None
+        """None outside a `probe_session`."""
         self._talos_clients = SingleFlightCache()
+        # These two caches pair a stored secret with its parsed form, and are refreshed when the secret
+        # changes.
         self._secrets_cache: tuple[Secret[bytes], SecretsBundle] | None = None
         self._talosconfig_cache: tuple[Secret[bytes], Talosconfig] | None = None
 
@@ -429,6 +434,7 @@ class Connections:
                 raise UntrustedServerError(
                     "the Vault CA certificate is not in the secret store, so Vault's TLS cannot be verified"
                 )
+            # The stored entry holds the CA certificate and its key, separated by a NUL.
             return open_pod_tls(
                 api, NAMESPACE, pod, PORT, (stored_ca.reveal_text().partition("\0")[0], get_pod_hostname(pod))
             )

@@ -72,6 +72,7 @@ def _iter_breaks(db: sqlite3.Connection, sealed_head: str) -> Iterator[tuple[int
         expected = int(seq) + 1
         links[int(seq)] = str(link)
         latest[str(table), str(name)] = int(seq), str(digest)
+    # SQLite remembers the highest AUTOINCREMENT value, which reveals links deleted from the end.
     last_issued = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'chain'").fetchone()
     if last_issued and last_issued[0] != expected - 1:
         yield expected, f"entry {expected} and all later entries are missing"

@@ -80,6 +80,7 @@ class JournalRun:
     started: float
     finished: float | None
     text: str
+    """The reason for the outcome, if the run is not done."""
 
 
 class Journal:
@@ -111,6 +112,7 @@ class Journal:
         self._clock = clock
         self._lock = threading.RLock()
         self._prepare = None if prepare is None or path.exists() else prepare
+        """Set only while an empty in-memory database replaces the missing file."""
         if self._prepare is None:
             self._open(read_only)
         else:
@@ -489,6 +491,7 @@ class Journal:
 
     def _read_counter(self, name: str) -> int:
         text = self._read_state(name, "0")
+        # Up to 18 digits always fit in SQLite's 64-bit integers.
         if not (text.isascii() and text.isdigit() and len(text) < 19):
             raise JournalDamaged(f"the journal {self.path.name} has an invalid {name} value: {text[:60]!r}")
         return int(text)
@@ -532,6 +535,7 @@ def _insert(db: sqlite3.Connection, record: Record) -> int:
 
 def read_record(row: tuple[Any, ...]) -> Record:
     """Parse a row of `COLUMNS`. Raises `JournalDamaged` if it is invalid or fails its checksum."""
+    # As in `Record.digest`: every column between `seq` (0) and `digest` (13), with `time` (9) as its repr.
     digest = checksum(*row[1:9], repr(row[9]), *row[10:13])
     if digest != row[13]:
         raise JournalDamaged(f"row {row[0]} of the journal does not match its checksum")
@@ -552,6 +556,7 @@ def _enable_wal(db: sqlite3.Connection) -> None:
             db.execute("PRAGMA journal_mode=WAL")
             return
         except sqlite3.OperationalError as error:
+            # The low byte of an extended result code is the primary code.
             if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY or time.monotonic() >= deadline:
                 raise
             time.sleep(0.01)

@@ -47,6 +47,7 @@ def repair_journal(workspace: Workspace, secret_names: Iterable[str]) -> Journal
 
 def _rebuild_journal(path: Path, secret_names: Iterable[str]) -> JournalRepair:
     rows, generation = _salvage_records(path)
+    # Secrets under retired/N/ show that generation N was destroyed.
     destroy_counts = [int(match[1]) + 1 for match in map(_RETIRED_PATTERN.match, secret_names) if match]
     generation = max([generation, *destroy_counts, *(row.life for row in rows)])
     number = sum(1 for _ in path.parent.glob(f"{path.name}.damaged-*")) + 1

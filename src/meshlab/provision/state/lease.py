@@ -53,6 +53,7 @@ class Lease:
         self._stop_event = threading.Event()
         self._heartbeat_thread: threading.Thread | None = None
         self.lost = threading.Event()
+        """Set once another runner has taken over."""
         self.journal: Journal
 
     def __enter__(self) -> Journal:
@@ -78,6 +79,7 @@ class Lease:
                     f"another runner is active on this cluster (its lease has {remaining_s:.0f} s left):"
                     " attach to it instead"
                 )
+            # The lock's holder is hung and its lease has expired, so replace the lock file.
             replacement = path.with_suffix(".new")
             self._lock_descriptor = os.open(replacement, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
             fcntl.flock(self._lock_descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -70,6 +70,7 @@ class SecretStore:
         if not workspace.secret_store.exists() and workspace.journal.exists():
             with Journal(workspace.journal) as journal:
                 generation = journal.read_generation()
+                # A result has the key `kept` if its step stored a secret.
                 secret_records = [
                     record
                     for record in journal.records()
@@ -207,6 +208,7 @@ class SecretStore:
         check_format("strongbox", raw[:40].partition(b"\n")[0], self._path)
         if not raw.startswith(_MAGIC):
             raise SecretStoreError(f"{self._path.name} is not a secret store in a supported format")
+        # The file holds the magic line, a 16-byte salt, the nonce and the ciphertext.
         header_bytes = len(_MAGIC) + 16
         salt = raw[len(_MAGIC) : header_bytes]
         nonce = raw[header_bytes : header_bytes + _NONCE_BYTES]

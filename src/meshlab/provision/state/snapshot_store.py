@@ -73,6 +73,7 @@ class EncryptedSnapshotStore:
             number = 0
             while True:
                 number += 1
+                # Each chunk has a 4-byte length prefix. Its number is the 12-byte GCM nonce.
                 ciphertext = file.read(int.from_bytes(file.read(4), "big"))
                 nonce = number.to_bytes(12, "big")
                 try:

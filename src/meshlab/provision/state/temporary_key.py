@@ -125,6 +125,7 @@ def _read_trusted(path: Path) -> bytes | None:
         file = os.open(path.name, flags, dir_fd=folder)
         stack.callback(os.close, file)
         if _is_writable_only_by_user(file):
+            # The extra byte keeps an oversized file from passing as a key.
             return os.read(file, KEY_BYTES + 1)
     return None
 

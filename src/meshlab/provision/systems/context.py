@@ -62,11 +62,12 @@ class OperationContext:
     token: str = ""
     report_progress: Callable[[str], None] = _discard_progress
     stop: threading.Event = field(default_factory=threading.Event)
+    """Set to stop the run, which ends any wait."""
     query_cache: SingleFlightCache | None = None
 
     @property
     def ownership(self) -> Ownership:
-        """The records of what this state created or adopted."""
+        """The records of the resources that meshlab created or adopted with this journal and secret store."""
         return self.get_cached("ownership", lambda: Ownership(self.secret_store, self.journal))
 
     def get_cached(self, key: str, compute: Callable[[], T]) -> T:

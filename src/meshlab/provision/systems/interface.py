@@ -32,7 +32,7 @@ def format_unowned_message(resources: Iterable[LiveResource]) -> str:
 
 
 def require_owned(resources: Iterable[LiveResource]) -> None:
-    """Raise `StepFailed` unless this state created or adopted all of these resources."""
+    """Raise `StepFailed` unless the local journal or secret store shows that meshlab created or adopted them all."""
     if unowned := [resource for resource in resources if not resource.owned]:
         raise StepFailed(format_unowned_message(unowned), "needs-you")
 
@@ -45,13 +45,14 @@ class Operation(ABC):
     """
 
     name: ClassVar[str]
+    """The name by which `Step.operation` refers to this class, such as ``aws.vpc``."""
     repeatable: ClassVar[bool] = False
     eventually_consistent: ClassVar[bool] = False
     """Whether a probe right after a change may still see the old state, as AWS reads do."""
     bootstraps_engine: ClassVar[str] = ""
     """The engine of the Raft group that this operation bootstraps; empty if there is none."""
     marks_resources: ClassVar[bool] = False
-    """Whether it creates resources with the owner id, which is then journaled with its intent."""
+    """Whether new resources are tagged with meshlab's owner id. If so, the id is journaled before they are created."""
 
     def __init__(self, step: Step) -> None:
         self.step = step
@@ -184,6 +185,7 @@ class VerificationSubject:
     """The expected cluster, as recorded in the settings of the verification step."""
 
     machines: list[dict[str, str]]
+    """Each machine's `name`, `role`, `address` and `place` (its zone, or else its site)."""
     expectations: Mapping[str, Any]
     """The expectations of each system, by system name (see `System.build_expectations`)."""
 

@@ -9,7 +9,11 @@ from meshlab.model import LiveError
 from meshlab.provision.plan.field_diff import FieldDiff
 
 Result = dict[str, Any]
-"""The output of an operation for later steps: ids and addresses as plain JSON, never secrets."""
+"""The output of an operation for later steps: ids and addresses as plain JSON, never secrets.
+
+Three keys have a fixed meaning: `said` is the message shown to the user, `holds` is whether a check passed, and
+`kept` marks a step that wrote to the secret store.
+"""
 
 
 @dataclass(frozen=True)

@@ -30,7 +30,12 @@ VERIFY_DURATION = StepDuration(10.0, 0.3, 3.0)
 
 
 class VerifyCluster(Operation):
-    """Runs the read-only checks, then the probe pods. Settings: `machines`, `parts` and, on real targets, `probe`."""
+    """Run the read-only checks, then the probe pods.
+
+    Settings: `machines`, `parts` (each system's expectations) and, on real targets, `probe` (the pods'
+    placement). In the result, `holds` is the verdict, `claims` are the required checks, and `said` is the
+    summary message.
+    """
 
     name = "verify.claims"
     repeatable = True

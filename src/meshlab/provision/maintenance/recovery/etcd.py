@@ -133,6 +133,7 @@ def _query_node(context: OperationContext, machine: Machine) -> EtcdNodeState:
         context.connections.talos(machine.address, timeout_s=PROBE_TIMEOUT_S) as client,
     ):
         service = client.service_list().get("etcd")
+        # Talos keeps etcd in `Preparing` while it has no data and waits to be bootstrapped or to join.
         if service is None or service.state == "Preparing":
             return EtcdNodeState(machine, reachable=True)
         try:
@@ -194,7 +195,11 @@ def _select_bootstrap_node(survivors: Sequence[EtcdNodeState], snapshot: Path | 
 
 
 def _resolve_snapshot(snapshot: Path | None, store: EncryptedSnapshotStore) -> dict[str, str]:
-    """Validate a snapshot, and return the step settings that identify it. A file is pinned by its SHA-256."""
+    """Validate a snapshot, and return the step settings that identify it.
+
+    `saved_by` is the step that will take it, `copy` its name in the snapshot store, and `file` a path, which is
+    pinned by its SHA-256.
+    """
     if snapshot is None:
         return {"saved_by": "etcd/save"}
     is_stored = str(snapshot) in store.names()

@@ -33,6 +33,7 @@ class RestoreSource:
     """The snapshot to restore: the step settings that identify it, and when it was taken."""
 
     settings: Mapping[str, str]
+    """Either `copy` (a name in the snapshot store), or `file` and `sha256`."""
     taken_at: datetime
 
 
@@ -111,6 +112,7 @@ def _resolve_snapshot(context: OperationContext, snapshot: Path) -> RestoreSourc
         with snapshot.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
         return RestoreSource({"file": str(snapshot), "sha256": digest}, taken_at)
+    # A stored snapshot's name ends with the fingerprint of its unseal keys.
     unseal_keys = keys.find_by_fingerprint(context.secret_store, snapshot.name.rpartition("-")[2])
     if unseal_keys and not keys.is_seal_compatible(context.secret_store, unseal_keys):
         raise CannotPlan(f"cannot restore {snapshot}: it was taken under a different Vault seal")

@@ -60,6 +60,7 @@ _OMNI_ROTATION_WARNING = (
     "From Omni's switch to the new CA until this run restarts them, pods cannot verify the API server or log in to"
     " Vault. Omni continues if the run is interrupted: repeat the command to resume."
 )
+# The title and explanation of each phase's first step.
 _PHASE_DESCRIPTIONS: Mapping[RotationStage, tuple[str, str]] = {
     "accepted": (
         "Generate a new {name} CA alongside the current one",
@@ -130,6 +131,7 @@ def _add_steps(component: CaComponent, builder: PlanBuilder, observed: ObservedS
     bundle = context.connections.talos_secrets
     _require_known_cas(context, topology.machines, bundle, CA_BY_COMPONENT[component])
     current_phase = get_rotation_stage(bundle, CA_BY_COMPONENT[component])
+    # "alone" is also the state between rotations, so all phases remain.
     phases = (
         ROTATION_STAGES
         if current_phase == "alone"
@@ -190,6 +192,7 @@ def _add_omni_rotation(
         "omni.rotated",
         f"Wait for Omni to rotate the CA on {count} nodes",
         "In three passes, each node trusts the new CA, gets new certificates and drops the old CA.",
+        # One pass over the nodes for each of the three phases. `embedded` is the time in the emulator.
         replace(per_node, median=3 * count * per_node.median, embedded=3 * count * per_node.embedded),
         request_step,
         intent="check",
@@ -206,6 +209,7 @@ def _add_omni_rotation(
             intent="check",
             settings={"former": old_fingerprints},
         )
+        # The phase only selects the steps: "alone" updates Vault's trusted CAs, and "issuing" restarts pods.
         vault_updated = _add_pod_updates(builder, "alone", [publish_step], pods)
         _add_pod_updates(builder, "issuing", vault_updated, pods)
 

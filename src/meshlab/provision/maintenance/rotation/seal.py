@@ -130,7 +130,10 @@ def _read_pod_state(observed: ObservedState, name: str) -> PodSealState:
 def add_migration_steps(
     builder: PlanBuilder, workload: Workload, pods: Sequence[PodSealState], *, in_progress: bool
 ) -> None:
-    """Add the steps from the pods' current state to the workload's seal, or raise `CannotPlan`."""
+    """Add the steps from the pods' current state to the workload's seal, or raise `CannotPlan`.
+
+    `in_progress` means that an earlier run began a migration and did not finish it.
+    """
     desired_seal = workload.seal or "shamir"
     names = [pod.name for pod in pods]
     _require_migratable(builder, workload, pods, in_progress=in_progress)

@@ -124,6 +124,7 @@ class AwsWaitOperation(WaitOperation):
         super().__init__(step)
         self._clock = clock
         self._probe_started_at = clock()
+        # When each failure message was first seen: for this probe's failures, and for the previous probe's.
         self._failing_since: dict[str, float] = {}
         self._previous_failing_since: dict[str, float] = {}
 
@@ -156,6 +157,7 @@ class AwsOperation(Operation):
 
     eventually_consistent = True
     marks_resources = True
+    """New resources get `OWNER_TAG`, which later proves that meshlab created them."""
     kind: ClassVar[str] = ""
     read_actions: ClassVar[tuple[str, ...]] = ()
     create_actions: ClassVar[tuple[str, ...]] = ()
@@ -264,6 +266,7 @@ class AwsOperation(Operation):
                 created_at = row.time
             elif row.step == self.step.id and row.kind in (RecordKind.INTENT, RecordKind.FAILED):
                 attempts.append(row)
+        # The last intent is the current attempt, so the record before it dates the earlier one.
         if len(attempts) > 1 and attempts[-1].kind is RecordKind.INTENT:
             created_at = attempts[-2].time
         elif not _get_remaining_lag_s(context, created_at):

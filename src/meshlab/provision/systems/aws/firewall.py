@@ -13,7 +13,7 @@ from meshlab.review.interface import is_specified
 _ANYWHERE = ("0.0.0.0/0", "::/0")
 PRIVATE_API_PORTS = {6443: "the Kubernetes API", 50000: "the Talos API"}
 ALLOW_ALL_EGRESS = {"protocol": "-1", "first": -1, "last": -1, "peers": ["0.0.0.0/0"], "why": ""}
-"""The default outbound rule of a new security group."""
+"""The default outbound rule of a new security group. In EC2, -1 means all protocols or ports."""
 _AWS_TIME_SYNC_ADDRESS = "169.254.169.123"
 """Security groups do not filter traffic to it, as with the VPC resolver and the metadata service."""
 

@@ -50,7 +50,7 @@ def find_terminated_instances(context: OperationContext, ids: Collection[str]) -
 
 
 def get_recorded_ids(context: OperationContext) -> set[str]:
-    """Return the ids of the resources that this state created or adopted, including deleted ones."""
+    """Return the ids of the resources that meshlab's local state records as created or adopted, even if deleted."""
     return (_get_created_ids(context) | context.ownership.uids) - {""}
 
 
@@ -371,6 +371,7 @@ class CheckNoLeftovers(AwsWaitOperation):
                     {str(row.data["id"]) for row in rows if row.step == "aws/vault-role" and "id" in row.data}
                 ),
             )
+            # `kept` is the alias of a KMS key that the destroy retains.
             retained_key = keys.find_key(aws, self.settings["kept"]) if "kept" in self.settings else None
             zones = [f"hosted zone {zone.name}" for zone in find_cluster_zones(context)]
             remaining = [arn for arn in sweep.resources if retained_key is None or arn != retained_key.arn]
@@ -392,6 +393,7 @@ class CheckNoLeftovers(AwsWaitOperation):
             text = f"{untagged_ids}: created for this cluster but no longer tagged {CLUSTER_TAG}; delete manually"
             return self.fail_if_persistent(context, StepFailed(text, "needs-you"))
         message = "no AWS resource with the cluster's tag or in its journal remains"
+        # `holds` means that the check passed, and `said` is the step's message.
         result = {
             "holds": True,
             "said": f"{message}, except KMS key {retained_key.arn}" if retained_key else message,

@@ -99,6 +99,7 @@ class AwsPreflight(AwsWaitOperation):
     )
 
     def check(self, context: OperationContext) -> Probe:
+        # Only an AWS-only destroy records "remains": the resources that it left outside AWS.
         if context.journal and any(
             "remains" in row.data for row in context.journal.read_step_history("verify/nothing-left")
         ):
@@ -261,6 +262,7 @@ class _AccountChecks:
                 for rule in rules
                 for peer in rule["peers"]
             }
+            # Peers without ":" count for IPv4, and peers without "." for IPv6.
             counts += [
                 sum(other_family_separator not in peer for *_, peer in flat_rules)
                 for other_family_separator in ":."

@@ -190,6 +190,8 @@ class AutoScalingGroup(AwsOperation):
         steps = (f"aws/{self.settings['machine']}", _TEMPLATE_STEP_ID, self.settings["subnet"])
         instance, template, subnet = (context.require_result(step)["id"] for step in steps)
         attempts = context.journal.read_step_history(self.step.id) if context.journal else []
+        # The last record is this attempt's intent. The one before it shows whether an earlier attempt
+        # finished.
         if len(attempts) > 1 and attempts[-2].kind not in COMPLETION_KINDS:
             self._wait(context, context.target.patience.read_lag)  # an earlier attach may not be listed yet
         group = self.find(context)
@@ -276,6 +278,7 @@ class AutoScalingGroup(AwsOperation):
                 ),
                 f"{', '.join(sorted(pending))} cannot be detached while Pending",
             )
+        # Matches Detaching, Detached, Terminating and Terminated.
         leaving_state_prefixes = ("Detach", "Terminat")
         attached_ids = [
             member for member in ids if not group.members[member].startswith(leaving_state_prefixes)

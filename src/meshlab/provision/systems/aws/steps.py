@@ -329,6 +329,7 @@ def _build_creation_steps(builder: PlanBuilder) -> dict[str, Step]:
 def add_aws_removal_steps(builder: PlanBuilder) -> None:
     """Add the steps that delete all AWS resources, in dependency order."""
     creation_steps = _build_creation_steps(builder)
+    # Stored Vault snapshots (`copies`) cannot be restored without the seal key, so it is not deleted.
     if builder.copies:
         creation_steps.pop("aws/vault-key", None)
     earlier_steps = [step.id for step in builder.steps]

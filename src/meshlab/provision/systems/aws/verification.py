@@ -18,6 +18,7 @@ def check_public_ports(
     """Ports 6443 and 50000 are closed to the internet, and UDP 51820 is open."""
     from meshlab.live.aws.sweep import find_by_tag
 
+    # The expectation is the list of EC2 machines. Without any, there is nothing to check.
     if not subject.expectations["aws"]:
         return
     with translate_aws_errors("reading the security group"):
@@ -42,6 +43,7 @@ def check_public_ports(
         f"open to the internet: {open_ports or 'nothing'}",
         bool(groups) and not exposed_ports,
     )
+    # A rule is (protocol, first port, last port, peer).
     kubespan_rules = [rule for rule in rules if rule[0] == "udp" and rule[1] <= 51820 <= rule[2]]
     yield VerificationResult(
         "UDP 51820 is open for KubeSpan", f"allowed by {len(kubespan_rules)} UDP rules", bool(kubespan_rules)

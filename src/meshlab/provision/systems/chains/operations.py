@@ -17,6 +17,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
 
     name = "chains.serves"
     patience = "chains_ready"
+    """The name of the target's timeout that limits this wait."""
     namespace = NAMESPACE
 
     def permissions(self) -> set[Permission]:
@@ -30,6 +31,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
         baseline = context.get_result_value(self.settings.get("baseline", ""), "baseline") or {}
         workloads = {f"StatefulSet/{NAMESPACE}/{pod.removesuffix('-0')}" for pod in placement}
         if baseline and workloads <= set(baseline["degraded"]):
+            # `said` is the step's result message.
             return Found({"said": "not awaited: the chain node was not Ready before the reboot"})
         with translate_kubernetes_errors(self.step.title):
             problems = list(

@@ -12,6 +12,7 @@ from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 _RESYNC_BY_ROLE = {
     name: (profile.resync_parameter, profile.resync_method)
     for name, profile in PROFILES.items()
+    # Only blockchain profiles have a block interval.
     if profile.block_interval
 }
 """The name of the parameter for the sync time from an empty disk, and a description of the sync method."""

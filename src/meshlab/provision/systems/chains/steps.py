@@ -23,6 +23,7 @@ from meshlab.provision.systems.talos.steps import find_volume_wait_steps
 STARTUP_DURATIONS = {
     name: StepDuration(profile.first_start, 0.6, profile.emulated_start)
     for name, profile in PROFILES.items()
+    # Only blockchain profiles have a block interval.
     if profile.block_interval
 }
 """By role, the time from applying the manifests to serving RPC. The initial sync takes days longer."""
@@ -120,6 +121,7 @@ def add_chain_secret_steps(builder: PlanBuilder, role: str, name: str, prerequis
     if definition is None:
         return []
     secret, operation, title, reason, stored_name = definition
+    # `kept` lists the secret store entries that hold the Secret's content.
     settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [stored_name]}
     step = f"kubernetes/{name}-{'jwt' if role == 'ethereum' else 'identity'}"
     return [builder.add(step, operation, title, reason, APPLY_DURATION, prerequisite, settings=settings)]

@@ -100,6 +100,7 @@ def get_boot_id(node: Record) -> str:
 def _iter_serving_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
     """Yield each pod that should be Ready, with its workload. Talos reports the readiness of static pods."""
     for pod in snapshot.get_records("Pod"):
+        # A key is (kind, namespace, name).
         key = pod.owner or pod.key
         is_ending = pod.health.state == "finished" or pod.get("metadata", "deletionTimestamp")
         if is_ending or is_static(pod) or key[0] == "Job":
@@ -123,6 +124,7 @@ def _count_required_pods(snapshot: Snapshot, workload: str, baseline_count: int)
     controller = snapshot.find(kind, namespace, name)
     if controller is None:
         return 0
+    # The second replica count is the desired one.
     return 1 if kind == "DaemonSet" else min(baseline_count, replica_counts(kind, controller.data)[1])
 
 

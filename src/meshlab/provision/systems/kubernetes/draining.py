@@ -34,6 +34,7 @@ class DrainNode(Operation):
             api = context.connections.kubernetes
             node = api.find("v1", "Node", str(self.settings["node"]))
             if node is None:
+                # `said` is the step's result message.
                 return Found({"said": "the node is not in the cluster"})
         remaining_pods = self._list_evictable_pods(context)
         if not node["spec"].get("unschedulable"):

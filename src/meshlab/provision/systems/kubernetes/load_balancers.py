@@ -28,6 +28,7 @@ class LoadBalancerServices(Operation):
         )
 
     def perform(self, context: OperationContext) -> Result:
+        # This operation is used only for removal, which calls `undo`.
         return {}
 
     def undo(self, context: OperationContext) -> Result:

@@ -81,8 +81,10 @@ def iter_containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
 @dataclass
 class _ContainerHistory:
     initial_restarts: int
+    """The restart count when first seen, or when the container was last Ready for a whole grace period."""
     restarts: int
     backoff_predates_watch: bool
+    """Whether it has been in back-off since the first listing, with no new attempt by the kubelet."""
     failing_since: float | None = None
     ready_since: float | None = None
 

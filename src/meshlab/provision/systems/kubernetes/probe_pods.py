@@ -27,6 +27,7 @@ SCHEDULING_CHECK = "a probe pod is scheduled in every site"
 DNS_CHECK = "probe pods resolve a Service name"
 CONNECTIVITY_CHECK = "probe pods reach each other"
 _NOT_EXECUTABLE_EXIT_CODES = (126, 127)
+"""The shell's exit codes for "not executable" and "not found"."""
 
 Placement = Mapping[str, Sequence[str]]
 """By pod name, the nodes that it may run on."""
@@ -109,6 +110,7 @@ def _run_checks(context: OperationContext, pods: Placement) -> Iterator[Verifica
         if context.stop.is_set():
             raise
         yield VerificationResult(SCHEDULING_CHECK, str(error), False)
+        # Omit the scheduling check, which has just been reported.
         yield from skip_checks("the probe pods did not start")[1:]
         return
     node_by_pod = {name: str(pod["spec"]["nodeName"]) for name, pod in running_pods.items()}

@@ -1,4 +1,7 @@
-"""The waits between two nodes of a rolling operation: for the machine, its Node and its workloads."""
+"""The waits between two nodes of a rolling operation: for the machine, its Node and its workloads.
+
+In a step's result, `said` is the message shown to the user.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from meshlab.provision.systems.permissions import Permission
 from meshlab.provision.systems.talos.calls import PROBE_TIMEOUT_S, translate_talos_errors
 
 SKIP_LABEL = "meshlab/skip-workload-wait"
-"""A Node label that ends the wait for its workloads. Its value is part of the boot ID, so it applies to one boot."""
+"""A Node label that ends the wait for its workloads, for one boot. Its value is the boot ID's first 8 characters."""
 _NOSPACE_ALARM_CODE = 1
 _ETCD_FULL_MESSAGE = "etcd has a NOSPACE alarm, so Kubernetes cannot record whether nodes and pods are Ready"
 
@@ -79,7 +82,7 @@ class MachineReady(WaitOperation):
 
 
 class _WorkloadCheck(WaitOperation):
-    """Settings: `machines`, the address of each by name."""
+    """The base of the steps that read workloads. Settings: `machines`, the address of each by name."""
 
     def permissions(self) -> set[Permission]:
         return get_read_permissions(*KINDS)

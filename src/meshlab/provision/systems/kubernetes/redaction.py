@@ -21,6 +21,7 @@ def redact(context: OperationContext, text: str) -> str:
     from meshlab.model.masking.text import mask_text
 
     text = _CONTROL_CHARACTER_PATTERN.sub("", text)
+    # Longest first, because one secret may contain another.
     for secret in sorted(set(_iter_known_secrets(context)), key=len, reverse=True):
         text = text.replace(secret, MASK)
     return mask_text(text)

@@ -36,6 +36,7 @@ class _SecretObject(Operation):
 
     repeatable = True
     marks_resources = True
+    """The Secret is annotated with meshlab's owner id, which later proves who created it."""
 
     def permissions(self) -> set[Permission]:
         return allow_manifest(

@@ -98,6 +98,7 @@ def _wait_for_lease_renewal(context: OperationContext, name: str) -> tuple[str, 
 
     initial_lease = lease = read()
     deadline = time.monotonic() + min(initial_lease.get("leaseDurationSeconds", 15), 60)
+    # A holder identity has the form HOSTNAME_UUID.
     while holder := str(lease.get("holderIdentity") or "").partition("_")[0]:
         if lease.get("renewTime") != initial_lease.get("renewTime"):
             return f"renewed by {holder}", True

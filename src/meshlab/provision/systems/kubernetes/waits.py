@@ -1,4 +1,7 @@
-"""Operations that wait for the Kubernetes API, nodes, the pod network and pods."""
+"""Operations that wait for the Kubernetes API, nodes, the pod network and pods.
+
+Each class's `patience` names the target's timeout that limits its wait.
+"""
 
 from __future__ import annotations
 

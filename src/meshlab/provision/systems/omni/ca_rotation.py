@@ -60,6 +60,7 @@ class RequestCaRotation(Operation):
         with connect_to_omni(context, self.step.title) as omni:
             rotation = _read_rotation_status(omni, context.cluster, self.step.title).spec
             cluster = omni.find(types.CLUSTER_STATUS, context.cluster)
+        # Phase 0 means that no rotation is in progress.
         if rotation.phase:
             return (f"Omni is already rotating a CA ({rotation.status}): wait for it to finish",)
         if cluster is None or not cluster.spec.ready:

@@ -40,6 +40,7 @@ def check_omni(context: OperationContext, builder: PlanBuilder) -> Iterator[Chec
         with connect_to_omni(context, "connecting") as omni:
             version = _read_omni_version(omni)
     except StepFailed as error:
+        # `silent` means that Omni did not respond at all, which counts as a failure.
         transient = error.reaction == "retry" and not error.silent
         yield CheckResult("omni.access", "unknown" if transient else "fail", str(error), _ACCESS_HINT)
         return
@@ -83,6 +84,7 @@ def _check_machine(
         )
         return
     yield CheckResult(check_id, "pass", f"{name} is connected to Omni as {machine.id}")
+    # The remaining checks apply only before the machine is added to a cluster.
     if machine.spec.cluster:
         return
     if identity := check_identity(context, name, machine):

@@ -69,12 +69,17 @@ _MACHINE_DROPPED_MESSAGE = (
 
 
 class SyncOmniCluster(Operation):
-    """Sync the cluster template to Omni, which then configures the machines and bootstraps etcd."""
+    """Sync the cluster template to Omni, which then configures the machines and bootstraps etcd.
+
+    Settings: those of `render_template`; `joined_by`, each machine's join step by name; `cloud`, the EC2
+    addresses; and for a removal `left_out`, the addresses of machines that are not wiped.
+    """
 
     name = "omni.cluster"
     bootstraps_engine = "etcd"
     repeatable = True
     marks_resources = True
+    """New resources are annotated with meshlab's owner id, which later proves who created them."""
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
         from meshlab.live.omni import machine_labels
@@ -357,7 +362,7 @@ class SyncOmniCluster(Operation):
 
 
 def _has_written(context: OperationContext) -> bool:
-    """Return whether this state has begun to create or delete the cluster in Omni."""
+    """Return whether the journal shows an attempt to create or delete the cluster in Omni since the last destroy."""
     steps = ("omni/cluster", "remove/omni/cluster")
     return any(row.step in steps and row.kind is RecordKind.INTENT for row in context.ownership.current_rows)
 
@@ -428,6 +433,7 @@ class FetchOmniTalosconfig(Operation):
     def probe(self, context: OperationContext) -> Probe:
         stored = context.connections.talosconfig
         matches_cluster = stored is not None and stored.through_omni and stored.cluster == context.cluster
+        # `kept` names the entry in the secret store.
         return Found({"kept": TALOSCONFIG}) if matches_cluster else Absent()
 
     def perform(self, context: OperationContext) -> Result:

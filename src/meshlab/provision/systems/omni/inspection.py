@@ -134,6 +134,7 @@ def check_identity(context: OperationContext, name: str, machine: Resource) -> C
     if not expected:
         detail = f"{machine.id} is identified only by its address"
         return CheckResult(check_id, "unknown", detail, fix) if context.target.real else None
+    # A certificate fingerprint is Base64 and ends with "="; a UUID does not.
     if expected.endswith("="):
         return CheckResult(
             check_id, "unknown", "a certificate fingerprint cannot be checked through Omni", fix
@@ -318,6 +319,7 @@ class InspectMachine(WaitOperation):
             disk_description = (
                 "" if machine.spec.cluster else inspect_machine(context, omni, machine, disk_settings, talos)
             )
+        # `said` is the step's result message.
         return {"uuid": machine.id, "said": disk_description}
 
 

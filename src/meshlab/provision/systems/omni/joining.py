@@ -1,4 +1,8 @@
-"""Create and revoke a cluster's Omni join token, and wait for machines to join."""
+"""Create and revoke a cluster's Omni join token, and wait for machines to join.
+
+A "state" is a cluster's local journal and secret store, identified by an owner id. In a step's result, `kept`
+names the secret store entry that holds the token.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +43,7 @@ class JoinToken(Operation):
 
     name = "omni.join-token"
     marks_resources = True
+    """The token's name contains part of the owner id, so the token is recognized even after a lost response."""
 
     def probe(self, context: OperationContext) -> Probe:
         stored = context.secret_store.get(JOIN_TOKEN)
@@ -249,6 +254,7 @@ class MachineJoined(WaitOperation):
     patience = "machine_maintenance"
 
     def check(self, context: OperationContext) -> Probe:
+        # `made_by` lists the steps that launch an EC2 machine, the instance's first. It is empty on premises.
         launch_steps = list(self.settings["made_by"])
         context.require_present(*launch_steps)
         instance = str(context.require_result(launch_steps[0])["id"]) if launch_steps else ""

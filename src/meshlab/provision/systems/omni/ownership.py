@@ -1,4 +1,7 @@
-"""Decide which Omni resources meshlab owns, and sync a cluster template without undoing other people's changes."""
+"""Decide which Omni resources meshlab owns, and sync a cluster template without undoing other people's changes.
+
+A "state" is a cluster's local journal and secret store. Each has an owner id that marks the resources it creates.
+"""
 
 from __future__ import annotations
 

@@ -176,6 +176,7 @@ def _get_class_settings(topology: Topology) -> dict[str, Any]:
     """Return the group of each worker in a machine class. Control-plane nodes are always listed individually."""
     control_plane = {machine.name for machine in topology.control_plane}
     groups = [group for group in topology.get_components(MachineGroup) if group.technology == "machine-class"]
+    # Reversed, so that a machine in several groups gets the first one.
     classes = {
         name: group.name for group in reversed(groups) for name in group.machines if name not in control_plane
     }
@@ -183,6 +184,7 @@ def _get_class_settings(topology: Topology) -> dict[str, Any]:
 
 
 def _build_node_settings(builder: PlanBuilder, machine: Machine) -> dict[str, Any]:
+    # EC2 instances boot an installed image, so they have no install disk.
     return build_node_settings(builder, machine) | (
         {"install_disk": ""} if machine in builder.cloud_machines else {}
     )

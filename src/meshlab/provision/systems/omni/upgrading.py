@@ -162,7 +162,9 @@ class UpgradeTracker:
     downtime: dict[str, tuple[float, float]] = field(default_factory=dict)
     """The start and end of each rebooted machine's observed downtime, in Unix time."""
     _down_since: dict[str, float] = field(default_factory=dict)
+    """When each machine that is down now was first seen down, in Unix time."""
     _rollbacks: dict[str, int] = field(default_factory=dict)
+    """By machine, the number of reboots that ended on the old version."""
 
     def poll(self, context: OperationContext) -> Probe:
         """Check once whether the upgrade is complete.
@@ -186,6 +188,7 @@ class UpgradeTracker:
         self.remaining = len(machines) - len(upgraded)
         if not self.remaining and snapshot.completed_version == desired:
             downtime = {name: list(span) for name, span in self.downtime.items()}
+            # The run's timeline reads each machine's downtime from the key "away".
             return Found({"machines": len(machines), "away": downtime})
         count = f"{len(upgraded)} of {len(machines)} " + (f"run {desired}" if is_talos else "are ready")
         return Absent("; ".join([count, *snapshot.iter_messages()]))
@@ -248,12 +251,15 @@ def wait_for_upgrade(
     """
     tracker = UpgradeTracker(step)
     timeout_s = context.target.patience.machine_running
+    # Start above any possible count, so that the first poll records the real one.
     remaining_count = len(step.settings["machines"]) + 1
 
     def check_progress() -> Probe:
         pending_message = on_poll() if on_poll else ""
         probe = tracker.poll(context)
         if isinstance(probe, Absent) and tracker.remaining < remaining_count:
+            # "left" marks partial progress. It ends this wait, and the loop below starts one with a new
+            # timeout.
             return Found({"left": tracker.remaining})
         return (
             Absent(pending_message)

@@ -35,7 +35,8 @@ _TEST_CERTIFICATE_LIFETIME = timedelta(hours=1)
 class AdvanceCaRotation(Operation):
     """Advance a CA rotation by one stage in the secret store, and reissue the admin credentials.
 
-    Settings: `authority` (``os`` or ``kubernetes``) and `turn`, the stage (``accepted``, ``issuing`` or ``alone``).
+    Settings: `authority` (``os`` for Talos, or ``kubernetes``) and `turn`, the stage: ``accepted`` (the new CA
+    is trusted), ``issuing`` (it signs certificates) or ``alone`` (the old CA is removed).
     """
 
     name = "strongbox.authority"

@@ -1,4 +1,7 @@
-"""Operations that generate and archive the cluster's CAs and credentials, and record adopted resources."""
+"""Operations that generate and archive the cluster's CAs and credentials, and record adopted resources.
+
+Operation names call the secret store ``strongbox``. In a result, `kept` names the entry that the step stored.
+"""
 
 from __future__ import annotations
 
@@ -65,6 +68,7 @@ class ArchiveSecrets(Operation):
         return Found({"names": list(names)}) if names else Absent("no secrets left to archive")
 
     def perform(self, context: OperationContext) -> Result:
+        # This operation is used only for removal, which calls `undo`.
         return {}
 
     def undo(self, context: OperationContext) -> Result:

@@ -123,6 +123,7 @@ class WaitForEtcdVoters(WaitOperation):
     patience = "etcd_voters"
 
     def check(self, context: OperationContext) -> Probe:
+        # `reached_by` lists the steps that provide the credentials for these calls.
         context.require_present(*self.settings.get("reached_by", ()))
         if unconfigured_addresses := list_unconfigured(context, self.settings):
             return Absent(f"{', '.join(unconfigured_addresses)}: not configured yet")
@@ -268,7 +269,9 @@ class FetchKubeconfig(Operation):
         if stored is None:
             return Absent()
         return Found(
-            {"kept": KUBECONFIG}, diff_client_certificate_expiry(Credentials.read(stored).certificate)
+            # `kept` names the entry in the secret store.
+            {"kept": KUBECONFIG},
+            diff_client_certificate_expiry(Credentials.read(stored).certificate),
         )
 
     def perform(self, context: OperationContext) -> Result:

@@ -31,6 +31,7 @@ def applies_in_place(edits: Sequence[FieldDiff]) -> bool:
     but can cut a node off.
     """
     return bool(edits) and all(
+        # A NoExecute taint evicts pods, although Talos applies it without a reboot.
         (_IN_PLACE_PATH_PATTERN.match(edit.path) and "NoExecute" not in str(edit.desired))
         or (edit.path.startswith(_VOLUME_DOCUMENTS) and edit.current is None)
         for edit in edits

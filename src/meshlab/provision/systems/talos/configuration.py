@@ -1,4 +1,8 @@
-"""Operations that wait for maintenance mode, apply a machine config, and reset a machine."""
+"""Operations that wait for maintenance mode, apply a machine config, and reset a machine.
+
+The setting `made_by` lists the steps that launch an EC2 machine; it is empty on premises. In a result, `said`
+is the message shown to the user.
+"""
 
 from __future__ import annotations
 
@@ -74,6 +78,7 @@ class ApplyConfiguration(Operation):
     name = "talos.config"
     repeatable = True
     _in_place = False
+    """Whether `pending_edits` found only changes that interrupt nothing, so that no reboot is allowed."""
 
     def probe(self, context: OperationContext) -> Probe:
         context.require_present(*self.settings.get("made_by", ()))

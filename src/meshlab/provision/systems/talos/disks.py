@@ -101,6 +101,7 @@ def _check_overwrite(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevi
     """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
     if not any(disk.system for disk in disks):
         disks = [disk for disk in disks if disk_settings["install_disk"] not in (disk.path, *disk.symlinks)]
+    # A `SELECTORS` entry is (description, predicate). Talos labels a user volume's partition "u-NAME".
     disk_predicates = [
         layout.SELECTORS[volume["disk_match"]][1]
         for volume in disk_settings.get("user_volumes", ())
@@ -121,6 +122,7 @@ def _check_overwrite(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevi
 
 
 def _is_still_probing(disks: Sequence[BlockDevice]) -> bool:
+    # A disk's signature is None until Talos has probed it, and empty if no format was recognized.
     return any(disk.partitions and disk.signature is None for disk in disks)
 
 

@@ -20,6 +20,7 @@ def resolve_fingerprint(context: OperationContext, settings: Mapping[str, Any], 
         Access to the EC2 console was denied, or it showed no fingerprint before the timeout.
     """
     address = str(settings["address"])
+    # The steps that launch an EC2 machine, the instance's first. There are none on premises.
     launch_steps = settings["made_by"]
     configured = context.target.fingerprints.get(address, "")
     if configured or not launch_steps:

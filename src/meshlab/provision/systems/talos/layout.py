@@ -169,6 +169,8 @@ def allocate(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
     free_regions = {disk.path: disk.free_range_sizes for disk in usable_disks}
 
     def place(label: str, selector: str, min_bytes: int, max_bytes: int) -> BlockDevice | None:
+        # An existing partition is reused. Otherwise take the largest free range; all of it if `max_bytes` is
+        # 0.
         if existing := next((disk for disk in disks if label in disk.contents), None):
             return existing
         for disk in filter(SELECTORS[selector][1], usable_disks):
@@ -186,6 +188,7 @@ def allocate(disk_settings: Mapping[str, Any], disks: Sequence[BlockDevice]) -> 
     ]
     place("STATE", SYSTEM_DISK_SELECTOR, 100 * MIB, 100 * MIB)
     place("EPHEMERAL", SYSTEM_DISK_SELECTOR, MIN_EPHEMERAL, parse_size(caps[0]) if caps else 0)
+    # Smallest first. Volumes without a maximum size go last, because they fill their disk.
     volumes = sorted(
         disk_settings.get("user_volumes", ()),
         key=lambda volume: (parse_size(volume["max_size"]) or 2**64, volume["name"]),

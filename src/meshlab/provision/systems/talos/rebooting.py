@@ -87,6 +87,7 @@ class RebootMachine(Operation):
         result = context.wait_until(
             lambda: tolerate_transient_errors(check_rebooted), timeout_s, self.step.title
         )
+        # "away_s" is the machine's downtime.
         return result | {"away_s": round(time.monotonic() - started_at, 2)}
 
 

@@ -38,7 +38,10 @@ def require_volume_sizes(builder: PlanBuilder) -> None:
 
 
 def check_assumed_sizes(topology: Topology) -> Iterator[CheckResult]:
-    """Yield a failed check for each size that a plan would take from a default or from an import's assumption."""
+    """Yield a failed check for each size that a plan would take from a default or from an import's assumption.
+
+    An imported spec marks each assumed value with a `gap` note.
+    """
     for workload in topology.workloads:
         if workload.storage and not is_specified(workload, "storage"):
             yield CheckResult(

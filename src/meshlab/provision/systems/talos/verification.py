@@ -42,6 +42,7 @@ def check_etcd_quorum(
     yield VerificationResult(
         "all etcd members follow one leader",
         f"distinct leaders reported: {len(leaders)}",
+        # A member that has no leader reports the ID 0.
         len(leaders) == 1 and 0 not in leaders,
     )
 

@@ -43,7 +43,10 @@ class ConfigureVault(VaultOperation):
         return {}
 
     def find_resources(self, context: OperationContext) -> list[LiveResource]:
-        """A policy has no unique id or metadata, so a name is owned once this state has written or adopted it."""
+        """Return the step's existing resources.
+
+        A policy has no unique id or metadata, so its name is owned once meshlab has recorded writing or adopting it.
+        """
         if not self.get_resource_names() or not keys.has_token(context.target, context.secret_store):
             return []
         with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
@@ -63,6 +66,7 @@ class ConfigureVault(VaultOperation):
         written = any(
             row.step in steps
             and row.kind in (RecordKind.INTENT, *COMPLETION_KINDS)
+            # A result with "note" comes from a probe that had no token and checked nothing.
             and "note" not in row.data
             for row in ownership.current_rows
         )

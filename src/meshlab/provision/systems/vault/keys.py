@@ -154,6 +154,7 @@ def _load_key_set(store: SecretStore, name: str) -> InitKeys:
 def fingerprint_keys(key_set: InitKeys) -> str:
     """Return eight hex digits that identify a key set without revealing it."""
     shares = sorted(key.reveal() for key in (*key_set.unseal_keys, *key_set.recovery_keys))
+    # A seal migration keeps the shares, so one newline per migration makes the fingerprint differ.
     return hashlib.sha256(("\n".join(shares) + "\n" * key_set.migrations).encode()).hexdigest()[:8]
 
 

@@ -185,6 +185,7 @@ class InitializeVault(WaitsOnVault):
 
     name = "vault.init"
     bootstraps_engine = "hashicorp"
+    """The name of Vault's Raft engine."""
 
     def permissions(self) -> set[Permission]:
         delete_pods = allow_kubernetes("delete", "pods", manifests.NAMESPACE, *self.pods)

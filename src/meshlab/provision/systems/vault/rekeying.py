@@ -60,6 +60,7 @@ class Rekey(VaultOperation):
                 if keys.get_rekey_token(store) != context.token:
                     self._rekey(context, rekey)
             except VaultError as error:
+                # Vault reports a nonce only while a rekey is in progress.
                 if error.kind != "invalid" or rekey.read_status().nonce:
                     raise
                 reason = "the Vault leader changed, which cancelled the rekey"
@@ -78,6 +79,7 @@ class Rekey(VaultOperation):
         keys.store_pending_keys(
             store, rekey.generate_keys(keys.get_current_keys(store).shares), context.token
         )
+        # The second key set is the pending one.
         rekey.verify_keys(keys.list_key_sets(store)[1].shares)
         keys.promote_pending_keys(store)
 
@@ -95,6 +97,7 @@ class Rekey(VaultOperation):
             if status.nonce:
                 rekey.cancel()
             return
+        # The second key set is the pending one.
         pending_shares = keys.list_key_sets(store)[1].shares
         in_effect = status.awaits_verification and _try_verification(rekey, pending_shares)
         if not in_effect:

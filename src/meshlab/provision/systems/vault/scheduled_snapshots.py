@@ -28,8 +28,10 @@ if TYPE_CHECKING:
     from meshlab.live.vault import VaultClient
 
 ROLE_PATH = "auth/keeper/certs/snapshots"
+"""The role of the certificate auth method, mounted at `keeper/`, with which the snapshot script logs in."""
 POLICY = 'path "sys/storage/raft/snapshot" {\n  capabilities = ["read"]\n}\n'
 LATEST_SNAPSHOT_FILE = "/vault/snapshots/newest"
+"""Holds the Unix time and the name of a pod's latest snapshot, separated by a space."""
 OVERDUE_GRACE_S = 900.0
 """How overdue a snapshot may be, to allow for the time it takes and for clock skew."""
 

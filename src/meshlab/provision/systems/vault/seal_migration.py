@@ -160,6 +160,7 @@ class RestartForSealMigration(WaitsOnVault):
 
     def _wait_for_replication(self, context: OperationContext, pods: list[str]) -> None:
         """Wait until these pods vote and have replicated a new write. Autopilot calls a dead pod healthy for 10 s."""
+        # Holds the Raft index of the test write, so that the write is made only once across polls.
         write_index: list[int] = []
 
         def check_replicated() -> Probe:

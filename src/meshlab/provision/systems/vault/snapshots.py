@@ -86,6 +86,7 @@ class RestoreVaultSnapshot(VaultOperation):
 
     def perform(self, context: OperationContext) -> Result:
         store = context.secret_store
+        # A saved snapshot's name ends with its key set's fingerprint. For a file, the key set is unknown.
         key_set_name = (
             keys.find_by_fingerprint(store, str(self.settings["copy"]).rpartition("-")[2])
             if "copy" in self.settings
@@ -178,6 +179,7 @@ class VerifyVaultRestore(VaultOperation):
             marker = str(client.find(MARKER_PATH).get("rules", "")).removeprefix("# ")
             marker = marker or str(client.find(LEGACY_MARKER_PATH).get("copy", ""))
         message = f"snapshot name recorded in the restored Vault: {marker or 'none'}"
+        # `holds` is whether the check passed, and `said` is the step's message.
         return {"holds": marker == expected, "said": message}
 
 

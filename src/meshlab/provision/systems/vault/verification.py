@@ -28,6 +28,7 @@ _NO_TOKEN = Secret("", name="no token")
 
 def check_raft_group(context: OperationContext, subject: VerificationSubject) -> Iterator[VerificationResult]:
     """Every Vault replica is an unsealed voter on a separate control-plane node."""
+    # The expectation is the list of Vault pods, which is empty if the spec has no Vault.
     if not subject.expectations["vault"]:
         return
     states = {pod: fetch_health(context, pod) for pod in subject.expectations["vault"]}
@@ -122,6 +123,7 @@ def check_kubernetes_login(
     token_request = {
         "apiVersion": "authentication.k8s.io/v1",
         "kind": "TokenRequest",
+        # The shortest lifetime that Kubernetes accepts.
         "spec": {"expirationSeconds": 600},
     }
     with translate_kubernetes_errors("requesting a service account token"):

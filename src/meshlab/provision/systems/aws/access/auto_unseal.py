@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from meshlab.live.aws.keys import IamEntity
     from meshlab.live.aws.session import AwsSession
 
+# The title and caution of each operation's removal step.
 _REMOVAL_TEXTS = {
     "aws.seal-access": ("Detach Vault's IAM role from {part}", ""),
     "aws.seal-role": ("Delete Vault's IAM role", ""),
@@ -223,6 +224,7 @@ class SealAccess(AwsOperation):
     def find_differences(self, resource: Any, context: OperationContext) -> Iterator[FieldDiff]:
         if resource.access.profile != self.settings["name"]:
             yield FieldDiff("instance profile", resource.access.profile or None, self.settings["name"])
+        # A pod is one network hop further from the metadata service than its host.
         if resource.access.hop_limit < 2:
             yield FieldDiff("metadata hop limit", resource.access.hop_limit, 2)
 

@@ -20,7 +20,7 @@ _DRY_RUNS = {
     "ec2:CreateInternetGateway": ("create_internet_gateway", "internet-gateway", {}),
     "ec2:AllocateAddress": ("allocate_address", "elastic-ip", {"Domain": "vpc"}),
 }
-"""Calls that can be dry-run before any resource exists."""
+"""Calls that can be dry-run before any resource exists: (method, resource type, parameters) by action."""
 _LAUNCH_ACTION = "ec2:RunInstances"
 _NON_NETWORK_DENIAL_PATTERN = re.compile(r"on resource: \S+:(?:instance|volume|image)/")
 _MAX_LISTED_ACTIONS = 5

@@ -29,6 +29,7 @@ _TYPES_CREATED_BY_ACTION = {
 }
 """CreateVpc has its own statement: with VPCs among these resources, a subnet could be created in any VPC."""
 _EC2_RESOURCE_TYPES = ("vpc", *(kind for kinds in _TYPES_CREATED_BY_ACTION.values() for kind in kinds))
+# Actions that need no existing resource, and so are not conditional on an existing resource's tag.
 _ACTIONS_WITHOUT_PARENT = [
     "ec2:CreateVpc",
     "ec2:CreateInternetGateway",

@@ -47,6 +47,7 @@ class SaveEtcdSnapshot(Operation):
             kind = snapshot.kind
         except InvalidEtcdBackupError as error:
             raise StepFailed(f"{self.step.title}: {error}", "retry") from None
+        # `copy` is the snapshot's name in the store, and `said` is the step's message.
         return {
             "copy": name,
             "bytes": size_bytes,
@@ -122,6 +123,7 @@ class RestoreEtcd(Operation):
         ):
             snapshot = EtcdBackupStream(self._read_snapshot(context))
             client.etcd_recover(snapshot, timeout_s=timeouts.machine_running)
+            # A raw database file lacks the integrity hash that a snapshot has.
             client.bootstrap(recover_etcd=True, recover_skip_hash_check=snapshot.kind == "database")
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)),
