@@ -108,6 +108,7 @@ class Experiment:
             problems.append(
                 f"--fault {self.fault}: for {self.system} choose one of {', '.join(supported_faults)}"
             )
+        # etcd supports every measure except "traffic".
         measures = KNOWN_MEASURES.get(self.system, MEASURES[:3])
         if self.measure not in measures:
             problems.append(

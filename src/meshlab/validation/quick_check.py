@@ -25,8 +25,9 @@ async def run_quick_validation(kills: int = LEADER_KILL_COUNT, *, progress: bool
 def evaluate_checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
     """Return each check's description and whether the run passed it.
 
-    The bounds come from the protocol. An election cannot start before the shortest timeout, less one heartbeat
-    already counted. Load on the host can only delay it.
+    The bounds come from the protocol. An election cannot start before the shortest timeout less two heartbeat
+    intervals: one for the age of the last heartbeat, and one for a partial tick. Load on the host can only
+    delay it.
     """
     experiment = document["setting"]
     real_samples = document["real"]

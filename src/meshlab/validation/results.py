@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 Document = dict[str, Any]
+"""A result file: the experiment ("setting"), the "real" and "simulated" samples, and their "comparison"."""
 TargetResult = tuple[str, float, bool]
 """An experiment's name, the measured value, and whether it meets the target."""
 

@@ -89,6 +89,7 @@ async def measure_real_system(experiment: Experiment, *, progress: bool = True) 
         "when": datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%d"),
         "versions": collect_versions(experiment),
         "machine": describe_host() | {"load": [round(load_before, 1), round(os.getloadavg()[0], 1)]},
+        # "inputs" holds the host's latencies in milliseconds, and "use" etcd's CPU costs.
         "inputs": {name: [round(v * 1000, 3) for v in values] for name, values in host.samples().items()},
         "use": asdict(host.use) if host.use is not None else {},
         "real": _collect_samples(trials),
@@ -151,6 +152,7 @@ def reduce_to_quantiles(host: HostMeasurements) -> HostMeasurements:
     import numpy as np
 
     grid = (np.arange(STORED_QUANTILES) + 0.5) / STORED_QUANTILES
+    # Mesh experiments measure nothing on the host, so they have no status call latencies (`ask`).
     if not host.ask:
         return host
     samples = {name: np.quantile(sample, grid) for name, sample in host.samples().items() if sample}
@@ -218,6 +220,7 @@ def _compare_sides(experiment: Experiment, real: Document, simulated: Document) 
         comparison["leader_changed"] = _compare_term_increases(real["terms"], simulated["terms"], 1)
         return comparison
     if real["terms"]:
+        # An election that raises the term by two or more had a split vote.
         comparison["split_vote"] = _compare_term_increases(real["terms"], simulated["terms"], 2)
     recovery_key = "leader_after_ms" if experiment.system == "etcd" else "serving_after_ms"
     unrecovered = [side["n"] - len(side[recovery_key]) for side in (real, simulated)]

@@ -30,7 +30,10 @@ PROPORTION_TITLES = {
 
 
 def format_rows(document: dict[str, Any]) -> list[list[str]]:
-    """Return rows with the real and simulated values (ms) and the error of each quantity."""
+    """Return rows with the real and simulated values (ms) and the error of each quantity.
+
+    KS is the Kolmogorov-Smirnov distance between the two distributions.
+    """
     table = []
     for key, title in TITLES.items():
         comparison = document["comparison"].get(key)

@@ -67,6 +67,7 @@ class CrewAvailability:
     method: Literal["exact", "sampled"]
     method_reason: str
     unavailability: Estimate | None
+    """The steady-state value. None if a mission was sampled instead."""
     mission: CrewMission | None
 
     def to_dict(self) -> dict[str, Any]:

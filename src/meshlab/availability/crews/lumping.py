@@ -35,7 +35,9 @@ class ComponentGroup:
     failure_rate: float
     repair: PhaseType
     rank: int
+    """Repair priority. Lower ranks are repaired first."""
     place: str
+    """The location that a crew inspects to find the failure, under `RepairOrder.SEARCH`."""
 
     @property
     def size(self) -> int:
@@ -73,6 +75,7 @@ class LumpedCircuit:
         }
         values += [failed_fraction.get(name, values[0]) for name in circuit.events]
 
+        # A literal is an index into `values`, negative for NOT. Index 1 is the constant true.
         def evaluate_literal(literal: int) -> NDArray[np.float64]:
             return values[literal] if literal > 0 else 1 - values[-literal]
 
@@ -128,6 +131,7 @@ def lump_components(
                 reliability.repair.b,
                 reliability.repair.c,
             )
+            # Event i is node i + 2 of the circuit.
             members_by_signature[
                 (*rate_parameters, crews.rank(name), crews.place(name), *sorted(gate_uses[i + 2]))
             ].append(name)

@@ -45,6 +45,7 @@ def accumulate_rewards(
 
     uniform_rate = _UNIFORMISATION_FACTOR * float(exit_rates.max())
     mean_steps = uniform_rate * seconds
+    # Cut off the Poisson-distributed step count over 12 standard deviations above its mean.
     max_steps = int(mean_steps + 12 * np.sqrt(mean_steps) + 40)
     transition_matrix = csr_array((diags_array(1 - exit_rates / uniform_rate) + rates / uniform_rate).T)
     distribution = np.zeros(exit_rates.size)

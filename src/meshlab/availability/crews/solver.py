@@ -55,6 +55,7 @@ class ChainSolution:
     states: int
     depth: int
     is_complete: bool
+    """Whether `depth` covers all components, so that no state was omitted."""
     unavailability: BoundedValue
     outages_per_second: BoundedValue
     mission: tuple[BoundedValue, BoundedValue, BoundedValue] | None = None
@@ -92,6 +93,7 @@ def solve_crew_chain(
     component_count = sum(group.size for group in lumped.groups)
     if not component_count:
         return _solve_without_failures(lumped, end)
+    # A count of 0 means unlimited crews.
     if not crews.count:
         crews = replace(crews, count=component_count)
     total_failure_rate = sum(group.size * group.failure_rate for group in lumped.groups)
@@ -193,6 +195,7 @@ class _ServiceChain:
         total, error = compute_cycle_rewards(self.chain, rewards)
         lower = np.maximum(total - error, 0.0)
         upper = total + error
+        # Reward columns: 0 downtime, 1 outages, 2 cycle length, 3 entries into truncated states.
         truncated_time = upper[3] * self.recovery_s if upper[3] else 0.0
 
         def bound_time_average(column: int, max_reward: float) -> BoundedValue:

@@ -76,6 +76,7 @@ class RepairShop:
         self.groups = groups
         self.crews = crews
         self.depth = depth
+        """The most simultaneous failures that a state may have."""
         self.stage_offsets = np.concatenate(
             [[0], np.cumsum([len(group.repair.rates) for group in groups])]
         ).astype(int)

@@ -51,6 +51,7 @@ class Diagram:
     highs: NDArray[np.int32]
     root: int
     variables: int
+    """The number of variables."""
 
     @property
     def nodes(self) -> int:
@@ -78,7 +79,9 @@ class BddManager:
         self._nodes[0, 0] = variables
         self._table = np.zeros(_TABLE_SLOTS_PER_NODE * size, np.int32)
         self._cache = _allocate_triples(2 * size)
+        # One frame per level of recursion; `bdd_kernels.conjoin` lists the seven fields.
         self._stack = np.zeros((variables + 3, 7), np.int64)
+        # Shared with the kernels: [node count, node limit, stop flag, last status code].
         self.control = np.array([1, max_nodes, 0, 0], np.int64)
 
     @classmethod
@@ -122,6 +125,7 @@ class BddManager:
         return edge
 
     def apply_or(self, f: int, g: int) -> int:
+        # De Morgan's law. `edge ^ 1` negates an edge.
         return self.apply_and(f ^ 1, g ^ 1) ^ 1
 
     def handle_status(self, code: int, first: int = 1) -> None:
@@ -172,6 +176,7 @@ class BddManager:
             sweep_probabilities,
         )
 
+        # Edges 0 and 1 are the constants false and true.
         if f < 2:
             return f
         last_node = f >> 1

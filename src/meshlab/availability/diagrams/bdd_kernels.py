@@ -26,8 +26,10 @@ COUNT = 0
 LIMIT = 1
 STOP = 2
 GROW = -2
+"""The arrays must grow before the call is retried."""
 STOPPED = -3
 FULL = -4
+"""The node limit was reached."""
 
 
 @inlined
@@ -118,6 +120,7 @@ def conjoin(
                 result = b
                 depth -= 1
                 continue
+            # A cache key has only two parts, so a constant takes the place of the level.
             slot = _hash_slot(np.int64(7), a, b, mask)
             if cache[slot, 0] == a and cache[slot, 1] == b:
                 result = np.int64(cache[slot, 2])

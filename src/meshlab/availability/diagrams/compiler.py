@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     import threading
 
 Progress = Callable[[str, int], None]
+"""Receives a description of the current step and the BDD's node count."""
 ModuleSolver = Callable[[int, Circuit], tuple[tuple[Diagram, ...], tuple[int, ...]]]
 """Maps a module's root node and circuit to its diagrams and their variable order."""
 _FIRST_BUDGET = 30_000
@@ -70,6 +71,7 @@ class CompiledCircuit:
     modules: tuple[CompiledModule, ...]
     negated: bool
     coherent: bool
+    """Whether no event is negated, so that a further failure can never end the outage."""
 
     @property
     def nodes(self) -> int:
@@ -122,6 +124,7 @@ def compile_in_order(circuit: Circuit, order: Sequence[str], max_nodes: int) -> 
         return compile_circuit(circuit)
     index = {name: i for i, name in enumerate(circuit.events)}
     variables = tuple(index[name] for name in order)
+    # Event i is node i + 2 of the circuit.
     diagram = _build_diagram(circuit, tuple(i + 2 for i in variables), max_nodes, SolverLimits())
     return CompiledCircuit(circuit.events, (CompiledModule(diagram, variables, True),), False, True)
 
@@ -136,6 +139,7 @@ def compile_modules(circuit: Circuit, limits: SolverLimits, solve: ModuleSolver)
     event_count = len(circuit.events)
     if decomposition.constant is not None:
         edge = TRUE_EDGE if decomposition.constant else FALSE_EDGE
+        # Two copies, because `compute_bounds` expects a lower and an upper circuit.
         return [
             CompiledCircuit(
                 circuit.events,
@@ -149,6 +153,7 @@ def compile_modules(circuit: Circuit, limits: SolverLimits, solve: ModuleSolver)
     for i, root in enumerate(decomposition.roots):
         module = decomposition.extract_module(root)
         diagrams, order = solve(root, module)
+        # Node n of a circuit is its event n - 2.
         leaves = [int(module.events[node - 2]) for node in order]
         variables = tuple(node - 2 if node - 2 < event_count else variable_by_root[node] for node in leaves)
         monotone = is_coherent(module)

@@ -95,10 +95,13 @@ class CutSets:
             )
             best_products.append(products)
             probabilities.append(float(products[family.root]))
+        # A negative product marks the empty family: there are no cut sets.
         if probabilities[-1] < 0:
             return
         top_index = len(self.families) - 1
         tie_breaker = 0
+        # Entries: (-best completion, tie-breaker, probability so far, chosen events, pending (module, node)
+        # pairs).
         heap: list[tuple[float, int, float, tuple[int, ...], tuple[tuple[int, int], ...]]] = [
             (-probabilities[-1], 0, 1.0, (), ((top_index, self.families[top_index].root),))
         ]
@@ -182,6 +185,7 @@ def coherent_hull(diagram: Diagram, limits: SolverLimits) -> Diagram:
     """Return the smallest monotone function that the diagram implies."""
     from meshlab.availability.diagrams.zdd_kernels import build_hull, mark_reachable
 
+    # Edges 0 and 1 are the constants false and true. Any edge is 2 * node + complement bit.
     if diagram.root < 2:
         return diagram
     node_count = diagram.nodes
@@ -199,6 +203,7 @@ def coherent_hull(diagram: Diagram, limits: SolverLimits) -> Diagram:
                 )
             )
             if node < node_count:
+                # `control[3]` is the status code that interrupted the kernel.
                 manager.handle_status(int(manager.control[3]))
     return manager.extract_diagram(int(hull_edges[diagram.root >> 1, diagram.root & 1]))
 
@@ -210,6 +215,7 @@ def _build_cut_set_family(diagram: Diagram, limits: SolverLimits) -> SetFamily:
         empty = np.zeros(2, np.int32)
         return SetFamily(empty, empty, empty, diagram.root)
     manager = BddManager(diagram.variables, limits.max_nodes, _CACHE_ENTRIES_PER_NODE)
+    # Start the node count at 2, because a ZDD has two terminal nodes.
     manager.control[0] = 2
     sets = np.zeros(diagram.nodes, np.int32)
     node = 1

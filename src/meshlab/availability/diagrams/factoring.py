@@ -53,6 +53,7 @@ def factor_circuit(circuit: Circuit) -> Circuit:
 
 def _factor_terms(terms: list[Term], builder: CircuitBuilder, depth: int = _MAX_DEPTH) -> list[int]:
     """Return literals whose disjunction equals that of `terms`, grouping terms by their most common gate."""
+    # Node 1 is the constant true, and events start at node 2.
     first_gate = len(builder.events) + 2
     counts = Counter(literal for term in terms for literal in term if abs(literal) >= first_gate)
     groups: dict[int, list[Term]] = {}

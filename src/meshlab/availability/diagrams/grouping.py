@@ -23,6 +23,7 @@ def group_private_arguments(circuit: Circuit) -> Circuit:
     builder = CircuitBuilder(circuit.events)
     new_literals = {node: node for node in range(1, circuit.first_gate)}
 
+    # A literal is a node number, negative if the node is negated.
     def map_literal(literal: int) -> int:
         return new_literals[literal] if literal > 0 else -new_literals[-literal]
 

@@ -125,7 +125,11 @@ def _remove_subsumed(
     cache: Array,
     stack: Array,
 ) -> Int:
-    """Return the sets of a ZDD that do not satisfy a monotone BDD."""
+    """Return the sets of a ZDD that do not satisfy a monotone binary decision diagram (BDD).
+
+    Recursion uses an explicit stack. A frame holds the ZDD node, the BDD edge, the stage (0: enter, 1: low
+    branch done, 2: high branch done), the BDD's high cofactor and the low result.
+    """
     mask = cache.shape[0] - 1
     depth = 0
     stack[0, 0] = zdd_root
@@ -264,6 +268,7 @@ def sweep_max_product(
     zdd_levels: Array, zdd_lows: Array, zdd_highs: Array, weight: Array, out: Array
 ) -> None:
     """For each node, find the largest product of member weights among its sets."""
+    # The empty family has no product, so it gets a value that loses to any real one.
     out[0] = -1.0
     out[1] = 1.0
     for node in range(2, zdd_levels.size):

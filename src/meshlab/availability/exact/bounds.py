@@ -106,9 +106,12 @@ class _ModuleBounder:
     p_down: NDArray[np.float64]
     limits: SolverLimits
     size: int = _FIRST_SIZE
+    """The number of BDD nodes retained per gate."""
     order_index: int = 0
     _probabilities: dict[int, float] = field(default_factory=dict)
+    """The estimated probability of each module, by root node."""
     _orders: dict[int, list[tuple[int, ...]]] = field(default_factory=dict)
+    """The candidate variable orders of each module, by root node."""
 
     @property
     def order_count(self) -> int:
@@ -123,6 +126,8 @@ class _ModuleBounder:
                 propose_orders(module) if len(module.gates) > 1 else [order_depth_first(module)]
             )
         order = self._orders[root][self.order_index % len(self._orders[root])]
+        # Node n of a circuit is its event n - 2. A module's events are named by node number in the full
+        # circuit.
         leaves = (int(module.events[node - 2]) for node in order)
         probabilities = np.array(
             [[self._probabilities[n] if n in self._probabilities else self.p_down[n - 2]] for n in leaves]

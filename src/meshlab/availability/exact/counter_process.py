@@ -16,6 +16,7 @@ _PR_SET_PDEATHSIG = 1
 
 def main() -> None:
     if sys.platform == "linux":
+        # Have the kernel kill this process when its parent exits.
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
     from pyganak import WeightedCounter
 
@@ -23,6 +24,7 @@ def main() -> None:
     counter = WeightedCounter()
     counter.new_vars(request["variables"])
     counter.add_clauses(request["clauses"])
+    # "q" lists the probability of each basic event. The events are variables 1 to n.
     for variable, probability in enumerate(request["q"], 1):
         counter.set_lit_weight(variable, probability)
         counter.set_lit_weight(-variable, 1.0 - probability)

@@ -65,6 +65,7 @@ def solve_by_counting(circuit: Circuit, p_down: Mapping[str, float], limits: Sol
     p_module: dict[int, float] = {}
     for root in decomposition.roots:
         module = decomposition.extract_module(root)
+        # A module (an independent subtree) names its events by node number. Node n is event n - 2.
         leaves = [int(name) for name in module.events]
         probabilities = [
             p_module[n] if n in p_module else p_down.get(circuit.events[n - 2], 0.0) for n in leaves

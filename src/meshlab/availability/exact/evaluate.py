@@ -38,6 +38,7 @@ def evaluate_diagram(diagram: Diagram, p_down: NDArray[np.float64]) -> float:
     p_true = np.empty((diagram.nodes, 1))
     p_false = np.empty((diagram.nodes, 1))
     sweep_probabilities(diagram.levels, diagram.lows, diagram.highs, p_down, p_true, p_false)
+    # The root is encoded as 2 * node + complement bit.
     return float((p_false if diagram.root & 1 else p_true)[diagram.root >> 1, 0])
 
 
@@ -89,6 +90,10 @@ def _split_into_blocks(compiled: CompiledCircuit, p_down: NDArray[np.float64]) -
 def _run_forward_pass(
     compiled: CompiledCircuit, p_down: NDArray[np.float64]
 ) -> tuple[NDArray[np.float64], NDArray[np.float64], list[tuple[NDArray[np.float64], NDArray[np.float64]]]]:
+    """Return the top-event probability, those of all events and modules, and each module's (p_true, p_false).
+
+    A module is an independent subtree with its own BDD.
+    """
     from meshlab.availability.diagrams.bdd_kernels import sweep_probabilities
 
     event_count = len(compiled.events)

@@ -22,6 +22,7 @@ class Mission:
 
     seconds: float
     unavailability: float
+    """The probability of being down at the end of the mission."""
     expected_outages: float
     unreliability: tuple[float, float]
 

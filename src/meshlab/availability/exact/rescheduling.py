@@ -30,7 +30,9 @@ Failure = tuple[str, ...]
 
 class _FailoverOutcome(NamedTuple):
     unavailable: set[str]
+    """The workloads left with fewer than `min_ready` pods."""
     targets: dict[str, list[str]]
+    """The nodes that receive replacement pods, by workload."""
 
 
 class Rescheduling:
@@ -50,6 +52,7 @@ class Rescheduling:
         self._node_ready_conditions: dict[str, Formula] = {}
         self._delay_conditions: dict[tuple[str, int], Formula] = {}
         self.nodes = self._failover.initial.nodes
+        """The node of each replica before any failure, by workload. Empty for a Pending pod."""
 
     def pods_ready(self, workload: Workload) -> Formula:
         """Return the condition that `min_ready` pods of a workload are ready."""
@@ -77,6 +80,7 @@ class Rescheduling:
         return sorted(machines, key=lambda name: self._domains[name][::-1])
 
     def _build_delay_condition(self, machine: str, seconds: int) -> Formula:
+        """Return the condition that each failure domain of a machine works, or failed over `seconds` ago."""
         if (machine, seconds) not in self._delay_conditions:
             fallible_domains = (name for name in self._domains[machine] if self._topology[name].reliability)
             self._delay_conditions[machine, seconds] = all_of(

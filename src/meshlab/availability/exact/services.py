@@ -53,6 +53,7 @@ _MAX_HEURISTIC_LOCATIONS = 3
 """With more control-plane locations than this, mesh events are ordered by location instead of heuristically."""
 _MAX_WORKLOAD_NODES = 2_000_000
 _SEARCH_SECONDS = 30.0
+"""Time limit for compiling one workload when the shared variable order does not suit it."""
 _MAX_MESH_NODES = 20_000_000
 
 
@@ -212,6 +213,7 @@ class _ServiceSolver:
         self._mission_s = seconds
         self._rates = collect_rates(topology)
         self._draws = sample_unavailabilities(topology, samples, seed)
+        """Unavailabilities sampled from each component's uncertain rates."""
         self._zero_draws = np.zeros(samples)
         self._unavailabilities = to_unavailabilities(self._rates)
         self._applications = {workload.name for workload in topology.applications}
@@ -221,10 +223,12 @@ class _ServiceSolver:
             **self._rates,
             **{c.name: (c.reliability, c.source) for c in topology if c.reliability},
         }
+        # Components with identical rate parameters get the same number.
         self._rate_class = {
             name: classes.setdefault(parameters, len(classes)) for name, parameters in rate_parameters.items()
         }
         self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
+        """For each shape: its cut sets, their count and its single points of failure."""
         self._solutions: dict[
             tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
         ] = {}

@@ -37,6 +37,7 @@ class ShapeCompiler:
     ) -> None:
         self._shared = frozenset((*leading_names, *trailing_names))
         self._unchanged: set[Formula] = set()
+        """Subformulas that contain only common components, and so need no numbering."""
         self._rank = {
             name: i
             for i, name in enumerate(
@@ -87,6 +88,7 @@ class ShapeCompiler:
         if self._manager is None or self._manager.nodes > _MAX_REUSED_NODES:
             self._manager = BddManager(len(self._rank) * len(self._suffixes), _MAX_NODES)
             self._edges = {}
+        # An edge is an integer that refers to a BDD. `edge ^ 1` negates it.
         diagram = self._manager.extract_diagram(self._build_edge(self._manager, shape) ^ 1)
         names = tuple(sorted(list_events(shape), key=self._get_level))
         levels = np.searchsorted([*map(self._get_level, names)], diagram.levels).astype(np.int32)

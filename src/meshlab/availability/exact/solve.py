@@ -48,6 +48,7 @@ class FaultTreeResult:
 
     file: str
     top: str
+    """The name of the top event, which is the failure being analysed."""
     probability: float | None
     bounds: tuple[float, float]
     cut_set_count: int | None
@@ -55,6 +56,7 @@ class FaultTreeResult:
     elapsed_s: float
     status: Literal["exact", "exact, cut sets not counted", "exact, probability only", "bounds"]
     coherent: bool | None = field(default=None, compare=False)
+    """Whether the tree has no negated events. None if it was too large to compile."""
     note: str = field(default="", compare=False)
 
     def to_dict(self) -> dict[str, Any]:

@@ -25,6 +25,7 @@ _COMMON_CAUSES = (LoadBalancer, MachineGroup, Overlay, RaftGroup, Service, Workl
 
 class _FormulaBuilder(Conditions[Formula]):
     def __init__(self, topology: Topology, complete: bool = False) -> None:
+        """Initialise the builder. With `complete`, formulas include common causes that have no failure rate."""
         self.topology = topology
         self._complete = complete
         groups = (group for group in topology.get_components(MachineGroup) if complete or group.reliability)

@@ -61,4 +61,5 @@ class Crews:
         return self.ranks.get(part, max(self.ranks.values(), default=0) + 1)
 
     def place(self, part: str) -> str:
+        """Return the component's location, which is empty unless crews search for failures."""
         return self.places.get(part, part) if self.order is RepairOrder.SEARCH else ""

@@ -21,6 +21,7 @@ from meshlab.model.errors import InputError
 
 Method = Literal["auto", "plain", "importance"]
 Progress = Callable[[int, float, tuple[float, float]], None]
+"""Receives the sample count, estimate and confidence interval after each chunk."""
 _PILOT_CHUNKS = 4  # size of the trial run that chooses the method
 _PLAIN_SAMPLE_BUDGET = 1 << 32  # switch to importance sampling if more would be needed
 _MIN_WEIGHTED_CHUNKS = 4
@@ -37,6 +38,7 @@ class UnavailabilityEstimate:
     interval: tuple[float, float]
     samples: int
     failed: int
+    """The number of samples in which the service was down."""
     method: str
 
     def to_dict(self) -> dict[str, Any]:
@@ -56,6 +58,7 @@ class MonteCarloOptions:
     seed: int = 0
     workers: int = 1
     scheduler: str = ""
+    """The address of a Dask scheduler. If empty, sampling uses `workers` local threads."""
     progress: Progress | None = None
 
 

@@ -138,6 +138,7 @@ def build_mesh_model(
         machines[machine.name] = list_events(machine_formula(topology, machine.name))
     for a, b in combinations(machines, 2):
         path = path_formula(topology, a, b)
+        # An empty `AnyOf` is always false: the pair has no network path.
         if path == AnyOf(()):
             continue
         tunnel = f"{a} - {b}"
@@ -161,11 +162,13 @@ class MeshArrays:
     machine_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
     adjacency: tuple[NDArray[np.int64], NDArray[np.int64]]
     adjacent_links: NDArray[np.int64]
+    """The link index of each entry in `adjacency`."""
     link_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
     roots: NDArray[np.int64]
     spanning_trees: NDArray[np.int64]
     quorum_sizes: NDArray[np.int64]
     members: tuple[NDArray[np.int64], NDArray[np.int64]]
+    """The machine indices of each quorum requirement."""
 
     @classmethod
     def from_model(cls, mesh: MeshModel) -> MeshArrays:
@@ -239,7 +242,7 @@ class MeshTask:
     max_samples: int | None = None
 
     def run_chunk(self, number: int) -> tuple[int, int]:
-        """Return the chunk's failure count and sample count."""
+        """Return the failure count and sample count of one chunk (an independently seeded batch)."""
         from meshlab.availability.sampling.kernels.mesh import count_mesh_failures
 
         arrays = self.arrays

@@ -33,6 +33,7 @@ class PlainSamplingTask:
             if self.max_samples is None
             else max(0, min(CHUNK_SAMPLES, self.max_samples - number * CHUNK_SAMPLES))
         )
+        # The label keeps these random streams separate from those of importance sampling.
         rng_states = seed_streams(self.seed, "worlds", number, program.events)[None, :]
         next_failure = np.zeros((1, len(program.events)), np.int64)
         return count_failures(

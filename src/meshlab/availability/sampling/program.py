@@ -35,6 +35,7 @@ class CircuitProgram:
     """The failure probability of each event."""
     ops: NDArray[np.int64]
     thresholds: NDArray[np.int64]
+    """The k of each at-least-k gate."""
     starts: NDArray[np.int64]
     args: NDArray[np.int64]
     top: int

@@ -39,12 +39,15 @@ class MissionEstimate:
     """Sampled results for a time window, with 95 % intervals: gamma for unavailability, Wilson for unreliability."""
 
     begin: float
+    """The start of the window, in seconds after all components were up."""
     end: float
     crews: Crews
     unavailability: float
     interval: tuple[float, float]
     outages: float
+    """The mean number of outages in the window."""
     unreliability: float
+    """The probability of at least one outage in the window."""
     unreliability_interval: tuple[float, float]
     samples: int
 
@@ -93,6 +96,7 @@ class RenewalTask:
         component_count = len(self.program.events)
         sums = np.zeros(5)
         crews = self.crews
+        # Node 0 is unused, and node 1 is the constant true. The components and gates follow.
         node_values = np.zeros(2 + component_count + program.ops.size, np.uint8)
         node_values[1] = 1
         simulate_histories(
@@ -176,6 +180,7 @@ def sample_mission(
     max_down_fraction = min(
         1.0, longest_mean_repair_s / (end - begin)
     )  # allow for a long outage that has not been sampled yet
+    # Sums of: 0 downtime fractions, 1 their squares, 2 outages, 3 histories with an outage.
     sums = np.zeros(4)
     histories = 0
     unavailability = 0.0

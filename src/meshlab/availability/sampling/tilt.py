@@ -98,6 +98,7 @@ def _search_cut_sets(
             *program.gates, rng_states, compute_skip_scales(tilt)[None, :], *scratch, order, failed_bits
         )
         failed_mask = np.unpackbits(failed_bits.view(np.uint8), bitorder="little").astype(bool)
+        # Event rows start at 2, after an unused row and the constant true.
         bits = np.unpackbits(rows[2 : 2 + event_count].view(np.uint8), axis=1, bitorder="little")[
             :, failed_mask
         ]

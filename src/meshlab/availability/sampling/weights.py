@@ -99,6 +99,7 @@ class ImportanceSamplingTask:
     tilts: NDArray[np.float64]
     seed: int
     label: str = "weighted"
+    """Seeds the random streams, so that fitting rounds and the final run use different samples."""
 
     @classmethod
     def from_tilts(
@@ -138,6 +139,7 @@ class ImportanceSamplingTask:
             .astype(np.int64)
         )
         bounds = np.concatenate([[_CUT_SET_WORDS], uniform_bounds])
+        # Failure count, weight sum, sum of squares and largest weight, then one scratch slot per tilt.
         sums = np.zeros(4 + len(self.tilts))
         totals = np.zeros(proposal_count)
         accumulate_weights(

@@ -17,7 +17,10 @@ Op = Literal["and", "atleast", "xor"]
 
 
 class Gate(NamedTuple):
-    """One gate: `op` over signed arguments; `k` is the threshold of "atleast" and 0 for the others."""
+    """A gate that applies `op` to `args`, which are node numbers, negative if negated.
+
+    `k` is the threshold of "atleast", and 0 for other gates.
+    """
 
     op: Op
     k: int

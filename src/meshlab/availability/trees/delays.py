@@ -1,8 +1,8 @@
 """Model the wait until Kubernetes replaces the pods of a failed node as basic events of a fault tree.
 
 "X eviction delay" means that X, if it is down, failed too recently for its pods to be ready elsewhere. With
-repair time
-R and delay d, that holds for the share E[min(R, d)] / E[R] of X's downtime, independently of every other component.
+repair time R and delay d, that holds for the share E[min(R, d)] / E[R] of X's downtime, independently of every
+other component.
 """
 
 from __future__ import annotations
@@ -54,6 +54,8 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
         machine_count = len(topology.machines_in(component.name))
         if machine_count and component.reliability and (repair := component.reliability.repair).mean > 0:
             zone_count = len({machine.place for machine in topology.machines_in(component.name)})
+            # Evictions are rate-limited per zone. On average a node waits behind half of the others in its
+            # zone.
             mean_queue_wait_s = (machine_count / zone_count - 1) / 2 / _get_default_mean("node.eviction-rate")
             for seconds in delays:
                 shares[delay_event(component.name, seconds)] = (

@@ -25,6 +25,7 @@ class GateFormula:
     """
 
     connective: Connective
+    """The logical operator. "pass" forwards its only argument unchanged."""
     parts: tuple[str, ...]
     minimum: int = 0
     maximum: int = 0
@@ -65,6 +66,7 @@ class FaultTree:
 
 
 def _build_literal(formula: GateFormula, builder: CircuitBuilder, literals: dict[str, int]) -> int:
+    """Add a gate to the circuit and return its literal: a node number, negative if negated."""
     args = [literals[part] for part in formula.parts]
     match formula.connective:
         case "and":

@@ -94,7 +94,7 @@ def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
 
 
 def list_events(formula: Formula) -> tuple[str, ...]:
-    """Return the formula's components in depth-first order, which is a good BDD variable order."""
+    """Return the formula's components in depth-first order, a good order for a binary decision diagram."""
     names: dict[str, None] = {}
     visited: set[int] = set()
     stack: list[Formula] = [formula]
@@ -113,6 +113,7 @@ def find_single_points(formula: Formula) -> set[str]:
 
     @cache
     def find_fatal(node: Formula) -> set[str] | None:
+        """Return the components that each make `node` false, or None if it is false with no failures."""
         if isinstance(node, Works):
             return {node.name}
         fatal_sets = [names for names in map(find_fatal, node.parts) if names is not None]

@@ -95,6 +95,7 @@ def _calibrate_component(component: Component, calibration: Calibration) -> Comp
     if isinstance(component, Link) and f"{name}.latency" in fits:
         component = replace(component, latency=fits[f"{name}.latency"].to_parameter().value)
     if isinstance(component, RaftGroup):
+        # These fits, like failure rates, are constant distributions, whose value is `a`.
         if size := fits.get(f"raft.{component.name}.database-size"):
             component = replace(component, database_size=size.value.a)
         if quota := fits.get(f"raft.{component.name}.quota"):

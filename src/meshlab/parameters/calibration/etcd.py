@@ -172,6 +172,7 @@ def _fit_link_latency(
         return
     tunnel_s = table.value("kubespan.added-latency") if topology.overlay else 0.0
     one_way_s = histogram_fit.value.mean / 2
+    # Subtract the tunnel's overhead, but never more than half of the measured latency.
     scale = 0.5 * max((one_way_s - tunnel_s) / one_way_s, 0.5)
     note = (
         "; one-way latency is estimated as half the round-trip time between etcd peers (including processing)"

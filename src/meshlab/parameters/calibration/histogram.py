@@ -103,6 +103,7 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> HistogramFit
             f"{range_text}{mean}), too few to fit a distribution; measure the durations directly"
         )
     optima = {family: _maximise_likelihood(family, histogram) for family in DISTRIBUTION_FAMILIES}
+    # Akaike information criterion (AIC): 2 x parameter count - 2 x log-likelihood. Lower is better.
     aic = {family: 2 * 2 - 2 * log_likelihood for family, (_, log_likelihood, _) in optima.items()}
     family = min(DISTRIBUTION_FAMILIES, key=lambda name: aic[name])
     log_params = optima[family][0]
@@ -303,12 +304,14 @@ def _compute_goodness_of_fit(
     for count, expected in zip(counts, mass * n, strict=True):
         observed_sum = observed_sum + count
         expected_sum = expected_sum + expected
+        # Pool buckets until each expects five measurements, as the chi-square approximation requires.
         if expected_sum >= 5:
             pooled_buckets.append((observed_sum, expected_sum))
             observed_sum = 0.0
             expected_sum = 0.0
     if pooled_buckets:
         pooled_buckets[-1] = (pooled_buckets[-1][0] + observed_sum, pooled_buckets[-1][1] + expected_sum)
+    # One degree is lost to the fixed total, and two to the fitted parameters.
     degrees_of_freedom = len(pooled_buckets) - 1 - 2
     if degrees_of_freedom < 1:
         return distance, math.nan

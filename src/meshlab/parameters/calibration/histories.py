@@ -146,6 +146,7 @@ def _find_boots(history: RecordedTimeline, machine: str) -> Iterator[DurationObs
     for outage in _iter_outages(history.timeline, machine):
         boot_intervals = [interval for interval in outage if interval.state is State.BOOTING]
         is_executed = history.timeline.origin == "executed"
+        # Skip an outage already in progress at time 0, unless the executed plan began with this boot.
         if not boot_intervals or (
             outage[0].start <= 0 and not (is_executed and outage[0] is boot_intervals[0])
         ):
@@ -291,6 +292,7 @@ def _fit_catch_up_rate(
                 continue
             slope, error = regression
             if slope < 0:
+                # 1.645 standard errors on either side form a 90 % interval.
                 low = growth_rate - slope - 1.645 * error
                 high = growth_rate - slope + 1.645 * error
                 is_exact = error <= 1e-6 * abs(slope)

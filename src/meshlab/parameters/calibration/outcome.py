@@ -61,6 +61,7 @@ class ParameterFit:
     value: Distribution
     unit: str
     bounded: str
+    """The statistic that `interval` applies to: "median", "rate" or "value"."""
     interval: Estimate
     method: str
     evidence: tuple[FitEvidence, ...]
@@ -75,7 +76,7 @@ class ParameterFit:
 
     @property
     def source(self) -> str:
-        """The one-line source for the parameter table, tagged [M]."""
+        """The one-line source for the parameter table, tagged [M] for "measured"."""
         interval = self.interval
         summary = (
             f"{self.bounded} {interval.mid:.4g} "
@@ -117,6 +118,7 @@ class ParameterFit:
             if self.goodness is None
             else {
                 "distance": self.goodness.distance,
+                # Only NaN differs from itself, and JSON cannot represent it.
                 "p_value": None if self.goodness.p_value != self.goodness.p_value else self.goodness.p_value,
                 "aic": dict(self.goodness.aic),
             },

@@ -61,6 +61,7 @@ def fit_step_durations(runs: Sequence[StepRun], table: Parameters) -> Iterator[P
                 "s",
                 planned.quantile(0.05),
                 planned.quantile(0.95),
+                # The tag [E] marks a source as an estimate.
                 planned.source or "[E] planned step duration",
             )
         measurements = [MeasuredDuration.exactly(max(run.end - run.start, 1e-3)) for run in kind_runs]
@@ -69,6 +70,7 @@ def fit_step_durations(runs: Sequence[StepRun], table: Parameters) -> Iterator[P
             if previous
             else DurationPrior.vague(sorted(m.low for m in measurements)[len(measurements) // 2])
         )
+        # A log standard deviation of 1 puts the median within a factor of 5, with 90 % probability.
         posterior = fit_durations(
             measurements, DurationPrior(prior.median, max(prior.log_median_std, 1.0), prior.sigma)
         )

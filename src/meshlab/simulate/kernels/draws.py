@@ -34,6 +34,7 @@ def uniform(streams: NDArray[np.uint64], index: int) -> float:
     """Draw from [0, 1). A stream is a counter, so adding ``k * GOLDEN_GAMMA`` skips k draws."""
     state = streams[index] + GOLDEN_GAMMA
     streams[index] = state
+    # Use the top 53 bits, which is the precision of a float.
     return np.float64(mix64(state) >> SHIFT_11) * UNIT_INTERVAL_SCALE
 
 

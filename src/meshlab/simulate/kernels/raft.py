@@ -70,6 +70,8 @@ def reset_group(group: GroupArrays, settings: KernelSettings, key: np.uint64) ->
     for slot in range(slots):
         group.free_slots[slot] = slots - 1 - slot
     group.counters[layout.FREE_SLOTS] = slots
+    # Streams, in order: one per directed link (size * size), one per member's clock, one per disk, one for the
+    # initial leader's state, and one per client.
     for stream_index in range(group.stream.shape[0]):
         group.stream[stream_index] = mix64(key + (np.uint64(stream_index) + ONE) * STREAM_SPACING)
     initial_leader = settings.initial_leader
@@ -105,6 +107,8 @@ def reset_group(group: GroupArrays, settings: KernelSettings, key: np.uint64) ->
         group.requested_at[client] = (
             uniform(group.stream, size * size + 2 * size + 1 + client) * settings.tick
         )
+        # The third argument orders simultaneous events. Disks start at 192, clients at 256 and messages at
+        # 2^20.
         schedule_event(group, group.requested_at[client], 256 + client, layout.REQUEST, 0, client, 0)
 
 
@@ -133,6 +137,7 @@ def inject_fault(group: GroupArrays, settings: KernelSettings, number: int, now:
     action = group.fault[number, 0]
     i = group.fault[number, 1]
     j = group.fault[number, 2]
+    # A negative index is relative to the leader at the first fault: -1 is that leader, -2 the next member.
     if i < 0:
         i = (group.counters[layout.LEADER_AT_FAULT] - 1 - i) % size
     if j < 0:
@@ -149,6 +154,7 @@ def inject_fault(group: GroupArrays, settings: KernelSettings, number: int, now:
         member[layout.INCARNATION] += 1
         member[layout.ROLE] = layout.FOLLOWER
         member[layout.LEAD] = member[layout.PAUSED] = -1
+        # Only the four fields on disk survive: term, vote, last index and log.
         member[layout.TERM], member[layout.VOTE] = member[layout.ON_DISK], member[layout.ON_DISK + 1]
         member[layout.LAST_INDEX], member[layout.LOG] = member[layout.ON_DISK + 2], member[layout.ON_DISK + 3]
         member[layout.COMMIT] = min(member[layout.COMMIT], member[layout.LAST_INDEX])
@@ -207,6 +213,7 @@ def handle_client_reply(group: GroupArrays, settings: KernelSettings, client: in
             group.samples[count] = now - group.requested_at[client]
         group.counters[layout.SAMPLES] = count + 1
     group.requested_at[client] = now
+    # The last quantile table holds the client's delay.
     delay_s = quantile(
         group.tables[group.tables.shape[0] - 1], uniform(group.stream, size * size + 2 * size + 1 + client)
     )
@@ -215,7 +222,10 @@ def handle_client_reply(group: GroupArrays, settings: KernelSettings, client: in
 
 @inlined
 def flush(group: GroupArrays, settings: KernelSettings, i: int, now: float) -> None:
-    """Process a Ready as etcd does: leaders send before writing, others after. Writes do not overlap."""
+    """Send member i's queued messages and write its changed state to disk (a "Ready" in etcd).
+
+    Leaders send before writing, and others after. Writes do not overlap.
+    """
     member = group.member[i]
     if member[layout.WRITING]:
         return
@@ -238,6 +248,7 @@ def flush(group: GroupArrays, settings: KernelSettings, i: int, now: float) -> N
         group.counters[layout.FREE_SLOTS] = free_slots - 1
         slot = group.free_slots[free_slots - 1]
         row = group.slots[slot]
+        # A message has nine columns: kind, target, sender, term and five payload values.
         for column in range(9):
             row[column] = message[column]
         time = now + quantile(group.tables[group.delay_of[i, j]], uniform(group.stream, i * size + j))
@@ -401,6 +412,7 @@ def run_replicate(group: GroupArrays, settings: KernelSettings, key: np.uint64) 
         group.counters[layout.EVENTS] += 1
         member = group.member[i]
         is_active = member[layout.ALIVE] and member[layout.PAUSED] < 0
+        # Kinds from HEARTBEAT on are messages between members.
         if kind >= layout.HEARTBEAT:
             group.counters[layout.NON_HEARTBEATS] -= kind > layout.HEARTBEAT_REPLY
             if not is_active:

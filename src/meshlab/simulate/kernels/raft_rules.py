@@ -35,7 +35,11 @@ def count_ticks(phase: float, tick: float, now: float) -> int:
 
 @subroutine
 def schedule_event(group: GroupArrays, time: float, key: int, kind: int, i: int, a: int, b: int) -> None:
-    """Schedule an event for member i. `key` breaks ties between simultaneous events."""
+    """Schedule an event for member i.
+
+    `key` orders simultaneous events: faults from 0, election timers from 64, heartbeat ticks from 128, disk
+    writes from 192 and clients from 256.
+    """
     free_slots = group.counters[layout.FREE_SLOTS]
     if free_slots == 0:
         group.counters[layout.OVERFLOW] = 1
@@ -69,6 +73,7 @@ def schedule_heartbeat(group: GroupArrays, settings: KernelSettings, i: int, tic
 @inlined
 def draw_timeout(group: GroupArrays, settings: KernelSettings, i: int) -> int:
     size = group.phase.shape[0]
+    # The members' clock streams follow the size * size link streams.
     return settings.election_ticks + int(uniform(group.stream, size * size + i) * settings.election_ticks)
 
 
@@ -101,7 +106,15 @@ def send(
     outbox: NDArray[np.int64], member: NDArray[np.int64], counters: NDArray[np.int64], i: int, kind: int, to: int,
     term: int, a: int, b: int, c: int, d: int, e: int,
 ) -> None:  # fmt: skip
-    """Queue a message in member i's outbox."""
+    """Queue a message in member i's outbox.
+
+    The payload depends on the kind. Unused values are 0.
+
+    - HEARTBEAT: commit index.
+    - APPEND: previous index, its leadership, last index, its leadership, commit index.
+    - APPEND_REPLY: index, 1 if rejected, index to retry from, its leadership.
+    - PREVOTE, REQUEST_VOTE: last index, its leadership. Their replies: 1 if rejected.
+    """
     position = member[i, layout.OUTBOX_SIZE]
     if position >= outbox.shape[1]:
         counters[layout.OVERFLOW] = 2
@@ -254,6 +267,7 @@ def apply_committed(group: GroupArrays, settings: KernelSettings, i: int, now: f
     """Apply the committed entries that the leader has persisted, and reply to their clients."""
     size = group.phase.shape[0]
     member = group.member[i]
+    # `ON_DISK + 2` is the last persisted index.
     apply_limit = min(member[layout.COMMIT], member[layout.ON_DISK + 2])
     if apply_limit <= member[layout.APPLIED]:
         return

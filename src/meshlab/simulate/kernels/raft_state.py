@@ -108,8 +108,9 @@ NON_HEARTBEATS = 13
 SKIPPED, NEXT_FAULT = 14, 15
 """Indices into `GroupArrays.counters`.
 
-LEADER_AT_FAULT is the leader at the first fault. OVERFLOW is set if an array was too small. NON_HEARTBEATS
-counts the messages in flight other than heartbeats.
+LEADER_AT_FAULT is the leader at the first fault. OVERFLOW identifies an array that was too small: 1 the event
+slots, 2 an outbox, 3 the leaderships. NON_HEARTBEATS counts the messages in flight other than heartbeats,
+SPLITS the split votes and SKIPPED the idle ticks skipped.
 """
 
 ELECTED, SERVING, LAST_ACTIVITY = 0, 1, 2
@@ -122,6 +123,7 @@ CELLS = 512
 """The number of cells in a quantile table. The last cell is subdivided in a second row."""
 
 KEY_BITS = 16
+"""The number of low bits of a queue key that hold the event's slot. The rest order simultaneous events."""
 
 
 class KernelSettings(NamedTuple):
@@ -180,11 +182,13 @@ class GroupArrays(NamedTuple):
     fault_at: NDArray[np.float64]
     fault: NDArray[np.int64]
     client_by_entry: NDArray[np.int64]
+    """A ring buffer of the client that proposed each log index."""
     requested_at: NDArray[np.float64]
     pending_index: NDArray[np.int64]
     counters: NDArray[np.int64]
     outcome: NDArray[np.float64]
     samples: NDArray[np.float64]
+    """The recorded request latencies, in seconds."""
     history: NDArray[np.float64]
 
 
@@ -230,6 +234,8 @@ def allocate_group(
         link_up=np.ones((size, size), np.bool_),
         last_arrival=np.zeros((size, size)),
         phase=np.zeros(size),
+        # One stream per directed link, two per member (clock, disk), one for the initial leader and one per
+        # client.
         stream=np.zeros(size * size + 2 * size + 1 + clients, np.uint64),
         delay_of=delay_of,
         fsync_of=fsync_of,

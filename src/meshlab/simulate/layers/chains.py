@@ -24,6 +24,7 @@ class ChainHealthCheck:
     compares: str
     during_halt: str
     restart_safe: bool = False
+    """Whether the pod may be restarted during a network halt."""
 
 
 HEALTH_CHECKS = {
@@ -51,7 +52,7 @@ _NEVER_HALTED: Track[bool] = Track(False)
 def count_blocks(
     start: float, end: float, role: str, parameters: Parameters, halted: Track[bool] = _NEVER_HALTED
 ) -> float:
-    """Return the number of blocks that the network produces between two times, allowing for halts."""
+    """Return the blocks produced between two times, allowing for halts. `role` names the chain, such as "solana"."""
     if end <= start:
         return 0.0
     halted_s = sum(

@@ -71,7 +71,7 @@ def simulate_clients(
     streams: RandomStreams,
     horizon: float,
 ) -> list[ClientOutage]:
-    """Return the client outages of one replicate."""
+    """Return the client outages of one replicate (random run), up to `horizon` seconds."""
     outages: list[ClientOutage] = []
     api = next((s for s in topology.services if s.role == "api"), None)
     for group in groups:
@@ -134,6 +134,7 @@ def _simulate_etcd_client(
             yield ClientOutage(service, "write", lost_at, min(restored_at, horizon), cause)
             continue
         entry_point = survivors[int(rng.integers(len(survivors)))]
+        # Empty if the API server has no local etcd member and uses a remote one.
         member = entry_point if entry_point in group.spec.voters else ""
         next_leadership = group.leader_at(restored_at)
         same_leader = (
@@ -307,6 +308,7 @@ def get_client_intervals(timeline: Timeline, service: str, kind: str) -> tuple[I
     """Return the outages of one request type in a predicted timeline, as `down` intervals."""
     for series in timeline.series:
         if series.component == service and series.quantity == f"{_SERIES_PREFIX}{kind}":
+            # After the initial 0, the times alternate between the start and the end of an outage.
             edges = series.times[1:]
             spans = zip(edges[::2], edges[1::2], strict=True)
             return tuple(Interval(service, State.DOWN, start, end, kind) for start, end in spans)

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 @dataclass
 class ControlPlaneHistory:
-    """The history of the control plane in one replicate.
+    """The history of the control plane in one replicate (random run).
 
     - ``intervals``, ``responding``: the state of the API, and whether any server responds.
     - ``evictions``: by machine, when its pods are evicted and when its kubelet learns of it.
@@ -260,6 +260,7 @@ def _simulate_api_server(
     for now in sorted(t for t in times if t < horizon):
         if power.at(now) is not State.UP or broken.at(now):
             cause = power.cause_at(now) if power.at(now) is not State.UP else broken.cause_at(now)
+            # A negative value makes the server draw a new start-up time once the fault ends.
             started_at = -1.0
             track.set(now, False, cause)
             was_working = transferring = False

@@ -73,6 +73,7 @@ def simulate_endpoint(
 
 
 def _apply_health_check(target: Track[bool], parameters: Parameters, rng: Generator) -> Track[bool]:
+    """Return when a load balancer routes to a target. It removes a failed target only after a detection delay."""
     detection = parameters.distribution("endpoint.health-check")
     removals = [
         (start + float(detection.sample(rng)), end, cause)

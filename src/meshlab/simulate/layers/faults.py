@@ -52,14 +52,19 @@ class FaultTracks:
     over_quota: dict[str, Track[bool]] = field(default_factory=dict)
     kubelet_down: dict[str, Track[bool]] = field(default_factory=dict)
     removed: dict[Process, list[Window]] = field(default_factory=dict)
+    """When a member is removed from its Raft group."""
     sealed: dict[Process, list[Window]] = field(default_factory=dict)
     audit_blocked: dict[Process, Track[bool]] = field(default_factory=dict)
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
+    """By blockchain workload, the (time, seconds of blocks lost) of each rollback."""
     no_node: dict[str, list[Window]] = field(default_factory=dict)
+    """When a machine's Node object is deleted."""
     dead_voters: dict[str, list[Window]] = field(default_factory=dict)
+    """By Raft group, the windows of voters that were added but never start."""
     mtu_blackhole: dict[str, Track[bool]] = field(default_factory=dict)
     no_disk: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
+    """Whether the API rejects pod creation."""
     events: list[Event] = field(default_factory=list)
 
     def get_power(self, machine: str) -> Track[State]:
@@ -134,6 +139,7 @@ def apply_faults(
     faults.no_disk = _build_disk_outages(fault_effects, topology, parameters, streams)
     discovery = topology.discovery
     orchestrator = topology.orchestrator
+    # A discovery service fails with the component that hosts it, such as Omni.
     if discovery and discovery.within and discovery.within in faults.broken:
         faults.broken.setdefault(discovery.name, faults.broken[discovery.within])
     disks_locked = (
@@ -227,6 +233,11 @@ def merge_windows(windows: list[Window]) -> list[Window]:
 
 
 def _build_power_track(windows: list[Window], boot: object, disks_locked: Track[bool] | None) -> Track[State]:
+    """Return a machine's states, given the windows in which it is off.
+
+    `boot` samples a boot duration. No boot completes while `disks_locked` is true; None means that the disks do
+    not depend on Omni.
+    """
     track: Track[State] = Track(State.UP)
     outages = merge_windows(windows)
     for index, (start, end, cause) in enumerate(outages):

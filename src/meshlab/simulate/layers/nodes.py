@@ -50,6 +50,7 @@ class NodeOutage:
     unknown_at: float
     tainted_at: float = FOREVER
     suspension_reported: bool = False
+    """Whether the event about suspended evictions has been recorded."""
 
 
 @dataclass

@@ -339,7 +339,10 @@ def _is_up(faults: FaultTracks, machine: str, now: float) -> bool:
 def _select_pairs(
     key_machines: list[str], underlay: Underlay, faults: FaultTracks, overlay: OverlayHistory
 ) -> list[tuple[str, str]]:
-    """Return the machine pairs to check: class representatives with each other and with every faulted machine."""
+    """Return the machine pairs to check: class representatives with each other and with every faulted machine.
+
+    A class is a set of machines that the underlay treats identically.
+    """
     faulted_machines = sorted(faults.power.keys() | faults.frozen.keys())
     first_members = [members[0] for members in underlay.members]
     second_members = [members[1] for members in underlay.members if len(members) > 1]

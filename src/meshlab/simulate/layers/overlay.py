@@ -4,8 +4,7 @@ carries packets. Results are tracks (values over time), and a flow is the track 
 The rules follow WireGuard's timers and the Talos peer state machine:
 
 - Session keys are renewed every 120 s and expire after 180 s. After a shorter partition, traffic resumes
-immediately.
-  After a longer one it waits up to 5.33 s for the next handshake attempt by either side.
+  immediately. After a longer one it waits up to 5.33 s for the next handshake attempt by either side.
 - A handshake needs both directions. In a one-way partition, the open direction works until the keys expire.
 - A rebooted machine has its key on disk, but must fetch its peers from the discovery service. It then starts a
   handshake immediately (measured: 8 ms).
@@ -52,9 +51,12 @@ class OverlayTimers:
     rekey_after: float
     reject_after: float
     peer_down: float
+    """The time without a handshake after which Talos marks a peer down."""
     tick: float
+    """The interval at which Talos re-evaluates its peers."""
     endpoint_timeout: float
     retry: float
+    """The longest interval between handshake attempts."""
     p_stuck: float = 0.0
 
     @classmethod
@@ -73,7 +75,7 @@ class OverlayTimers:
 
 @dataclass
 class OverlayHistory:
-    """The mesh of one replicate. Tunnels are simulated on demand and cached."""
+    """The mesh of one replicate (random run). Tunnels are simulated on demand and cached."""
 
     topology: Topology
     underlay: Underlay
@@ -81,6 +83,7 @@ class OverlayHistory:
     streams: RandomStreams
     timers: OverlayTimers
     peers_discovered: dict[str, Track[bool]]
+    """Whether each rebooted machine has fetched its peers from the discovery service."""
     mesh_down: Track[bool]
     events: list[Event] = field(default_factory=list)
     _flows: dict[tuple[str, str], tuple[Track[bool], Track[bool]]] = field(default_factory=dict)
@@ -235,7 +238,9 @@ class _TunnelSimulation:
         self.same_site = self.machines[0].site == self.machines[1].site
         mesh = overlay.topology.overlay
         self.bypass = mesh is not None and mesh.allow_down_peer_bypass and self.same_site
+        """Whether traffic takes the direct, unencrypted path while the peer is marked down."""
         self.peer_down_times: dict[float, float] = {}
+        """When Talos marks the peer down, keyed by the time of the last handshake."""
         self.without_overlay = overlay.topology.overlay is None
 
     def run(self) -> tuple[Track[bool], Track[bool]]:
@@ -253,6 +258,7 @@ class _TunnelSimulation:
             }
         )
         flows: tuple[Track[bool], Track[bool]] = (Track(True), Track(True))
+        # The last handshake was at a random point of the rekey period before time 0.
         keyed_at = -float(self.rng.random()) * self.timers.rekey_after
         has_session = bidirectional = True
         both_blocked = False

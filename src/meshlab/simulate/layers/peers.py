@@ -37,6 +37,7 @@ def classify_peer(
 
 def build_peer_state_track(overlay: OverlayHistory, a: str, b: str) -> Track[PeerState]:
     """Return the state that machine a reports for peer b. A powered-off machine keeps its last reported state."""
+    # Tunnels are simulated on demand, so this call records the pair's events.
     overlay.get_flow(a, b)
     first, second = (a, b) if a <= b else (b, a)
     changes: list[tuple[float, PeerState, str]] = []

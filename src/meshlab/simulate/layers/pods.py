@@ -1,10 +1,11 @@
 """Simulate the pods of application workloads over time: eviction, rescheduling and restarts.
 
 `model.failover` decides which pods are replaced while their node is unreachable. The others are recreated when
-the node
-returns or its Node object is deleted. A pod on a node that is only cut off keeps serving until its kubelet learns of
-the eviction. A graceful reboot terminates pods first, so they are replaced without the eviction delay.
-Pods never move back.
+the node returns or its Node object is deleted. A pod on a node that is only cut off keeps serving until its
+kubelet learns of the eviction. A graceful reboot terminates pods first, so they are replaced without the
+eviction delay. Pods never move back.
+
+A `Pod` is a (workload index, replica index) pair. A replicate is one random run.
 """
 
 from __future__ import annotations
@@ -68,11 +69,13 @@ class PodSimulation:
         self._cluster, self._initially_schedulable = self._state.cluster, self._state.open.copy()
         failed = (faults.get_broken(s.name) for s in topology.services if s.role == "controller")
         self._controllers = subtract_track(control.controller, union_tracks(Track(False), *failed))
+        """Whether a working controller-manager is leader, over time."""
         self._bindings: dict[Pod, list[_Binding]] = {}
         self._pending: set[Pod] = set()
         self._reported_pending: set[Pod] = set()
         self._volume_detach_times: dict[Pod, float] = {}
         self._unschedulable: list[tuple[float, float, str]] = []
+        """The (start, end, machine) of each period in which a node accepts no new pods."""
         self._queue: list[tuple[float, int, Callable[[float], None]]] = []
         self._scheduling_times: set[float] = set()
         self._sequence = count()
@@ -114,6 +117,7 @@ class PodSimulation:
                 self._unschedulable.append(
                     (time, self._faults.get_power(machine).next_at(time, State.UP), machine)
                 )
+                # Pods are replaced early only if the kubelet could reach the API just before the shutdown.
                 just_before = max(0.0, time - 1e-6)
                 if not time or control.find_pod_sync_time(machine, just_before) == just_before:
                     self._enqueue(time, partial(self._shut_down, machine))
@@ -184,6 +188,7 @@ class PodSimulation:
         for pod in attempts:
             if pod not in self._pending:
                 self._stop(pod, now, "preempted by a pod of higher priority")
+            # `homes` lists the pods that are not bound to a node.
             if pod not in state.homes:
                 workload = cluster.workloads[pod[0]]
                 machine = cluster.names[state.where[pod[0]][pod[1]]]
@@ -235,6 +240,7 @@ class PodSimulation:
             and self._faulted_machines.isdisjoint(initial_nodes)
         ):
             return IntervalBuilder(workload.name).build(self._horizon)
+        # Each change is (time, +1 or -1 ready pods, replica, cause).
         changes = [(0.0, 0, 0, "")]
         for replica in range(len(initial_nodes)):
             for binding in self._get_bindings((workload_id, replica)):

@@ -100,7 +100,11 @@ def run_group(
     sealed: SealTracks | None = None,
     leader: str = "",
 ) -> RaftHistory:
-    """Simulate a Raft group. ``running[m]`` tracks whether member m is up and, for Vault, unsealed."""
+    """Simulate a Raft group.
+
+    ``running[m]`` tracks whether member m is up and, for Vault, unsealed. `leader` is the leader at time 0, or
+    empty for a random one.
+    """
     rng = streams.get(f"{group.name}/raft")
     frozen = {m: build_pause_track(group.name, m, faults) for m in group.voters}
     stalled = {m: faults.get_disk_stalled(m) for m in group.voters if m in faults.disk_stalled}
@@ -174,6 +178,7 @@ _REPORTED_EVENTS = frozenset({"leader", "split-vote", "step-down", "transfer"})
 
 def _add_vault_activation(leadership: Leadership, parameters: Parameters, rng: object) -> Leadership:
     """Delay the start of service until the new active Vault has mounted and the standbys know its address."""
+    # The initial leader is already active when the simulation starts.
     if leadership.elected <= 0:
         return leadership
     mount = float(parameters.distribution("vault.mount").sample(rng))  # type: ignore[arg-type]

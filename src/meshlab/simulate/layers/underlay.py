@@ -38,7 +38,9 @@ class Underlay:
     """
 
     class_of: dict[str, int]
+    """The class index of each machine."""
     members: list[list[str]]
+    """The machines of each class."""
     times: list[float]
     open: NDArray[np.bool_]
     latency: NDArray[np.float64]
@@ -46,6 +48,7 @@ class Underlay:
     link: NDArray[np.int64]
     links: tuple[Link, ...]
     causes: list[str]
+    """The reason why each epoch began."""
     fault_free: bool
     """Whether the scenario has no network faults."""
 

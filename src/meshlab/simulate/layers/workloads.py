@@ -136,6 +136,7 @@ def _simulate_replica(
     streams: RandomStreams,
     horizon: float,
 ) -> IntervalBuilder:
+    # The role names the chain, such as "solana".
     role = workload.role
     builder = IntervalBuilder(workload.name)
     outages = _list_outages(workload, machine, parameters, faults, control_plane, streams)

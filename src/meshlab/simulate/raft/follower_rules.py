@@ -1,4 +1,8 @@
-"""Message handling for simulated Raft followers, candidates and pre-candidates, following etcd-io/raft."""
+"""Message handling for simulated Raft followers, candidates and pre-candidates, following etcd-io/raft.
+
+Message types have the library's names: APP appends entries, PROP proposes one and SNAP carries a snapshot.
+`member.emit` writes a log line.
+"""
 
 from __future__ import annotations
 

@@ -169,6 +169,7 @@ def _propose(leader: RaftMemberState, message: RaftMessage) -> None:
                 f"{leader.id:x} ignoring conf change {_format_conf_change(entry.change)} at config "
                 f"{leader.configuration}: {problem}"
             )
+            # Replace the rejected change with an empty entry.
             entries[offset] = RaftEntry(0, 0)
         else:
             leader.pending_change = leader.log.last_index + offset + 1

@@ -115,6 +115,7 @@ class RaftLog:
         self.limit = limit
         self._applying_size = 0
         self._paused = False
+        """Whether further committed entries are withheld until earlier ones have been applied."""
 
     def __str__(self) -> str:
         unstable = self.unstable
@@ -200,6 +201,7 @@ class RaftLog:
         return self.last_index
 
     def _find_conflict(self, entries: tuple[RaftEntry, ...]) -> int:
+        """Return the index of the first entry that is missing or has a different term, or 0 if all match."""
         for entry in entries:
             if not self.matches(entry.term, entry.index):
                 if self.logger and entry.index <= self.last_index:

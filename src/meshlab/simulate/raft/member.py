@@ -41,6 +41,7 @@ class RaftMember(RaftMemberState):
         if self.role is not RaftRole.LEADER:
             if self.promotable and self.election_elapsed >= self.timeout:
                 self.election_elapsed = 0
+                # HUP is etcd-io/raft's local message that starts an election.
                 self.step(RaftMessage(MessageType.HUP, sender=self.id))
             return
         self.heartbeat_elapsed += 1
@@ -59,6 +60,7 @@ class RaftMember(RaftMemberState):
     def step(self, message: RaftMessage) -> None:
         """Handle a message. Raises ProposalDropped if a proposal cannot be accepted."""
         term = message.term
+        # Local messages have term 0 and skip both checks.
         if (term > self.term and not self._handle_higher_term(message)) or (
             0 < term < self.term and not self._handle_lower_term(message)
         ):

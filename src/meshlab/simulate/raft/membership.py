@@ -28,6 +28,7 @@ class RaftConfiguration:
     learners: frozenset[int] = NO_MEMBERS
     learners_next: frozenset[int] = NO_MEMBERS
     auto_leave: bool = False
+    """Whether the leader proposes the end of the joint phase by itself."""
 
     def to_membership(self) -> Membership:
         """Return the configuration in the form stored in snapshots."""
@@ -65,6 +66,7 @@ class ConfigChanger:
     last_index: int
     max_inflight: int
     max_inflight_bytes: int = 0
+    """The limit on unacknowledged bytes per follower, or 0 for none."""
 
     def apply(self, change: ConfChange) -> tuple[RaftConfiguration, Followers]:
         """Return the result of a committed change. Raises MembershipError if it is invalid."""

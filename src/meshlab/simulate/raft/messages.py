@@ -112,6 +112,7 @@ class ConfChange(NamedTuple):
     @property
     def size(self) -> int:
         """The protobuf size in bytes (raftpb.ConfChange or ConfChangeV2)."""
+        # Each field has a one-byte tag. An enum value, or the length of a nested message, takes one more byte.
         change_sizes = [3 + _count_varint_bytes(change.member) for change in self.changes]
         if self.simple:
             return sum(change_sizes)
@@ -192,9 +193,11 @@ class RaftMessage:
     snapshot: RaftSnapshot | None = None
     reject: bool = False
     hint: int = 0
+    """In a rejected append, the highest index at which the logs may match."""
     context: int = 0
     transfer: bool = False
     responses: tuple[RaftMessage, ...] = ()
+    """In a storage message, the messages to deliver once the work is complete."""
 
     @property
     def is_local(self) -> bool:

@@ -23,6 +23,7 @@ class Inflights:
         self.limit = limit
         self.limit_bytes = limit_bytes
         self._sent: deque[tuple[int, int]] = deque()
+        """The (last entry index, size in bytes) of each message."""
         self._bytes = 0
 
     def __len__(self) -> int:
@@ -74,8 +75,10 @@ class FollowerProgress:
         self.match = match
         self.next = next_
         self.sent_commit = 0
+        """The commit index last sent to the follower."""
         self.flow = ReplicationMode.PROBE
         self.pending_snapshot = 0
+        """The index of the snapshot being sent, or 0."""
         self.active = active
         self.paused = False
         self.inflights = inflights

@@ -31,8 +31,10 @@ class PendingReads:
 
     def __init__(self) -> None:
         self._acks: dict[int, int] = {}
+        """The highest read count that each member has acknowledged."""
         self._waiting: list[tuple[RaftMessage, int]] = []
         self._confirmed = 0
+        """The total number of reads released so far."""
 
     def add(self, request: RaftMessage, committed: int) -> None:
         self._waiting.append((request, committed))

@@ -35,7 +35,10 @@ class SoftState(NamedTuple):
 
 @dataclass(slots=True)
 class Ready:
-    """One batch of work. If `must_sync` is set, the write must be durable before responses are sent."""
+    """One batch of work. If `must_sync` is set, the write must be durable before responses are sent.
+
+    `entries` are to be persisted and `committed` are to be applied. `soft` and `hard` are None if unchanged.
+    """
 
     soft: SoftState | None
     hard: HardState | None
@@ -107,6 +110,7 @@ class RawNode:
         soft_state = self._get_soft_state()
         hard_state = member.hard_state
         snapshot = log.unstable.next_snapshot()
+        # `[:2]` is the term and vote. A new commit index alone needs no fsync.
         must_sync = bool(entries) or hard_state[:2] != self._reported_hard_state[:2]
         changed_hard_state = (
             hard_state if hard_state not in (self._reported_hard_state, HardState()) else None

@@ -42,10 +42,14 @@ class RaftSettings:
     max_committed: int = 0
     max_uncommitted: int = INFINITE_BYTES
     max_inflight: int = 2**31 - 1
+    """The limit on unacknowledged append messages per follower."""
     max_inflight_bytes: int = 0
+    """The same limit in bytes, or 0 for none."""
     asynchronous: bool = False
+    """Whether storage work goes to append and apply threads as messages, so that writes can overlap."""
     forwards_proposals: bool = True
     checks_changes: bool = True
+    """Whether the leader ignores a membership change that conflicts with a pending one or the joint phase."""
     answers_stale: bool = False
     refuses_while_led: bool = False
     step_down_on_removal: bool = False

@@ -93,17 +93,22 @@ class RaftMemberState:
         self.lead = NOBODY
         self.role = RaftRole.FOLLOWER
         self.timeout = 0
+        """The current randomised election timeout, in ticks."""
         self.election_elapsed = 0
         self.heartbeat_elapsed = 0
         self.configuration = RaftConfiguration()
         self.followers: Followers = {}
+        """The replication progress of every member, including this one."""
         self.votes: dict[int, bool] = {}
         self.learner = False
         self.transferee = NOBODY
+        """The target of a leadership transfer in progress."""
         self.pending_change = 0
+        """The log index that must be applied before another membership change is accepted."""
         self.uncommitted_bytes = 0
         self.reads = PendingReads()
         self.early_reads: list[RaftMessage] = []
+        """Read requests that wait for the leader's first commit of its term."""
         self.read_states: list[ReadState] = []
         self.outbox: list[RaftMessage] = []
         self.outbox_after_write: list[RaftMessage] = []

@@ -85,8 +85,10 @@ class CommitPath:
         self.quorum = members // 2 + 1
         self.costs = costs
         self.pause = pause
+        """Seconds that a client waits between a reply and its next put."""
         self.logs = [_LogProgress() for _ in range(members)]  # index 0 is the leader
         self.match = [0] * members
+        """The last index that the leader knows each member to have persisted."""
         self.replied_count = 0
         self.pruned_count = 0
         self.pending_puts: list[tuple[int, float, float]] = []  # (client, start time, return delay)

@@ -52,6 +52,7 @@ class GroupSettings:
     fsync: Distribution | NDArray[np.float64] = Distribution.lognormal(0.0015, 0.5)
     fsyncs: Mapping[int, Distribution | NDArray[np.float64]] = field(default_factory=dict)
     fast_forward: int = 8
+    """Ticks by which a restarted member advances its election timer if it can reach a peer."""
 
     def __post_init__(self) -> None:
         if not 1 <= self.members <= 9:
@@ -89,7 +90,7 @@ class GroupFault:
 
 @dataclass(frozen=True)
 class FailoverSamples:
-    """Failover results, with one array element per replicate.
+    """Failover results, with one array element per replicate (random run).
 
     - `elected`, `serving`: seconds from the fault to a new leader and to its first commit; infinite on timeout.
     - `leader`: the new leader, or -1.
@@ -164,6 +165,7 @@ def sample_failovers(
         counts[start : start + len(block_times)] = block_counts
         if progress:
             progress(start + len(block_times), n)
+    # `counts` columns: 0 new leader, 1 its term, 2 split votes, 3 campaigns, 4 messages. Runs start in term 1.
     terms = np.where(counts[:, 1] > 0, counts[:, 1] - 1, 0)
     return FailoverSamples(
         times[:, 0], times[:, 1], counts[:, 0], terms, counts[:, 2], counts[:, 3], counts[:, 4]
@@ -198,6 +200,8 @@ def sample_commit_latencies(
             settings,
             _generate_keys(seed, 0, 1),
         )
+        # Column 7 counts all latencies, including those that did not fit. If any did not, rerun with more
+        # space.
         count = int(counts[0, 7])
         if count <= samples:
             return state.samples[:count].copy()

@@ -49,9 +49,11 @@ class HashicorpMember:
     term: int = 1
     vote: str = ""
     lead: str = ""
+    """The name of the leader that it knows, or empty."""
     last_contact: float = 0.0
     log: tuple[int, float] = (1, 0.0)
     in_contact: bool = False
+    """Whether that leader's heartbeats currently arrive. They are not simulated individually."""
     campaign_suspended: bool = False
     alive: bool = True
     just_started: bool = False
@@ -79,6 +81,8 @@ class HashicorpGroup:
         The timeout multiplier for a member that has just started.
     reconnect
         The leader's backoff in seconds before it retries a lost follower.
+    commit_interval
+        Seconds between the leader's appends. It sets the age of a follower's last contact when the leader is lost.
     """
 
     def __init__(
@@ -109,6 +113,7 @@ class HashicorpGroup:
         self.leaderships: list[Leadership] = []
         self.log: list[ElectionEvent] = []
         self._current_leaders: dict[str, tuple[int, float, float]] = {}
+        """(term, election time, first commit time) by name. The last is infinite until that commit."""
         self._start(leader)
 
     def run(self, horizon: float) -> tuple[list[Leadership], list[ElectionEvent]]:
@@ -332,6 +337,7 @@ class HashicorpGroup:
         self.queue.add(now + wait, retry)
 
     def _start_election(self, member: HashicorpMember, now: float, *, force: bool = False) -> None:
+        """Request votes for a new term. With `force`, as in a transfer, voters do not refuse for having a leader."""
         member.round += 1
         member.term += 1
         member.vote = member.name

@@ -93,6 +93,7 @@ class LayerResults:
     control: ControlPlaneHistory
     etcd: RaftHistory | None
     vault: tuple[str, VaultPods] | None
+    """The name of Vault's Raft group, and the history of its pods."""
     horizon: float
 
 

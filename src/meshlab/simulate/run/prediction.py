@@ -19,11 +19,13 @@ class Prediction:
 
     seed: int
     horizon: float
+    """The simulated duration in seconds."""
     replicates: int
     timelines: tuple[Timeline, ...] = field(repr=False)
     services: dict[str, ServiceOutlook]
     assumptions: tuple[str, ...] = ()
     coverage: Scope | None = None
+    """The part of the cluster that the results cover. An imported spec may be incomplete."""
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -50,7 +50,10 @@ def simulate_replicate(
     number: int,
     parts: bool = False,
 ) -> Timeline:
-    """Return the timeline of replicate `number`. If `parts` is true, also fill in `Timeline.parts`."""
+    """Return the timeline of replicate `number`.
+
+    If `parts` is true, also fill in `Timeline.parts`, the histories of single members, kubelets and tunnels.
+    """
     horizon = scenario.horizon
     streams = RandomStreams(seed, number)
     faults = apply_faults(topology, scenario, parameters, streams)

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from meshlab.model.topology import Topology
 
 ReplicateJob = tuple["Topology", Scenario, Parameters, int, tuple[int, ...]]
+"""(topology, scenario, parameters, seed, replicate numbers)."""
 
 
 def simulate(
@@ -129,6 +130,7 @@ def _run_batches(
         for number in range(replicates):
             yield [simulate_replicate(topology, scenario, parameters, underlay, seed, number)]
         return
+    # Aim for four chunks per worker. The size of a Dask cluster is not known here, so assume eight workers.
     target_chunks = 4 * (8 if scheduler else workers)
     size = max(1, min(25, -(-replicates // target_chunks)))
     chunks = [tuple(range(start, min(start + size, replicates))) for start in range(0, replicates, size)]

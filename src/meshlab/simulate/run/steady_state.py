@@ -256,6 +256,7 @@ class _Failures(BooleanConditions):
         self.topology = topology
         failed = set(down)
         self._stopped = {machine.name for name in failed for machine in topology.machines_in(name)}
+        """The machines that are down, by themselves or with their host, zone, site or group."""
         self._failed = failed | {topology[cut].name for cut in cuts if isinstance(cut, str)}
         self._partitions = [
             tuple({machine.name for machine in topology.machines_in(place)} for place in cut)
@@ -355,5 +356,6 @@ def _evaluate_raft_group(failures: _Failures, group: RaftGroup) -> State:
 def _is_fully_connected(failures: _Failures) -> bool:
     running = (machine for machine in failures.topology.machines if failures.running(machine.name))
     classes = network_classes(failures.topology, running, failures.get_partition_sides)
+    # Machines of a class have the same connectivity. Two per class also cover the paths within it.
     sample = [machine.name for members in classes for machine in members[:2]]
     return all(failures.path(a, b) for a, b in combinations(sample, 2))

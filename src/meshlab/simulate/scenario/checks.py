@@ -22,6 +22,7 @@ SCENARIO_INDEX = -1
 MAX_FAULTS = 1_000
 MAX_LATENCY_S = 3_600.0
 MAX_HORIZON_S = 100 * 31_557_600.0
+"""100 years."""
 
 
 @dataclass(frozen=True)
@@ -145,6 +146,7 @@ def _check_overlaps(scenario: Scenario) -> Iterator[ScenarioIssue]:
         key = _get_conflict_key(fault)
         if key in last_ending_faults:
             earlier_index, earlier = last_ending_faults[key]
+            # The margin makes an instantaneous fault conflict with another at the same time.
             if fault.at < max(earlier.until, earlier.at + 1e-9):
                 yield ScenarioIssue(
                     max(index, earlier_index),

@@ -30,6 +30,7 @@ def _dump_fault(fault: Fault) -> dict[str, Any]:
         "loss": fault.loss,
         "by": fault.back and _format_seconds(fault.back),
     }
+    # These kinds take two endpoints instead of two groups. "narrow" reduces a path's MTU.
     target = [group[0] for group in target] if fault.kind in ("degrade", "narrow") else target
     return {
         "at": _format_seconds(fault.at),

@@ -88,6 +88,7 @@ class _ScenarioParser:
         self.topology = topology
         self.problems: list[Problem] = []
         self.unmatched_selectors: dict[str, Problem] = {}
+        """Role selectors, such as ``$worker``, that match nothing in this cluster, keyed by the reason."""
 
     def parse_document(self, root: dict[str, Any]) -> Scenario:
         line, _ = self.source_map.locate(("meshlab",))

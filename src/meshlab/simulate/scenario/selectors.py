@@ -36,8 +36,10 @@ class NoMatch(MeshlabError):
 
 class _SelectorRole(NamedTuple):
     noun: str
+    """The name of this role in error messages."""
     find: Callable[[Topology], Sequence[Component]]
     has_machines: bool = True
+    """Whether a position or location may follow the role in a selector."""
 
 
 def _list_remote_sites(topology: Topology) -> list[Component]:

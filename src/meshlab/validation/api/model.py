@@ -48,6 +48,7 @@ class ApiModel:
     def parameters(self) -> Parameters:
         experiment = self.experiment
         table = Parameters.defaults().joined(self.topology)
+        # `ask` holds the round-trip times of status calls, so half of one is a one-way delay.
         hop_s = statistics.median(self.host.ask) / 2
         overrides = {
             f"raft.{ETCD}.heartbeat": experiment.heartbeat,

@@ -58,12 +58,14 @@ async def _run_trial(group: ApiProcesses, experiment: Experiment, rng: random.Ra
     fault_time = group.etcd.signal_kill(leader)
     if experiment.fault == "kill-machine":
         await group.kill_server(leader)
+    # The result is (new leader, its status, time), or None on timeout.
     election = await group.etcd.wait_for_leader(
         survivors, fault_time + MAX_ELECTION_TIMEOUTS * experiment.election
     )
     term_increase = (
         await wait_for_new_term(group.etcd, election[0], term) - term if election is not None else 0
     )
+    # Client 2i writes to server i, and client 2i + 1 reads from it.
     clients = [client for i in survivors for client in (2 * i, 2 * i + 1)]
     max_wait_s = MAX_ELECTION_TIMEOUTS * experiment.election + 2 * experiment.client_timeout
     first_success = await _wait_for_first_success(

@@ -45,6 +45,7 @@ def _build_message_classes() -> dict[str, Any]:
     fields = {
         "Header": {"member_id": (2, descriptor.TYPE_UINT64)},
         "Put": {"key": (1, descriptor.TYPE_BYTES), "value": (2, descriptor.TYPE_BYTES)},
+        # "Done" stands for PutResponse and "Ask" for StatusRequest.
         "Done": {},
         "Ask": {},
         "Status": {

@@ -69,7 +69,7 @@ async def measure_commit_latency(
 async def _measure_baseline(
     single_member: EtcdProcesses, inputs: HostMeasurements, experiment: Experiment, folder: Path
 ) -> None:
-    """Append fsync, status call and single-client put latencies to `inputs`."""
+    """Append to `inputs` the latencies of fsync, concurrent fsync (`together`), status calls (`ask`) and puts."""
     inputs.fsync.extend(probes.measure_fsync(folder, BASELINE_SAMPLES))
     inputs.together.extend(
         await probes.measure_concurrent_fsync(folder, experiment.members, BASELINE_SAMPLES)

@@ -44,6 +44,7 @@ def aggregate_cpu_usage(samples: list[EtcdCpuUsage]) -> EtcdCpuUsage:
     """
     from statistics import mean, median
 
+    # `ask` is the CPU time of a status call, `turn` the mean time slice and `rate` the puts per second.
     scalar_fields = ("put", "ask", "client", "relay", "turn", "rate")
     medians = {name: median(getattr(usage, name) for usage in samples) for name in scalar_fields}
     paces = [pace for usage in samples for pace in usage.paces]
@@ -127,6 +128,7 @@ async def _measure_relay_cpu(standalone: EtcdProcesses, experiment: Experiment) 
         call_count = await _run_status_calls(callers, RELAYED_CALLS)
         cpu_per_call.append((time.process_time() - before) / call_count)
         await asyncio.gather(*(caller.close() for caller in callers))
+    # Relayed minus direct cost. Each call is two messages.
     return max(0.0, cpu_per_call[1] - cpu_per_call[0]) / 2
 
 

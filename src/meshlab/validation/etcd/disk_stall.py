@@ -51,6 +51,7 @@ def build_command(program: list[str]) -> list[str]:
 def _build_filter() -> ctypes.Array[ctypes.c_char]:
     """Build the BPF program that intercepts fsync and fdatasync and allows everything else."""
     architecture, _, fsync, fdatasync = SYSTEM_CALLS[platform.machine()]
+    # Each instruction is (opcode, instructions to skip if true, to skip if false, operand).
     instructions = [
         (_BPF_LOAD, 0, 0, 4),  # seccomp_data.arch
         (_BPF_JUMP_IF_EQUAL, 0, 3, architecture),
@@ -69,6 +70,7 @@ def _install_filter() -> int:
     """Install the filter for this process and its children. Return the notification file descriptor."""
     libc = ctypes.CDLL(None, use_errno=True)
     code = _build_filter()
+    # struct sock_fprog: the number of 8-byte instructions (the buffer ends with a NUL), and their address.
     program = struct.pack("HL", (len(code) - 1) // 8, ctypes.addressof(code))
     buffer = ctypes.create_string_buffer(program)
     libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)

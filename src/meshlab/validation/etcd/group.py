@@ -42,6 +42,7 @@ def allocate_address_block(port: int = PEER_PORT) -> int:
         All blocks are in use.
     """
     for step in range(250):
+        # The start depends on the process ID, so that concurrent runs try different blocks first.
         block = 1 + (7 * os.getpid() + step) % 250
         if block in _allocated_blocks:
             continue

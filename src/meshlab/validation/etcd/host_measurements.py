@@ -21,6 +21,7 @@ RECORD_BYTES = 256
 FSYNC_SAMPLES = 300
 ROUND_TRIPS = 200
 SLOW_LINK_DELAY_S = 0.02
+"""Links with a longer delay are measured with fewer round trips, to save time."""
 PUT_LOG_NAME = "latency-puts"
 THROUGHPUT_WINDOW_S = 0.01
 WARMUP_PUTS, WARMUP_S = 4000, 0.5

@@ -149,6 +149,7 @@ class EtcdModel:
             None,
         )
         if leader_event is None:
+            # The simulated group starts in term 1.
             terms = max((event.term for event in log if event.time > fault_time), default=1) - 1
             return SimulatedEtcdTrial(
                 None,
@@ -166,7 +167,7 @@ class EtcdModel:
         )
 
     def _sample_poll_delay(self, rng: np.random.Generator) -> float:
-        """Sample the time from an event until the next poll returns."""
+        """Sample the time from an event until the next poll returns. `host.ask` holds status call latencies."""
         return float(rng.random()) * self.experiment.poll + float(rng.choice(self.host.ask))
 
     def _sample_step_down_time(
@@ -208,6 +209,7 @@ class EtcdModel:
         """Sample the time from the fault until a put started after it succeeds at one surviving member."""
         timeout = self.experiment.client_timeout
         link_delay_s = self.experiment.link_delay
+        # Add one round trip for replication, and one for forwarding the put to the leader.
         latency = (
             float(rng.choice(self.host.put))
             + 2 * link_delay_s

@@ -122,6 +122,7 @@ async def _run_trial(
     deadline = fault_time + MAX_ELECTION_TIMEOUTS * experiment.election
     step_down_task = asyncio.create_task(_wait_for_step_down(group, experiment, leader, deadline))
     try:
+        # The result is (new leader, its status, time), or None on timeout.
         election = await group.wait_for_leader(followers, deadline)
         stepped_down_at = await step_down_task if experiment.fault.startswith("partition") else None
         term_increase = (

@@ -96,6 +96,8 @@ class _OverlayObserver:
         ]
         is_one_way = self.experiment.fault == "partition-one-way"
         is_restart = self.experiment.fault == "restart"
+        # `back_after` runs from the repair to two-way traffic, and `black_hole` from the fault. `carried_on` is
+        # how long the open direction of a one-way partition kept working.
         return MeshTrial(
             key_age=None,
             back_after=recovery_s,

@@ -90,6 +90,7 @@ class PairEvent:
     pair: int
     side: int
     kind: str
+    """Such as "cut" (the fault), "heal" (its repair), "noticed" (missing replies) or "last" (the final packet)."""
     t: float
     since: float = -1.0
 

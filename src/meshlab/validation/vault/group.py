@@ -79,6 +79,7 @@ class VaultProcesses:
         self.program = binaries.find(experiment.server or "bao")
         self.token = ""
         self.unseal_keys: list[str] = []
+        # The address and root token of the extra Vault that provides transit auto-unseal.
         self._transit_server = (
             f"{loopback(f'{NETWORK_PREFIX}.{block}.{experiment.members + 1}')}:{API_PORT}",
             secrets.token_hex(16),

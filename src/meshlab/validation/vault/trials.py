@@ -151,6 +151,7 @@ async def _run_sealed_restart_trial(
     await group.start_member(standby)
     serving_after = None
     while serving_after is None and time.monotonic() < fault_time + 4 * experiment.heartbeat:
+        # Vault's health endpoint returns 429 for an unsealed standby.
         if await group.fetch_health(standby) in (HTTP_OK, 429):
             serving_after = time.monotonic() - fault_time
         await asyncio.sleep(experiment.poll)

@@ -21,6 +21,7 @@ NO_BITS = np.uint64(0)
 ONE = np.uint64(1)
 ALL_BITS = np.uint64(0xFFFFFFFFFFFFFFFF)
 NEVER = 1 << 62
+"""A skip longer than any run, for a component that does not fail again."""
 _MAX_SKIP = 4.0e18
 _WORD_SHIFT = np.int64(6)
 _BIT_INDEX_MASK = np.int64(63)

@@ -30,6 +30,7 @@ AND = 0
 AT_LEAST = 1
 XOR = 2
 FIRST_EVENT = 2  # rows are the circuit's node numbers: row 1 is "true", the events follow
+# Indices into the `sums` array of `accumulate_weights`.
 FAILURE_COUNT = 0
 WEIGHT_SUM = 1
 SQUARED_WEIGHT_SUM = 2
@@ -186,6 +187,7 @@ def count_failed_cut_sets(
                 if word == NO_BITS:
                     break
             while word:
+                # The popcount is the index of the word's lowest set bit.
                 counts[64 * column + popcount((word & (~word + ONE)) - ONE)] += 1
                 word &= word - ONE
 

@@ -59,6 +59,7 @@ def mask_failures(causes: Causes, cause_lists: RaggedArray, index: int, tile: in
     """Clear the bits of `mask` in which any failure cause of machine or link `index` occurs."""
     cause_ids, starts = cause_lists
     for i in range(starts[index], starts[index + 1]):
+        # Redraw the failure bits (`causes[2]`) if they belong to another tile (`causes[3]`).
         if causes[3][cause_ids[i]] != tile:
             draw_cause(causes, cause_ids[i], tile)
         failure_bits = causes[2][cause_ids[i]]

@@ -21,15 +21,18 @@ if TYPE_CHECKING:
     Fanout = tuple[NDArray[np.int64], NDArray[np.int64], NDArray[np.int64]]
     """The parent gates of all nodes, the sign of each use (-1 if negated), and each node's start offset."""
 
+# Kinds of repair time distribution.
 CONSTANT = 0
 EXPONENTIAL = 1
 LOGNORMAL = 2
 UNIFORM = 3
+# Indices into the `sums` array of `simulate_histories`.
 DOWN_FRACTION_SUM = 0
 SQUARED_FRACTION_SUM = 1
 OUTAGE_COUNT = 2
 OUTAGE_HISTORY_COUNT = 3
 MAX_DOWN_FRACTION = 4
+# Component states.
 UP = 0
 WAITING = 1
 IN_REPAIR = 2
@@ -37,7 +40,11 @@ IN_REPAIR = 2
 
 @subroutine
 def draw_repair_time(streams: NDArray[np.uint64], component: int, kind: int, a: float, b: float) -> float:
-    """Draw a repair time. Lognormal times use the Box-Muller transform."""
+    """Draw a repair time. Lognormal times use the Box-Muller transform.
+
+    `a` is the constant, the exponential mean, the lognormal median or the uniform lower bound. `b` is the
+    lognormal sigma or the uniform upper bound.
+    """
     if kind == EXPONENTIAL:
         return a * draw_exponential(streams, component)
     if kind == LOGNORMAL:

@@ -65,6 +65,7 @@ def _periodic_test(*args: float) -> float:
     if len(args) == 5:
         rate, repair, interval, first_test, time = args
         args = (rate, rate, repair, interval, first_test, 0, 0, 1, 1, 0, time)
+    # Arguments: 3 is the test interval, 6 the test duration, and 5, 8 and 9 are probabilities.
     _require(args[3] > 0 and args[6] <= args[3], "the test interval must be > 0 and >= the test duration")
     _require(max(args[5], *args[8:10]) <= 1, "a probability must not exceed 1")
     return unavailability_with_repair(*args)

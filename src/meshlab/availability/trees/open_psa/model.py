@@ -39,6 +39,7 @@ class OpenPsaModel:
         self._problems: list[Problem] = list(self.names.problems)
         self._formulas: dict[str, GateFormula] = {}
         self._references_by_tree: set[tuple[str, str]] = set()
+        """A (fault tree name, event name) pair for each event or gate that the tree refers to."""
         self._gates = {gate.name: gate for gate in self.names.iter_definitions("gate")}
         for gate in self._gates.values():
             with self._collect_problems():

@@ -57,6 +57,7 @@ class SymbolTable:
         ]
         for table, name in lookups:
             definition = table.get(name)
+            # The kind "event" matches a gate, a basic event or a house event.
             if definition and kind in (definition.kind, "event"):
                 return definition
         parent_scope = scope.rpartition(".")[0]

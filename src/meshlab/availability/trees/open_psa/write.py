@@ -76,6 +76,7 @@ def _write_gate(
         case AnyOf() if len(parts) > 1:
             gate = xml.SubElement(gate, "and")
         case AtLeast(k, group):
+            # Fewer than k of n parts work exactly when at least n - k + 1 have failed.
             gate = xml.SubElement(gate, "atleast", min=str(len(group) - k + 1))
         case _:
             pass

@@ -26,6 +26,7 @@ class ElectionRecorder:
         self.log: list[ElectionEvent] = []
         self.leader_lost_at = 0.0
         self._current_leaders: dict[int, tuple[int, float, float]] = {}
+        """(term, election time, first commit time) by member id. The last is infinite until that commit."""
 
     def record_initial_leader(self, leader: RaftHost) -> None:
         self._current_leaders[leader.member_id] = (leader.term, 0.0, 0.0)
@@ -75,6 +76,7 @@ class ElectionRecorder:
         if tenure is not None:
             term, elected_at, serving_at = tenure
             self.leaderships.append(Leadership(host.name, term, elected_at, min(serving_at, now), now))
+            # A leader without a quorum already counts as lost. An infinite time marks the end of the run.
             if not host.lacks_quorum and now < math.inf:
                 self.leader_lost_at = now
             host.lacks_quorum = False

@@ -14,7 +14,7 @@ from meshlab.simulate.tracks import Track, collect_change_times
 
 @dataclass
 class RaftEnvironment:
-    """The conditions that one Raft group experiences in one replicate.
+    """The conditions that one Raft group experiences in one replicate (random run).
 
     - ``running[m]``: member m's process is up and, for Vault, unsealed.
     - ``frozen[m]``: it is paused.

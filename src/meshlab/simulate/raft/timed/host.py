@@ -48,6 +48,7 @@ class RaftHost:
     writing: bool = False
     applied: int = 0
     backlog: list[Callable[[float], None]] = field(default_factory=list)
+    """The deliveries and write completions that wait while the process is paused (`frozen`)."""
     alarm_generation: int = 0
     due_tick: int = -1
     last_tick: int = 0

@@ -26,10 +26,12 @@ class QuiescentGroup(Protocol):
     environment: RaftEnvironment
     settings: RaftSettings
     tick: float
+    """Seconds per tick."""
     retention_s: float
     recorder: ElectionRecorder
     hosts: dict[int, RaftHost]
     dirty: bool
+    """Set to make the group re-evaluate leader contact and timers after the current event."""
 
     def reaches(self, sender: RaftHost, host: RaftHost) -> bool: ...
     def tick_at(self, host: RaftHost, now: float) -> int: ...

@@ -48,7 +48,7 @@ _TICK_TOLERANCE = 1e-9
 
 
 class TimedGroup:
-    """One Raft group in one replicate.
+    """One Raft group in one replicate (random run).
 
     Parameters
     ----------
@@ -99,6 +99,7 @@ class TimedGroup:
         self.members: dict[str, RaftHost] = {}
         self._ids = {name: member_id for member_id, name in enumerate(environment.members, 1)}
         self._last_arrival: dict[tuple[int, int], float] = {}
+        """The latest delivery time by (sender id, recipient id), which keeps messages in order."""
         self._open_links: set[tuple[int, int]] = set()
         self._connected: dict[int, list[RaftHost]] = {}
         self.dirty = True  # whether `_update_hosts` has work to do
@@ -443,6 +444,7 @@ class TimedGroup:
                 return
             host.due_tick = -1
             if host.is_active:
+                # Count the skipped ticks except the last, which `action` performs.
                 host.member.election_elapsed += tick - 1 - host.last_tick
                 host.last_tick = tick
                 action(host, now)
@@ -484,6 +486,7 @@ class TimedGroup:
         host = self.hosts.get(message.to)
         if host is None or not host.up or not self.reaches(sender, host):
             return
+        # A follower that is in sync needs no simulated heartbeat, unless the heartbeat confirms a read.
         if (
             message.kind is MessageType.HEARTBEAT
             and not message.context
@@ -546,6 +549,7 @@ class TimedGroup:
             self.arm(host, now)
 
     def _handle_transition(self, host: RaftHost, before: RoleSnapshot, now: float) -> None:
+        """Record a change from `before`, the member's earlier (role, term, leader), and reset its timers."""
         member = host.member
         role = member.role
         if (
@@ -601,6 +605,7 @@ class TimedGroup:
         return complete
 
     def _finish_batch(self, host: RaftHost, batch: Ready, sent: bool, now: float) -> None:
+        """Persist and apply a batch. Send its messages unless they were `sent` before the write."""
         before = self.recorder.capture(host)
         host.store(batch.hard, batch.snapshot, batch.entries)
         membership_changed = host.apply(batch.committed)

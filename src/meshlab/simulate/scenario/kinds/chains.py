@@ -47,6 +47,7 @@ class Rewind(FaultKind):
 
     name = "rewind"
     keys = ("by",)
+    # The fault stops its target, so it cannot overlap another fault that does.
     stops = True
 
     def read(self, item: FaultEntry) -> dict[str, Any] | None:

@@ -22,7 +22,11 @@ KUBELET = "kubelet"
 
 
 class FaultArguments(Protocol):
-    """The fields of `scenario.Fault` that a fault kind may read."""
+    """The fields of `scenario.Fault` that a fault kind may read.
+
+    `at`, `lasts` and `until` are its start, duration and end in seconds. `groups` are the sides of a network
+    fault. `back` is the seconds of blocks that a blockchain node loses.
+    """
 
     @property
     def at(self) -> float: ...
@@ -133,6 +137,7 @@ class FaultKind(ABC):
     name: ClassVar[str]
     keys: ClassVar[tuple[str, ...]] = ("for",)
     stops: ClassVar[bool] = False
+    """Whether the fault stops its target, as a failure or restart does."""
 
     def read(self, item: FaultEntry) -> dict[str, Any] | None:
         """Parse an entry into the kind-specific fields of `scenario.Fault`, or return None if it is invalid."""

@@ -1,4 +1,7 @@
-"""Faults of machines, their disks and single processes, and the failure of any component."""
+"""Faults of machines, their disks and single processes, and the failure of any component.
+
+`keys` lists a kind's optional keys in a scenario file. Kinds with `stops` cannot overlap on the same target.
+"""
 
 from __future__ import annotations
 

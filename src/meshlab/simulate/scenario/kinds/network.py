@@ -37,6 +37,7 @@ class Partition(NetworkFaultKind):
 
     name = "partition"
     keys = ("direction", "for")
+    """The keys that a scenario file may add to this fault. "for" is its duration."""
 
     def read(self, item: FaultEntry) -> dict[str, Any] | None:
         groups = self._parse_groups(item)
@@ -82,6 +83,7 @@ class Partition(NetworkFaultKind):
         else:
             text = f"partition between {' and '.join(sides)}"
         window = (fault.at, fault.until, f"{text} since {humanize_duration(fault.at)}")
+        # A partition is a path with no added latency and 100 % packet loss.
         effects.paths.append(PathFault(fault.groups, forward, 0.0, 1.0, window))
 
     def describe(self, fault: FaultArguments) -> str:

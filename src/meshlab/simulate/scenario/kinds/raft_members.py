@@ -24,7 +24,9 @@ class RaftMemberFaultKind(FaultKind):
     """Base class for faults of Raft groups that use one of `engines`. Vault may also be named by its workload."""
 
     keys: ClassVar[tuple[str, ...]] = ("machine", "for")
+    """The keys that a scenario file may add to this fault. "for" is its duration."""
     engines: ClassVar[tuple[str, ...]] = ("hashicorp",)
+    """The Raft implementations to which the fault applies: "etcd", or "hashicorp" for Vault."""
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         return self._check_group(component.name, topology)
