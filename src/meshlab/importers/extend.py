@@ -130,6 +130,10 @@ def _find_existing_workloads(base: Topology, partial_component: PartialComponent
 def _build_application(
     partial_component: PartialComponent, components: dict[str, Component], updated: set[str]
 ) -> Workload:
+    """Build an imported workload, replacing its namesake in `components` unless that name is in `updated`.
+
+    Generated names are truncated so that they stay within 63 characters with their suffix.
+    """
     fields = {key: value for key, value in partial_component.fields.items() if key not in _PROFILE_FIELDS}
     gaps = (
         ("role: imported as an application, so that plans do not deploy it",)

@@ -43,6 +43,7 @@ def extract_diagrams(text: str, file: str = "") -> SplitDocument:
     lines = text.split("\n")
     fenced_diagrams = []
     for begin, end, content in _find_diagram_fences(text):
+        # Add one for 1-based line numbers and one for the opening fence.
         fenced_diagrams.append(Diagram(content, begin + 2, _detect_diagram_type(content)))
         lines[begin:end] = [""] * (end - begin)
     if not fenced_diagrams and (plantuml_matches := list(_UNFENCED_PLANTUML.finditer(text))):

@@ -87,6 +87,7 @@ class PartialSpec:
     settings: Mapping[str, Any] = field(default_factory=dict)
     absent: frozenset[type[Component]] = frozenset()
     drawn: tuple[DrawnEdge, ...] = ()
+    """The arrows of a source diagram."""
     left_out: tuple[str, ...] = ()
     questions: tuple[UnclassifiedItem, ...] = ()
     field_locations: Mapping[str, str] = field(default_factory=dict)

@@ -25,8 +25,10 @@ _ELEMENT_PATTERN = re.compile(
     rf"(?:(?P<kind>{_ELEMENT_KEYWORD_REGEX})\b\s*)?(?P<name>{_ELEMENT_NAME_REGEX})?(?:\s+as\s+(?P<as>{_ELEMENT_NAME_REGEX}))?(?P<rest>(?:\s*<<.{{1,80}}?>>|\s*#\S+"
     r"|\s*\$\w+|\s*\[\[.{1,300}?\]\])*)\s*(?P<open>[{\[])?"
 )
+# The group `given` is the argument list.
 _MACRO = re.compile(r"(?P<macro>[A-Za-z]\w*)\((?P<given>.{0,2000})\)\s*(?P<open>\{)?")
 _MACRO_ARGUMENT = re.compile(r"\s*(?:\$\w+\s*=\s*)?(?:\"([^\"]*)\"|([^,\"]*))\s*(?:,|$)")
+# The groups `one` and `other` are the quoted labels at the ends `a` and `b`.
 _ARROW = re.compile(
     rf"(?P<a>{_ELEMENT_NAME_REGEX})\s*(?:\"(?P<one>[^\"]{{0,80}})\"\s*)?(?P<arrow>[<*o|^+#0]{{0,2}}[-.=~]++(?:\[[^\]]{{0,80}}\])?"
     rf"(?:(?:left|right|up|down|le?|ri?|up?|do?)(?=[-.=~]))?[-.=~]*[>*o|^+#0]{{0,2}})\s*"
@@ -148,6 +150,7 @@ class _PlantUmlParser:
             self.add(_parse_id(arguments[0]), label, line, frame=bool(match["open"]))
 
     def add(self, id_: str, label: str, line: int, *, frame: bool = False) -> None:
+        """Add a node or, with `frame`, open a subgraph that contains the following elements."""
         parent = self.open_subgraphs[-1] if self.open_subgraphs else ""
         kind = Subgraph if frame else Node
         if frame or id_ not in self.boxes:

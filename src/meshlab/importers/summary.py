@@ -1,4 +1,4 @@
-"""Summarize an import for the user: machines found, items skipped and values assumed."""
+"""Summarize an import for the user: machines found, items skipped and values assumed (gaps)."""
 
 from __future__ import annotations
 

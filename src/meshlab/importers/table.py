@@ -1,4 +1,7 @@
-"""The registry of importers and exporters, and `import_design`, which detects each file's format."""
+"""The registry of importers and exporters, and `import_design`, which detects each file's format.
+
+A gap is a "field: reason" note about a value that an import assumed or could not read.
+"""
 
 from __future__ import annotations
 

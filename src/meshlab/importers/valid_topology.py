@@ -1,4 +1,7 @@
-"""Build a valid topology from a partial spec, replacing invalid CIDR ranges and Raft settings with defaults."""
+"""Build a valid topology from a partial spec, replacing invalid CIDR ranges and Raft settings with defaults.
+
+Each replacement is recorded as a gap: a "field: reason" note about an assumed value.
+"""
 
 from __future__ import annotations
 

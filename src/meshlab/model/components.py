@@ -66,7 +66,7 @@ class Site(Component):
     place: Literal["aws-region", "cloud", "datacentre"] = "datacentre"
     provider: str = ""
     region: str = ""
-    network: str = ""
+    network: str = ""  # CIDR
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -132,7 +132,7 @@ class Machine(Component):
     instance_type: str = ""
     cores: int = 0
     memory: float = 0.0
-    network_rate: float = 0.0
+    network_rate: float = 0.0  # Bits per second
     disks: tuple[Disk, ...] = ()
     sysctls: tuple[str, ...] = ()
     boot: Distribution = Distribution.lognormal(90.0, 0.35)
@@ -173,7 +173,7 @@ class Link(Component):
     b: str
     latency: Distribution
     loss: float = 0.0
-    bandwidth: float = 0.0
+    bandwidth: float = 0.0  # Bits per second
     mtu: int = 1500
     routed: bool = False
 
@@ -293,6 +293,7 @@ class Workload(Component):
     snapshot_every: float = 0.0
     grace_period: float = 0.0
     group: str = ""
+    """The name of the Raft group that its pods form; empty if there is none."""
     image: str = ""
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = ""
     cores: float = 0.0
@@ -301,7 +302,9 @@ class Workload(Component):
     extended_resources: tuple[tuple[str, float], ...] = ()
     controller: Controller = "deployment"
     unscheduled: int = 0
+    """How many of the `replicas` are not placed on `machines`."""
     max_replicas: int = 0
+    """The autoscaler's upper limit; 0 without an autoscaler."""
     namespace: str = "default"
     labels: Labels = ()
     node_selector: str = ""

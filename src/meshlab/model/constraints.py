@@ -79,6 +79,7 @@ class DisruptionBudget:
         """
 
         def to_pod_count(value: int | str) -> int:
+            # -(-a // b) rounds up, as Kubernetes does for percentages.
             return value if isinstance(value, int) else -(-int(value.rstrip("%")) * replicas // 100)
 
         if self.max_unavailable is None:

@@ -90,7 +90,11 @@ class Failover:
         self.initial = initial_placement(topology)
 
     def find_eviction_suspended_nodes(self, unreachable: Collection[str]) -> set[str]:
-        """Return the unreachable machines that keep their pods because their zone is in partial disruption."""
+        """Return the unreachable machines that keep their pods because their zone is in partial disruption.
+
+        Kubernetes stops evicting in a small zone when more than two nodes and most of the zone, but not all,
+        are down.
+        """
         zones = {name: self._topology.machine(name).place for name in unreachable}
         disrupted_zones = {
             zone
@@ -122,6 +126,7 @@ class Failover:
 
 
 def _has_gap(component: Component, key: str) -> bool:
+    """Return whether an import had to assume the value of the field `key`."""
     return any(gap.partition(":")[0] == key for gap in component.gaps)
 
 

@@ -28,6 +28,7 @@ VERSIONS = {
 """The version that this release writes, by the name in the format's marker. See docs/compatibility.md."""
 
 _TITLES = {"strongbox": "secret store", "copy": "snapshot", "gathered": "evidence index"}
+"""What error messages call the formats whose stored names are not descriptive."""
 
 
 class NewerFormat(InputError):

@@ -59,6 +59,7 @@ class Measurement:
     limit: float
     stated_limit: float
     in_spec: bool
+    """Whether `subject` was a component of the spec when the series was read."""
     source: str
     times: tuple[float, ...] = field(default=(), repr=False, compare=False)
     values: tuple[float, ...] = field(default=(), repr=False, compare=False)

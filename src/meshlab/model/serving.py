@@ -31,7 +31,10 @@ NO_SERVICES = (
 
 
 class Conditions(ABC, Generic[T]):
-    """The elementary conditions that availability depends on, and how to combine them."""
+    """The elementary conditions that availability depends on, and how to combine them.
+
+    `T` is a boolean or a symbolic formula. ``all_of(())`` stands for true and ``any_of(())`` for false.
+    """
 
     topology: Topology
 

@@ -384,7 +384,7 @@ def _require_strings(value: object, field_name: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True)
 class Difference:
-    """A period in which two timelines disagree about the state of a component."""
+    """A period in which two timelines disagree about a component. In ``a - b``, `ours` is the state in ``a``."""
 
     component: str
     start: float

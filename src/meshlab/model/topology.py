@@ -92,6 +92,7 @@ class Topology:
     settings: ControlPlane = ControlPlane()
     left_out: tuple[str, ...] = ()
     origin: str = ""
+    """Where the topology came from, usually a file name."""
     tables: Tables = Tables()
     inputs: Inputs = field(default=Inputs(), repr=False)
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)

@@ -65,6 +65,7 @@ _NUMBER_WITH_UNIT_PATTERN = re.compile(
 _COMPOUND_DURATION_PATTERN = re.compile(r"(?:\d+(?:\.\d+)?(?:h|min|m|ms|s|d)){2,}", re.ASCII)
 GO_UNITS = {unit: _DURATION_UNITS[unit] for unit in ("ns", "us", "µs", "ms", "s", "m", "h")} | {"μs": 1e-6}
 DURATION_TERM = re.compile(r"(\d+(?:\.\d*)?|\.\d+)([a-zµμ]+)", re.ASCII)
+# The decimal suffixes start at n (1000^-3), u and m.
 _QUANTITY_MULTIPLIERS = {
     suffix: Decimal(1000) ** power for power, suffix in enumerate((*"num", "", *"kMGTPE"), -3)
 }
@@ -156,7 +157,7 @@ def parse_go_duration(text: str) -> float | None:
     """Parse a duration to seconds as Go's ``time.ParseDuration`` does; return None if it is invalid."""
     unsigned = text[1:] if text.startswith(("+", "-")) else text
     seconds = 0.0 if unsigned == "0" else sum_duration(unsigned, GO_UNITS)
-    if seconds is None or seconds > 2**63 / 1e9:
+    if seconds is None or seconds > 2**63 / 1e9:  # Go stores a duration as int64 nanoseconds.
         return None
     return -seconds if text.startswith("-") else seconds
 

@@ -22,7 +22,7 @@ TALOS_REQUIREMENTS = {
 """Memory in bytes and CPU cores by role, from the Talos system requirements."""
 MEMORY_TOLERANCE = 0.93
 """The ratio of GB to GiB: a spec that gives 2GB of memory means 2 GiB."""
-MAX_PLAUSIBLE_REPAIR_S = 2 * 31_557_600.0
+MAX_PLAUSIBLE_REPAIR_S = 2 * 31_557_600.0  # Two years
 MAX_PLAUSIBLE_UNAVAILABILITY = 0.5
 SOLANA_SYSCTLS = {"net.core.rmem_max": 134217728, "net.core.wmem_max": 134217728, "vm.max_map_count": 1000000}
 
@@ -120,6 +120,7 @@ def check_machine_overcommitted(topology: Topology) -> Iterator[Finding]:
     placement = place(topology)
     for machine in topology.machines:
         workloads = list(placement.pods_on(machine.name))
+        # Clearing `gaps` makes assumed sizes count as limits. `Finding.on` then downgrades the finding to info.
         limits = placement.allocatable(machine.name) | allocatable(replace(machine, gaps=()))
         for resource, requested in placement.requested(machine.name).items():
             limit = limits[resource]

@@ -86,7 +86,10 @@ def _is_in_network(address: str, network: str) -> bool:
 
 
 def _matches_source(topology: Topology, source: str, machine: Machine) -> bool:
-    """Return whether a firewall source (a CIDR or a component name) includes a machine."""
+    """Return whether a firewall source (a CIDR or a component name) includes a machine.
+
+    An unknown address matches every CIDR, so that it is not reported as blocked.
+    """
     if "/" in source:
         has_address = bool(machine.address) and is_specified(machine, "address")
         return is_internet(source) or not has_address or _is_in_network(machine.address, source)

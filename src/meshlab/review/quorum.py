@@ -235,7 +235,7 @@ def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
     """Flag Raft groups that lose quorum when a single zone fails."""
     for group in topology.raft_groups:
         if len(group.voters) < 3:
-            continue
+            continue  # The rules single-voter and even-voters report these.
         voters = [topology.machine(name) for name in group.voters if name in topology]
         places = Counter(machine.place for machine in voters)
         for place, count in sorted(places.items()):
@@ -300,6 +300,7 @@ def check_single_voter(topology: Topology) -> Iterator[Finding]:
                 f"raft-groups {group.name}: voters {group.voters[0]}",
                 "Use three voters in three zones, and store snapshots on another machine.",
             )
+            # An import marks "machines" as assumed if it had to guess the number of machines.
             yield finding.on((machine, "machines")) if machine else finding
 
 

@@ -89,7 +89,7 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
     from meshlab.model.scheduling.redundancy import first_few
 
     if all(workload.mobility == "none" for workload in topology.all_workloads):
-        return
+        return  # No pod can move, so spare capacity does not matter.
     # Other rules report pods that are already Pending and losses of quorum.
     already_pending = set(place_on_ready_nodes(topology, reschedule=True).pending)
     losses_by_kind: dict[tuple[str, bool], list[tuple[Loss, list[Pending]]]] = {}

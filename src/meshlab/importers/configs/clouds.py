@@ -32,7 +32,7 @@ _TALOS_IMAGE = re.compile(
 
 @dataclass(frozen=True)
 class _MachineSchema:
-    """The dotted attribute paths at which a resource type stores each machine field.
+    """The dotted attribute paths at which a resource type stores each machine field. Spaces separate alternatives.
 
     `provider` is the scheme of a node's providerID. It is empty for on-premises machines.
     """
@@ -42,7 +42,7 @@ class _MachineSchema:
     location: str = ""
     cores: str = ""
     memory: str = ""
-    unit: float = _MIB
+    unit: float = _MIB  # Bytes per unit of `memory`
     address: str = ""
     sockets: str = ""
     host: str = ""

@@ -218,7 +218,9 @@ class _ClusterApiReader:
             yield manifest, ("spec", "controlPlaneConfig", "controlplane")
         reference = (*spec, "bootstrap", "configRef")
         for referenced in self._find_manifests(
-            manifest.text(*reference, "kind") or "-", manifest.text(*reference, "name")
+            # "-" matches nothing, whereas an empty kind would match the documents that have none.
+            manifest.text(*reference, "kind") or "-",
+            manifest.text(*reference, "name"),
         ):
             yield referenced, ("spec", "template", "spec")
 

@@ -46,6 +46,7 @@ class Document:
         self.line_offset = line_offset
         self.path_prefix = path_prefix
         self._timer = timer
+        # A read path counts as used with its whole subtree. A visited path can still have unread children.
         self._read_paths: set[Keys] = set()
         self._visited_paths: set[Keys] = set()
         self._unusable_reasons: dict[Keys, str] = {}

@@ -114,7 +114,7 @@ class _InventoryReader:
         self.file = Path(table.file).name
         self.units = {column: unit.replace(" ", "") for column, unit in table.units.items()}
         self.problems: list[Problem] = []
-        self.lines: dict[str, int] = {}
+        self.lines: dict[str, int] = {}  # By machine name
         unassigned_columns = {}
         for column in table.columns:
             header = re.sub(r"[\W_]", "", column)
@@ -277,6 +277,7 @@ class _InventoryReader:
         return self._parse_integer(cell, unit)
 
     def _parse_size(self, cell: str, header_unit: str) -> tuple[int, float, str]:
+        """Split a size such as ``2x 16GB`` into count, value and unit."""
         match = _SIZE_PATTERN.fullmatch(cell.strip().lstrip("'"))
         if not match or (value := parse_amount(match[2], self.table.decimal)[0]) < 0:
             raise ValueError(f"{cell[:40]!r} is not a size such as 16GiB")

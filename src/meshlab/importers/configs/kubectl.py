@@ -64,7 +64,7 @@ def parse_intact_export(text: str, file: str) -> Export:
 
 
 def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec:
-    """Return the machines and workloads of a snapshot. What it does not cover becomes gaps.
+    """Return the machines and workloads of a snapshot. Anything that was not read is noted in `gaps`.
 
     `running` declares that the snapshot is of a running cluster, even if none of its objects shows that.
 

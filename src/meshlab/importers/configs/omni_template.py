@@ -110,7 +110,7 @@ class _OmniTemplateReader:
             return 0
         numbers = [{entry.text(*key_path) for key_path in key_paths} for entry in machine_sets]
         for entry, key_path in product(machine_sets, key_paths):
-            entry.text(key_path[0], "type")
+            entry.text(key_path[0], "type")  # Mark the key as read, so that it is not reported as skipped.
         common_values = numbers[0] if numbers and all(entry == numbers[0] for entry in numbers) else set()
         return min((int(number) for number in common_values if number.isdecimal()), default=0)
 
@@ -122,7 +122,7 @@ class _OmniTemplateReader:
             elif document.has(*keys, "inline"):
                 line = document.line(*keys, "inline")
                 config = self.patches.apply_inline(config, document.value(*keys, "inline"), line)
-            document.subdocument(*keys)
+            document.subdocument(*keys)  # Mark the patch's other keys as read.
         return config
 
     def _read_machine_set(self, cluster_settings: TalosSettings, document: Document) -> list[ConfiguredNode]:

@@ -50,11 +50,11 @@ def role_by_tags(values: Mapping[str, Any]) -> str:
         *as_strings(values.get("tags")),
         *re.split(r"[;, ]", as_string(values.get("tags"))),
     ]
-    return min(filter(None, map(parse_role, words)), default="")
+    return min(filter(None, map(parse_role, words)), default="")  # "control-plane" wins over "worker".
 
 
 def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Return the role that one of a machine's names suggests, as a field and its gap."""
+    """Return the role that one of a machine's names suggests, as a field and a note that it is a guess."""
     for role, pattern in _ROLE_NAME_PATTERNS:
         if any(map(pattern.search, names)):
             return {"role": role}, (f"role: inferred {role} from the name",)
@@ -64,6 +64,7 @@ def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
 def is_outside_cluster(*names: str) -> bool:
     """Return whether the names suggest a machine outside the cluster: ``worker-lb``, but not ``worker-db-1``."""
     pool_name_pattern = _compile_word_pattern(r"db|database|monitoring|mg[mn]t|management|runner")
+    # Only the first three patterns are unambiguous.
     is_node = any(pattern.search(name) for _, pattern in _ROLE_NAME_PATTERNS[:3] for name in names)
     return any(
         _NON_CLUSTER_NAME_PATTERN.search(pool_name_pattern.sub("-", name) if is_node else name)

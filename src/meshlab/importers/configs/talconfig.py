@@ -152,7 +152,7 @@ def _read_node(
     if disk := document.text(*keys, "installDisk"):
         config.disk = disk, document.locate(*keys, "installDisk")
     elif document.has(*keys, "installDiskSelector"):
-        document.subdocument(*keys, "installDiskSelector")
+        document.subdocument(*keys, "installDiskSelector")  # Mark it as read.
         config.disk = "a disk matched by a selector", document.locate(*keys, "installDiskSelector")
     if not document.flag(*keys, "overridePatches"):
         config = _apply_patches(config, document, patches, group)

@@ -226,7 +226,7 @@ def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:
 
 
 def _mark_unknown_count(component: PartialComponent, evaluation: HclEvaluation) -> PartialComponent:
-    """Add a gap to a machine whose instance count could not be resolved."""
+    """Add a gap (a note about an assumed value) to a machine whose instance count could not be resolved."""
     address = component.where.partition(": ")[2]
     reason = next(
         (

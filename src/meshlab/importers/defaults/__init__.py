@@ -122,7 +122,7 @@ def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
             left_out.append(
                 f"{partial.where}: {partial.name} on {', '.join(missing[:5])}: no imported file defines these machines"
             )
-            if "controller" in partial.ids:
+            if "controller" in partial.ids:  # A workload that was read from Kubernetes objects.
                 partials.append(map_nodes_to_machines(partial, {name: name for name in defined_machines}))
                 continue
             if not defined_machines:

@@ -27,7 +27,7 @@ def build_networks(partial_spec: PartialSpec) -> model.Networks:
 
 
 def describe_cluster_defaults(partial_spec: PartialSpec, ranges: model.Networks) -> Iterator[str]:
-    """Yield a gap for each assumed version and CIDR."""
+    """Yield a gap (a "field: reason" note) for each assumed version and CIDR."""
     versions = model.Versions()
     for key in ("talos", "kubernetes"):
         if key not in partial_spec.versions:

@@ -1,4 +1,7 @@
-"""Build a component from its specified fields and a template, recording each assumption as a gap."""
+"""Build a component from its specified fields and a template.
+
+Each assumed value is recorded as a gap, a "field: reason" note on the component.
+"""
 
 from __future__ import annotations
 

@@ -13,6 +13,7 @@ from meshlab.model.topology import Topology
 
 def build_links(partial_spec: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Link]:
     """Link each pair of sites and of zones in a site. Data centres and single-zone sites get an internal link."""
+    # The reference cluster lists a link between zones first, and the link between its sites last.
     inter_zone = reference.links[0]
     internal = next(link for link in reference.links if link.a == link.b)
     wan = reference.links[-1]

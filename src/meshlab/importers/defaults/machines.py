@@ -1,4 +1,8 @@
-"""Build the machines and hypervisors of a design. A size that no file or catalogue gives stays unknown."""
+"""Build the machines and hypervisors of a design. A size that no file or catalogue gives stays unknown.
+
+A gap is a "field: reason" note about an assumed value, and "drawn" means imported from a diagram. Virtual
+machines take their defaults from the reference cluster's EC2 control plane, and physical ones from its workers.
+"""
 
 from __future__ import annotations
 

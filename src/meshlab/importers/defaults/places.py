@@ -241,6 +241,7 @@ class _SiteAssigner:
             text = str(network)
             reason = f"the design gives no address ranges; {network} covers the listed addresses"
         else:
+            # Cloud sites start at 10.20.0.0/16 and data centres at 10.40.0.0/16. Both overflow to 10.100.0.0/16.
             base_octet = 40 if site.get("place", "datacentre") == "datacentre" else 20
             octets = (*range(base_octet + site_index, base_octet + 20), *range(100, 200))
             text = ranges.first_free_range((f"10.{n}.0.0/16" for n in octets), self.taken_ranges)

@@ -1,4 +1,7 @@
-"""Build the overlay, Omni, Raft groups, services and workloads of an imported design."""
+"""Build the overlay, Omni, Raft groups, services and workloads of an imported design.
+
+Each assumed value is recorded as a gap, a "field: reason" note on its component.
+"""
 
 from __future__ import annotations
 

@@ -39,7 +39,10 @@ class DiagramImporter:
         return True
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
-        """Import the diagrams and prose. Raise `InputError` if they contain no machines."""
+        """Import the diagrams and prose. Raise `InputError` if they contain no machines.
+
+        `said_as` maps the ids or labels of diagram elements to the kinds that the user assigned with ``--as``.
+        """
         document = extract_diagrams(text, file)
         rows = parse_host_tables(document.prose, Path(file).name)
         kubectl_spec = parse_pasted_nodes(document.prose, Path(file).name)

@@ -93,7 +93,7 @@ class _DiagramInterpreter:
         self.components: list[PartialComponent] = []
         self.left_out: list[str] = []
         self.questions: list[UnclassifiedItem] = []
-        self.names: dict[str, tuple[str, ...]] = {}
+        self.names: dict[str, tuple[str, ...]] = {}  # The component names of each imported box, by box id.
 
     def run(self) -> PartialSpec:
         if not self.hosts:

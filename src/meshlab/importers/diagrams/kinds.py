@@ -101,7 +101,7 @@ SYSTEM_SOFTWARE = re.compile(
 
 
 def describe_external_etcd(hosts: Sequence[str], where: str) -> str:
-    """Return the gap for a design with dedicated etcd hosts."""
+    """Return the note that etcd is assumed to run on the control plane, although the design has dedicated hosts."""
     return f"voters: {where} has separate etcd hosts ({', '.join(hosts[:5])}); assuming etcd runs on the control plane"
 
 

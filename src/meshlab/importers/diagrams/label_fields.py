@@ -97,7 +97,10 @@ def find_addresses(text: str) -> list[str]:
 
 
 def expand_short_address(text: str, ancestor_labels: Sequence[str]) -> str:
-    """Expand a line such as ".211" with the CIDR of the nearest enclosing frame."""
+    """Expand a line such as ".211" with the CIDR of the nearest enclosing subgraph.
+
+    Return an empty string for a network larger than a /24, where the last octet is ambiguous.
+    """
     last_octet = re.search(r"^\s*\.(\d{1,3})\s*$", text, re.MULTILINE)
     network = next((cidr for label in ancestor_labels for cidr in find_cidrs(label)), "")
     if last_octet is None or not network or int(network.partition("/")[2]) < 24:
@@ -118,7 +121,7 @@ def find_cidrs(text: str) -> list[str]:
 
 
 def parse_link_fields(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Return the `Link` fields in a text, and gaps for ambiguous values."""
+    """Return the `Link` fields in a text, and a gap (a note on the assumption made) for each ambiguous value."""
     fields: dict[str, Any] = {}
     gaps: list[str] = []
     if latency := _LATENCY.search(text):

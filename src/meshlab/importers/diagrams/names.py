@@ -128,7 +128,7 @@ def parse_machine_names(text: str) -> MachineNames | None:
     suffix = line[match.end() :]
     if _HARDWARE_SUFFIX.fullmatch(suffix):
         return None  # "Node 1 NVMe" is a disk of node 1
-    role = detect_role(f"{match['stem']}1")
+    role = detect_role(f"{match['stem']}1")  # "controller" counts as a role only before a number.
     range_match = re.fullmatch(r"-(\d{1,4})", match["rest"])
     if range_match and " " in match["gap"]:
         suffix = f"..{range_match[1]}"  # "worker 1-8", unlike the host worker-1-8

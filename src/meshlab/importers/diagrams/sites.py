@@ -31,7 +31,7 @@ class SiteResolver:
     tree: DiagramTree
     prose: str
     file: str
-    parts: dict[str, PartialComponent] = field(default_factory=dict)
+    parts: dict[str, PartialComponent] = field(default_factory=dict)  # The sites, by name.
     zones: dict[str, PartialComponent] = field(default_factory=dict)
     frames: dict[str, str] = field(default_factory=dict)
 

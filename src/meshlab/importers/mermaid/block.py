@@ -105,6 +105,7 @@ class _BlockParser:
             return parse_shape_label(self.text, offset)
         except MermaidSyntaxError as error:
             self.unread.append(Problem(self.file, self.source.line(error.at), 0, str(error)))
+            # Skip the rest of the line. The modulo turns -1 (no newline) into the end of the text.
             return self.text.find("\n", offset) % (len(self.text) + 1), None
 
     def _skip_width(self, offset: int) -> int:

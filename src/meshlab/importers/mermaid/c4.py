@@ -12,6 +12,7 @@ from meshlab.importers.mermaid.labels import render_label
 from meshlab.importers.mermaid.source import MermaidSource
 from meshlab.model.errors import Problem
 
+# The group `what` is the macro name, and `said` is its argument list.
 _ELEMENT = re.compile(
     r'\s*+(?P<what>\w++)[ \t]*+\((?P<said>(?>[^()"\n]++|"[^"]*+")*+)\)(?>(?P<opens>\s*+\{))?+'
 )
@@ -75,6 +76,7 @@ class _C4Parser:
         macro = element["what"]
         arguments = _parse_arguments(element["said"])
         line = self.source.line(element.start("what"))
+        # Argument 0 is the id. People and systems have no technology, and a boundary is labelled by its name only.
         if (box := _NODE_MACRO.fullmatch(macro)) and arguments:
             label = _label(arguments[1 : 3 if box["plain"] else 4])
             self.nodes[arguments[0]] = Node(arguments[0], label, self.open_subgraphs[-1], line)

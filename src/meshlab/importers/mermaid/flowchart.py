@@ -229,7 +229,7 @@ class _FlowchartParser:
         return match.end() if match else offset
 
     def _register_nodes(self, references: list[_NodeReference], member: bool = False) -> None:
-        """Add or update nodes. The last label of a node wins."""
+        """Add or update nodes. The last label of a node wins. With `member`, they also join the open subgraph."""
         for node in references:
             existing = self.nodes.get(node.id)
             if existing is None or node.label or (node.label == "" and existing.label == node.id):

@@ -26,7 +26,7 @@ class MermaidSource:
         self.text = "\n".join(line for _, line in numbered_lines)
         self._lines = [number for number, _ in numbered_lines] or [first_line]
         self._starts = [0, *accumulate(len(line) + 1 for _, line in numbered_lines)]
-        self.begin = len(self.text) - len(self.text.lstrip())
+        self.begin = len(self.text) - len(self.text.lstrip())  # The offset of the opening keyword.
         keyword = _KEYWORD.match(self.text, self.begin)
         self.kind = "flowchart" if _FLOWCHART.match(self.text, self.begin) else keyword[0] if keyword else ""
 

@@ -37,6 +37,7 @@ def find_secret_value_spans(data: bytes, offset: int, *, has_more_input: bool) -
     """
     scanner = None
     if data[offset : offset + 1] == b'"':
+        # JSON nested in one, two or three strings has 1, 3 or 7 backslashes before each quote.
         prefix = data[max(0, offset - 7) : offset]
         backslashes = len(prefix) - len(prefix.rstrip(b"\\"))
         quote_start = offset - backslashes
@@ -105,7 +106,7 @@ class _JsonScanner:
             if depth < 0:
                 return
             offset = end + 1
-        if len(data) - offset < 200:
+        if len(data) - offset < 200:  # The end of the buffer may have cut off the next key.
             yield _MappingEntry(b"")
 
     def find_value_spans(self, data: bytes, entry: _MappingEntry) -> list[Span] | None:

@@ -59,7 +59,7 @@ class SecretPattern(NamedTuple):
         match = self.secret.match(data, offset)
         if match is None:
             return []
-        if has_more_input and match.end() > len(data) - 8:
+        if has_more_input and match.end() > len(data) - 8:  # The secret may continue in the next chunk.
             return NEEDS_MORE_INPUT
         if not match["secret"] or not self.confirm(match):
             return []
@@ -71,6 +71,8 @@ class SecretPattern(NamedTuple):
 
 
 _KEY_SEPARATOR = rb"(?:\\*[\"'])?[ \t]*[:=]"
+# Groups: `named` is the closing quote of a quoted key, `gap` the separator with its spaces, and `quote` the
+# opening quote of the value.
 _ASSIGNED_VALUE_PATTERN = (
     rb"(?P<named>\\*[\"'])?(?P<gap>[ \t]*[:=]>?[ \t]*)(?P<quote>\\*[\"'])?"
     rb"(?P<secret>(?(quote)(?:(?!(?<!\\)(?P=quote))[^\n])+|[^\s\"'&]*[^\s\"'&,;)}\]]))"

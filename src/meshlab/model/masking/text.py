@@ -21,5 +21,6 @@ def mask_text(text: str) -> str:
     masked = bytearray(data)
     for offset, pattern in find_secret_candidates(data.lower()):
         for start, end in pattern.find_spans(data, offset, False):
+            # NUL bytes preserve the offsets of other spans. Each run of them becomes one mask below.
             masked[start:end] = bytes(end - start)
     return re.sub("\0+", MASK, masked.decode(errors="replace"))

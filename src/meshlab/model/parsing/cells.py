@@ -124,7 +124,7 @@ def parse_date_cell(text: str, dayfirst: bool | None = None) -> datetime:
 
 
 def _parse_datetime(text: str, dayfirst: bool) -> datetime:
-    if re.fullmatch(r"\d{5}([.,]\d+)?", text):
+    if re.fullmatch(r"\d{5}([.,]\d+)?", text):  # A spreadsheet serial date, in days.
         return datetime(1899, 12, 30, tzinfo=UTC) + timedelta(seconds=round(parse_number_cell(text) * 86_400))
     if re.fullmatch(r"\d{9,19}([.,]\d+)?|\d[.,]\d+[eE]\+?\d\d?|\d{1,3}([,. ]\d{3}){3,}", text):
         seconds = parse_number_cell(text)

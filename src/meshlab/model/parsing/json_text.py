@@ -16,6 +16,7 @@ from meshlab.model.parsing.limits import JSON_LIMITS, Limits, make_limit_error
 
 _STRING_OR_BRACKET_PATTERN = re.compile(r'"(?:[^"\\]|\\.)*"|[\[{]|[\]}]', re.DOTALL)
 _TOP_LEVEL_OBJECT_PATTERN = re.compile(r"^\{[ \t]*\n(?:[^}\n][^\n]*\n|\n)*\}[ \t]*$", re.MULTILINE)
+# Skips strings. The group `strange` captures NaN, Infinity and numbers that may overflow a float.
 _NON_FINITE_PATTERN = re.compile(
     r'"(?:[^"\\]|\\.)*"|(?P<strange>NaN|-?Infinity|-?\d[\d.]*[eE]\+?\d{3,}|-?\d{309,})', re.DOTALL
 )
@@ -99,6 +100,7 @@ def _parse_line(
 def _parse_within_limits(
     text: str, file: str, hint: str, limits: Limits, *, unique: bool, first_line: int = 1
 ) -> Any:
+    """Parse JSON text that starts at `first_line` of its file. With `unique`, reject duplicate keys."""
     container_count = text.count("[") + text.count("{")
     if container_count + text.count(",") > limits.values:
         raise make_limit_error(file, f"contains more than {limits.values} values", "values", first_line)

@@ -73,7 +73,7 @@ def read_table(path: str | Path, columns: Columns | None = None, required: Seque
 
 def decode_table(data: bytes, file: str) -> str:
     """Decode a table, including the legacy encoding of Excel's plain "CSV" format."""
-    if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
+    if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):  # The signatures of zip (.xlsx) and .xls
         raise InputError.single(file, "is a workbook or an archive, not a text table", "save it as CSV")
     try:
         return decode_text(data, file)

@@ -290,7 +290,7 @@ class _Composer:
         if self.value_count > self.limits.values:
             message = f"contains more than {self.limits.values} values after expanding aliases"
             raise make_limit_error(self.file, message, "values", line)
-        if previous_count >> 8 != self.value_count >> 8:
+        if previous_count >> 8 != self.value_count >> 8:  # Check the time once per 256 values.
             self.timer.check(line)
 
     def _make_error(self, event: Any, message: str, hint: str = "") -> InputError:

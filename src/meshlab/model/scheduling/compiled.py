@@ -83,7 +83,10 @@ class Domains(NamedTuple):
 
 
 class SpreadConstraint(NamedTuple):
-    """A required spread constraint. A pod fits where its domain has at most `slack` pods above the minimum."""
+    """A required spread constraint. A pod fits where its domain has at most `slack` pods above the minimum.
+
+    `group` is the index of the workload group whose pods are counted; see `PodTemplate`.
+    """
 
     group: int
     domains: Domains
@@ -112,9 +115,12 @@ class PodTemplate:
     tier: int
     groups: list[int] = field(default_factory=list)
     exclusions: dict[tuple[str, int, str], Domains] = field(default_factory=dict)
+    """Keyed by (cause, group, topology key): the pod must not share a domain with a pod of that group."""
     affinity: list[tuple[int, Domains]] = field(default_factory=list)
+    """(group, domains) pairs: the pod must share a domain with a pod of each group."""
     spread: list[SpreadConstraint] = field(default_factory=list)
     preferences: list[tuple[int, Domains, float]] = field(default_factory=list)
+    """Soft rules as (group, domains, weight). A positive weight repels the pod and a negative one attracts it."""
 
     def __post_init__(self) -> None:
         self.amounts = [(r, amount) for r, amount in enumerate(self.request.tolist()) if amount]
@@ -152,10 +158,11 @@ class CompiledCluster:
         }:
             self.allocatable[self.resources.index(name), self._unobserved_nodes] = np.inf
         self._control_plane = {machine.name for machine in topology.control_plane}
+        # Like `allocatable`, these are indexed by [resource, node]. `system` holds the requests of Talos' pods.
         self.system = self._build_resource_matrix(list(system_pods(topology).values()))
         self.unsized = np.isinf(self.allocatable)
         self.any_unsized = [bool(row.any()) for row in self.unsized]
-        self.inverse_allocatable = 1 / np.maximum(self.allocatable[:2], 1)
+        self.inverse_allocatable = 1 / np.maximum(self.allocatable[:2], 1)  # CPU and memory only
         self.priorities = sorted({workload.priority for workload in self.workloads})
         self.assumptions = [
             f"{key} of {w.name}"
@@ -174,7 +181,7 @@ class CompiledCluster:
                 for machine in machines
             ]
         )
-        self.lowest_tier: list[int] = []
+        self.lowest_tier: list[int] = []  # By workload group
 
         self._labels = [node_labels(machine, topology) for machine in machines]
         self._taints = [node_taints(machine, topology) for machine in machines]

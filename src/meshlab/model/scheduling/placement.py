@@ -78,6 +78,11 @@ class Placement:
         pinned: Mapping[Pod, str],
         earlier: tuple[Pending, ...] = (),
     ) -> None:
+        """Wrap the state after one scheduling step.
+
+        `sources` holds the previous node of each pod that the step handled, `pinned` the cause for each pod
+        that cannot move, and `earlier` the pods that were already Pending.
+        """
         self._state = state
         self._cluster = state.cluster
         self._previous_nodes = sources

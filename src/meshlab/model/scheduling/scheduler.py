@@ -1,6 +1,9 @@
 """The scheduling cycle: filter, score, bind and preempt, on a state that is cheap to copy.
 
 The filters are those of kube-scheduler's default profile. Scoring approximates it and breaks ties by node order.
+
+Resource 0 is CPU, 1 is memory and 3 is the number of pods. A tier is the rank of a pod's priority, 0 being the
+lowest. A group is a set of workloads whose pods are counted together for affinity and spread rules.
 """
 
 from __future__ import annotations
@@ -37,7 +40,9 @@ class Scheduler:
         self.where: list[list[int]] = [[] for _ in cluster.templates]
         self.pods: list[tuple[Pod, ...]] = [()] * len(cluster.names)
         self.homes: dict[Pod, int] = {}
+        # Usage by [tier, resource, node]. The highest tier is omitted because it cannot be preempted.
         self._tiers = np.zeros((max(0, len(cluster.priorities) - 1), *self.used.shape))
+        # The number of pods by group and node.
         self._counts = [np.zeros(len(cluster.names))] * len(cluster.lowest_tier)
         self._unshared_workloads: set[int] = set()
 
@@ -72,6 +77,7 @@ class Scheduler:
         self.pods[node] = tuple(other for other in self.pods[node] if other != pod)
 
     def _unshare(self, workload_index: int) -> None:
+        """Copy a workload's data before its first change, so that copies of this scheduler are unaffected."""
         if workload_index not in self._unshared_workloads:
             self._unshared_workloads.add(workload_index)
             self.where[workload_index] = self.where[workload_index].copy()
@@ -191,6 +197,7 @@ class Scheduler:
             (self.used[1] + template.request[1]) * cluster.inverse_allocatable[1],
         )
         if not (template.request[0] and template.request[1]) or any(cluster.any_unsized[:2]):
+            # Without requests or node sizes the shares cannot rank nodes, so prefer those with fewer pods.
             cost += 0.02 * self.used[3]
         if template.avoided_nodes is not None:
             cost += 3.0 * template.avoided_nodes
@@ -277,6 +284,7 @@ class Scheduler:
                     pending_pods.append(pod)
                     last_failed_key = self.get_equivalence_key(pod)
                 else:
+                    # Another round can only help the pods that failed before this one was bound.
                     made_progress = bool(pending_pods)
                     last_failed_key = None
         return previous_nodes

@@ -18,6 +18,7 @@ from meshlab.model.spec.violation import SpecViolation
 from meshlab.model.suggestions import suggest_names
 
 _PLACEHOLDER_NAME_PATTERN = re.compile(r"unnamed\.part\.\d+")
+"""The names that error recovery substitutes for missing or invalid ones."""
 
 
 def run_spec_checks(
@@ -70,7 +71,7 @@ def _iter_components(spec: Spec) -> Iterator[tuple[KeyPath, ComponentSpec, str]]
         ("firewalls", spec.firewalls),
     ):
         for i, entry in enumerate(entries):
-            yield (key, i), entry, key[:-1]
+            yield (key, i), entry, key[:-1]  # The kind is the singular of the section name.
 
 
 def _iter_names(spec: Spec) -> Iterator[tuple[KeyPath, str, str]]:
@@ -318,6 +319,7 @@ def check_raft_member_placement(spec: Spec) -> Iterator[SpecViolation]:
     for i, group in enumerate(spec.raft_groups):
         for machine, count in Counter(group.voters).items():
             if count > 1 and (group.engine == "etcd" or count != pod_counts[group.name, machine]):
+                # Report the machine's second occurrence.
                 j = [k for k, voter in enumerate(group.voters) if voter == machine][1]
                 yield SpecViolation(
                     ("raft-groups", i, "voters", j),
@@ -425,7 +427,7 @@ def check_locations_linked(spec: Spec) -> Iterator[SpecViolation]:
     known_names = {s.name for s in spec.sites} | set(site_by_zone) | {m.name for m in spec.machines}
     linked_pairs = {frozenset(link.between) for link in spec.links}
     if not all(set(link.between) <= known_names for link in spec.links):
-        return
+        return  # `check_references` reports the unknown end, which may belong to the missing link.
     sites_with_zones = set(site_by_zone.values())
     places = (m.zone or m.site or "" for m in spec.machines)
     occupied_places = sorted(

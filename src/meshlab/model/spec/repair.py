@@ -142,7 +142,10 @@ def _is_union_tag(part: str | int) -> bool:
 
 
 def _is_redundant(path: KeyPath, detail: Any, details: list[tuple[KeyPath, Any]]) -> bool:
-    """Return whether an error follows from another: a list shortened by invalid items, or a union's other branch."""
+    """Return whether an error follows from another: a list shortened by invalid items, or a union's other branch.
+
+    A value that may be a CIDR or a name fails as both. It is reported as a CIDR if it contains a slash.
+    """
     match detail["type"]:
         case "too_short":
             return any(other != path and other[: len(path)] == path for other, _ in details)
@@ -254,6 +257,7 @@ def _get_at_path(data: Any, path: KeyPath) -> Any:
     return data
 
 
+# Keys that users carry over from Kubernetes, and the spec key to suggest for each.
 _KUBERNETES_KEYS = {
     "cpu": "cores",
     "kind": "controller",

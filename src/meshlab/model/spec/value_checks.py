@@ -138,7 +138,7 @@ def check_reserved_addresses(spec: Spec) -> Iterator[SpecViolation]:
         address = ipaddress.ip_address(machine.address)
         network = ipaddress.ip_network(subnet)
         if address not in network or network.max_prefixlen - network.prefixlen < 2:
-            continue
+            continue  # Another rule reports addresses outside the subnet. A /31 or /32 reserves none.
         offset = int(address) - int(network.network_address)
         is_broadcast = offset == network.num_addresses - 1 and (
             address.version == 4 or site.place == "aws-region"

@@ -33,7 +33,7 @@ def check_pod_counts(spec: Spec) -> Iterator[SpecViolation]:
                     f"`{key}` of {workload.name} is {count}, which exceeds its replica count of {replicas}"
                 )
                 yield SpecViolation((*path, key), message, f"lower `{key}`", ((*path, "replicas"),))
-        if total <= MAX_PODS < total + replicas:
+        if total <= MAX_PODS < total + replicas:  # Report only the workload that crosses the limit.
             yield SpecViolation(
                 path, f"the cluster exceeds the Kubernetes limit of {MAX_PODS:,} pods", "lower `replicas`"
             )

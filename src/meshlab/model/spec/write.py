@@ -191,7 +191,7 @@ def _format_seconds(value: float) -> str:
 def _format_quantity(value: float, dimension: Dimension) -> str:
     """Return a quantity in a readable unit from which it is parsed back without rounding."""
     units = ("ms", "us", "s") if dimension == "duration" and 0 < value < 1 else _UNITS[dimension]
-    for digits in (6, 15, 17):
+    for digits in (6, 15, 17):  # 17 significant digits represent any float exactly.
         for unit in units:
             factor = UNITS[dimension][unit]
             text = f"{value / factor:.{digits}g}"

@@ -19,6 +19,7 @@ class ChangeImpact:
 
     components: tuple[str, ...]
     evidence: str
+    # If an import assumed any of these fields, the finding is downgraded to info.
     based_on: tuple[FieldReference, ...] = ()
     prerequisite: Version = ()
 

@@ -70,6 +70,7 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
         prerequisites = [impact.prerequisite for _, impact in impacts if impact and impact.prerequisite]
         step_number = len(steps) + 1
         if prerequisites:
+            # Split the step: first the required patch release, then the target.
             steps.append(replace(step, after=max(prerequisites), brings=()))
             step = replace(step, before=max(prerequisites))
         steps.append(step)

@@ -119,7 +119,7 @@ def plan_upgrade_steps(
 
 
 def apply_upgrade_step(topology: Topology, step: UpgradeStep) -> Topology:
-    """Return the design after a step."""
+    """Return the design after a step. Vault and OpenBao versions are image tags, which are left unchanged."""
     if step.software not in ("talos", "kubernetes", "etcd", "omni"):
         return topology
     changes: dict[str, Any] = {step.software: f"v{format_version(step.after)}"}

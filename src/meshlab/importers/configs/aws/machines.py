@@ -1,5 +1,7 @@
 """Import EC2 instances and Auto Scaling groups as machines, with their disks and networks.
 
+A gap is a "field: reason" note about an assumed value.
+
 Attributes are those of the provider hashicorp/aws 5 and 6 (registry.terraform.io/providers/hashicorp/aws).
 """
 

@@ -130,7 +130,7 @@ class _Module:
     ) -> None:
         self.body = body
         self.inputs = inputs
-        self.prefix = prefix
+        self.prefix = prefix  # The address prefix, such as "module.pool[0]."; empty for the root module.
         self.folder = folder
         self.evaluation = evaluation
         self.modules = modules
@@ -152,7 +152,7 @@ class _Module:
         self.instances: dict[Labels, list[tuple[Any, Lazy]]] = {}
         self.children: dict[str, list[tuple[Any, _Module]]] = {}
         self.loaded_modules: set[str] = set()
-        self.entry: dict[str, str] = {}
+        self.entry: dict[str, str] = {}  # The `for_each` entry of the call that created this instance.
         self.scope: dict[str, Any] = {
             "var": Lazy(self._resolve_variable),
             "local": Lazy(lambda name: self._evaluate_attribute(self.locals.get(name), f"local.{name}")),

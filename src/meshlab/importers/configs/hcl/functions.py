@@ -232,7 +232,7 @@ def _subnets(cidr: str, *bits: int) -> list[str]:
         if not 1 <= new_bits <= 32:
             raise ValueError
         size = 1 << (network.max_prefixlen - network.prefixlen - new_bits)
-        index = -(-offset // size)
+        index = -(-offset // size)  # Round up.
         result.append(_subnet(cidr, new_bits, index))
         offset = (index + 1) * size
     return result

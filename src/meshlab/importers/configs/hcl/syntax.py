@@ -109,7 +109,7 @@ class _Parser:
         self.file = file
         self.position = self.open_brackets = self.depth = 0
         self.steps = _StepBudget()
-        self._line_cache = 0, 1
+        self._line_cache = 0, 1  # A position and its line number.
 
     # -- blocks
 
@@ -474,6 +474,8 @@ def _item(value: Expression, key: Expression) -> Expression:
 
 
 def _splat(value: Expression, path: Expression) -> Expression:
+    """Apply `path` to each element of a value. The current element is in the scope under the empty name."""
+
     def evaluate(scope: Scope) -> Any:
         collection = value(scope)
         if isinstance(collection, Unknown):

@@ -24,6 +24,7 @@ from meshlab.model.parsing import Limits, parse_yaml, read_text, strip_positions
 _SUFFIXES = {".yaml", ".yml", ".json", ".tftpl", ".tpl", ".tmpl"}
 """The file types that may be read. Other files, such as keys and tokens, are never opened."""
 _LIMITS = Limits(size=2.0**18, values=20_000)
+# Groups: `$` or `%`, the left strip marker, the content and the right strip marker.
 _TAG = re.compile(r"(?<![$%])([$%])\{(~?)((?>[^{}~]|\{[^{}]*+\})*+)(~?)\}")
 _LOOP = re.compile(r"for\s+(?:([\w-]+)\s*,\s*)?([\w-]+)\s+in\b(.*)", re.DOTALL)
 _MAX_OUTPUT = 5_000_000

@@ -117,7 +117,7 @@ def get_item(value: Any, key: Any) -> Any:
 def to_string(value: Any) -> Any:
     """Convert a value to a string as interpolation does: ``true``, ``3``, ``2.5``."""
     if isinstance(value, PlaceholderId):
-        return Unknown(value[2:-1])
+        return Unknown(value[2:-1])  # The reference inside "${...}".
     if isinstance(value, (str, Unknown)):
         return value
     if isinstance(value, int) or (isinstance(value, float) and value.is_integer()):
@@ -205,7 +205,8 @@ def _numeric_operator(
         numbers = to_number(left), to_number(right)
         if unknown := first_unknown(numbers):
             return unknown
-        # Terraform uses 512-bit floats, so 30 * 0.1 may round differently there.
+        # Terraform uses 512-bit floats, so 30 * 0.1 may round differently there. Accept only multiples of
+        # 1/1024, which binary floats represent exactly.
         if is_arithmetic and any(side * 1024 % 1 for side in numbers):
             return Unknown("a high-precision number")
         try:

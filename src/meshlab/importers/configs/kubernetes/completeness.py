@@ -96,7 +96,7 @@ def _unmounted_volumes(snapshot: Snapshot) -> Iterator[str]:
     mount_counts: Counter[str] = Counter()
     for pod in snapshot.get_records("Pod"):
         if pod.detail < Detail.FULL:
-            return
+            return  # Tables and descriptions do not supply all of a pod's volume sources.
         for volume in as_mappings(pod.get("spec", "volumes")):
             mount_counts[pod.node] += any(
                 source for key, source in volume.items() if key not in _UNATTACHED_VOLUME_KEYS

@@ -174,7 +174,7 @@ def _pod_owner(pod: Record, index: Index) -> Key:
                 parent, namespace, stem
             ):
                 return parent, namespace, stem
-    if kind == "Job" and re.fullmatch(r"\d{8,10}", last_segment):
+    if kind == "Job" and re.fullmatch(r"\d{8,10}", last_segment):  # A CronJob appends the scheduled time.
         return "CronJob", namespace, stem
     return kind, namespace, name
 

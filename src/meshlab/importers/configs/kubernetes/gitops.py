@@ -42,6 +42,7 @@ class _Inclusion(NamedTuple):
     parent: Path | None
     namespace: str
     overrides: bool = True
+    """Whether `namespace` replaces one that a manifest sets, or is only a default."""
 
 
 def kustomization_record(content: str, file: str, folder: str) -> Record:
@@ -183,6 +184,7 @@ def _folder_namespaces(records: Iterable[Record]) -> dict[Path, str]:
 
 
 def _lacks_namespace(record: Record) -> bool:
+    """Return whether an object of a namespaced kind does not set its namespace."""
     return bool(record.namespace) and not record.get("metadata", "namespace")
 
 

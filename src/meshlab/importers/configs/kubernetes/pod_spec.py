@@ -195,5 +195,5 @@ def _tolerations(spec: Spec) -> dict[str, Any]:
             delays.append(max(0.0, float(require_resolved(entry["tolerationSeconds"]))))
     return {
         "tolerations": tuple(dict.fromkeys(permanent_tolerations)),
-        "eviction_delay": next(iter(delays), 300.0),
+        "eviction_delay": next(iter(delays), 300.0),  # Kubernetes' default tolerationSeconds
     }

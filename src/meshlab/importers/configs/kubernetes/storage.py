@@ -45,6 +45,7 @@ class PodVolume:
     type: VolumeType
     nodes: tuple[str, ...] = ()
     gaps: tuple[str, ...] = ()
+    """Notes on assumed values, each in the form ``field: reason``."""
 
 
 class Storage:
@@ -158,6 +159,7 @@ def _infer_volume_type(
     kind: VolumeType | None = next(
         (volume_type for name in (*source, driver) if (volume_type := _volume_type_by_driver(name))), None
     )
+    # At this point, any node affinity does not restrict the volume to a single zone.
     return "network" if kind == "zonal" and terms else kind
 
 

@@ -212,7 +212,7 @@ class _Converter:
             draft.labels = dict(draft.labels.items() & labels.items())
         drafts = sorted(by_size.values(), key=lambda draft: -len(draft.pods))
         if len(drafts) > 1 and detect_profile(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
-            largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])
+            largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])  # By memory
             gap = "variants: the pods have different requests; using those of the largest"
             return [_WorkloadDraft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
         for draft in drafts if len(drafts) > 1 else ():
@@ -248,6 +248,7 @@ class _Converter:
             desired = parse_count(group.spec.get("replicas"), desired)
             if desired and (scaler := self.autoscalers.get((group.kind, group.namespace, group.name))):
                 spec = as_mapping(scaler.get("spec"))
+                # KEDA defaults to between 0 and 100 replicas; an HPA's minimum defaults to 1.
                 low = parse_count(
                     spec.get("minReplicas", spec.get("minReplicaCount")), int(scaler.kind != "ScaledObject")
                 )
@@ -382,6 +383,7 @@ class _Converter:
 
 
 def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
+    """Return a pod's CPU, memory, ephemeral storage and extended requests; empty if one is a variable."""
     try:
         return tuple(pod_spec.requests(spec).values())
     except UnresolvedVariableError:

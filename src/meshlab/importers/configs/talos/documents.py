@@ -1,5 +1,8 @@
 """Read the design-relevant settings of Talos machine configs and patches.
 
+A `Document` call whose result is discarded only marks keys as read or visited, which controls the list of
+skipped settings.
+
 Follows siderolabs/talos v1.13.9 and v1.14.0-rc.1, `pkg/machinery/config/types`. Up to 1.13, most settings are
 in the single ``version: v1alpha1`` document. From 1.14, most have their own document kinds. Both layouts are
 accepted.
@@ -73,19 +76,20 @@ class TalosSettings:
 
     role: str = ""
     hostname: str = ""
+    # `addresses`, `ranges` (interface subnets) and `vips` map each value to its source location.
     addresses: dict[str, str] = field(default_factory=dict)
     ranges: dict[str, str] = field(default_factory=dict)
-    node_ranges: tuple[str, ...] = ()
+    node_ranges: tuple[str, ...] = ()  # The kubelet's `nodeIP.validSubnets`
     vips: dict[str, str] = field(default_factory=dict)
     labels: dict[str, str] = field(default_factory=dict)
-    taints: set[str] | None = None
-    node_taints: dict[str, str] = field(default_factory=dict)
+    taints: set[str] | None = None  # The taint keys of KubeNodeConfig; None without that document
+    node_taints: dict[str, str] = field(default_factory=dict)  # "value:Effect" by key
     kubelet: dict[str, str] = field(default_factory=dict)
-    disk: tuple[str, str] = ("", "")
-    volumes: dict[str, str] = field(default_factory=dict)
+    disk: tuple[str, str] = ("", "")  # The install disk and its source location
+    volumes: dict[str, str] = field(default_factory=dict)  # A description of each requested size
     sysctls: dict[str, str] = field(default_factory=dict)
     etcd: dict[str, float] = field(default_factory=dict)
-    reachable: bool = False
+    reachable: bool = False  # Whether it announces extra KubeSpan endpoints
     blocks: bool = False
     rules: dict[str, tuple[FirewallRule, ...]] = field(default_factory=dict)
     versions: dict[str, Any] = field(default_factory=dict)

@@ -33,6 +33,7 @@ class ConfiguredNode:
     unnamed_reason: str = ""
     ids: Mapping[str, str] = field(default_factory=dict)
     gaps: tuple[str, ...] = ()
+    """Notes on assumed values, each in the form ``field: reason``."""
     extra_fields: Mapping[str, Any] = field(default_factory=dict)
     """Machine fields from outside the Talos config."""
 

@@ -90,7 +90,7 @@ class TalosPatchLoader:
                 config, f"{Path(file).name}:{line_offset + 1}", "a patch that is not valid YAML"
             )
         self._documents_by_text[file, line_offset, text] = documents
-        if not line_offset:
+        if not line_offset:  # The text is a whole file, not an inline patch.
             self._documents_by_file[file] = documents
         return config.with_documents(documents)
 

@@ -190,8 +190,8 @@ def _parse_rows(
     lines: Sequence[str], begin: int, columns: dict[str, list[int]], file: str, default_role: Role
 ) -> Iterator[PartialComponent]:
     used_names: list[str] = []
-    headers = _split_cells(lines[begin - 2])
-    role_only = columns["name"] == columns.get("role")
+    headers = _split_cells(lines[begin - 2])  # The separator row lies in between.
+    role_only = columns["name"] == columns.get("role")  # The table has no separate name column.
     for line_index in range(begin, len(lines)):
         if "|" not in lines[line_index]:
             return

@@ -33,7 +33,7 @@ class Compression(NamedTuple):
 def decompress_gzip(source: ByteStream) -> Iterator[bytes]:
     """Decompress gzip, including the concatenated members that log rotation produces."""
     while source.peek(2) == b"\x1f\x8b":
-        yield from decompress_deflate(source, zlib.MAX_WBITS | 16)
+        yield from decompress_deflate(source, zlib.MAX_WBITS | 16)  # 16 selects the gzip header.
 
 
 def decompress_deflate(source: ByteStream, wbits: int = -zlib.MAX_WBITS) -> Iterator[bytes]:

@@ -93,7 +93,10 @@ def iter_tar_members(source: ByteStream) -> ArchiveMembers:
 
 
 def _skip_sparse_member(source: ByteStream, head: bytes, size: int) -> None:
-    """Skip a sparse file, including the extension blocks of a GNU sparse header."""
+    """Skip a sparse file, including the extension blocks of a GNU sparse header.
+
+    Byte 482 of the header and byte 504 of an extension block are set if another extension block follows.
+    """
     is_extended = (
         tarfile.TarInfo.frombuf(head, "utf-8", "replace").type == tarfile.GNUTYPE_SPARSE and head[482]
     )

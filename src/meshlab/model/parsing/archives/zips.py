@@ -28,6 +28,7 @@ ZIP_SIGNATURES = (_MAGIC, b"PK\x05\x06")
 _NO_DIRECTORY_REASON = "its central directory is missing; the file may be truncated"
 ENCRYPTED_SKIP_REASON = "is encrypted: unpack it with its password and pass the folder"
 _LOCAL_HEADER = struct.Struct("<4sHHHHHLLLHH")
+"""The local file header. In its flags, 1 means encrypted, 8 that the sizes follow the data, and 0x800 a UTF-8 name."""
 _MAX_OFFSET = 1 << 60
 """Larger offsets are not safe to pass to `seek`."""
 _HEADER_SIGNATURES = (_MAGIC, b"PK\x01\x02")
@@ -118,6 +119,7 @@ def _scan_local_headers(
         extra = source.take(extra_size)
         has_data_descriptor = bool(flags & 8)
         if compressed_size == 0xFFFFFFFF and extra[:2] == b"\x01\x00" and len(extra) >= 20:
+            # Zip64: the extra field holds a tag, a length, the original size and then the compressed size.
             compressed_size = struct.unpack_from("<Q", extra, 12)[0]
         if flags & 1 or method not in ZIP_DECOMPRESSORS or (has_data_descriptor and method != 8):
             reason = ENCRYPTED_SKIP_REASON if flags & 1 else _describe_unsupported_method(method)

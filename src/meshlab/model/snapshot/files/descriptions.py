@@ -25,6 +25,7 @@ from meshlab.model.snapshot.files.tables import (
 from meshlab.model.snapshot.records import Detail, Record, kubernetes_record
 
 DESCRIPTION_START = re.compile(r"^Name:[ \t]+\S+ *\n(?=[A-Z]\w+:)", re.MULTILINE)
+# Captures the namespace, pod name, CPU request and memory request.
 _POD_REQUESTS = re.compile(r" +(\S+) +(\S+) +(\S+) \(\d+%\) +\S+ \(\d+%\) +(\S+) \(\d+%\)")
 _CONDITION_TABLE = re.compile(r"^ +(Type +Status\b.*)((?:\n +\S.*)*)", re.MULTILINE)
 _EVENT = re.compile(

@@ -138,7 +138,7 @@ def _listing_coverage(listing: Listing, listings: Sequence[Listing]) -> Iterator
 def _infer_scopes(
     listing: Listing, live_records: list[Record], listings: Sequence[Listing]
 ) -> tuple[list[str], str]:
-    """Return the namespaces that a listing covers, and the assumption behind them."""
+    """Return the namespaces that a listing covers, and the assumption behind them. ``[""]`` means all namespaces."""
     if listing.scope is not None:
         return [listing.scope], ""
     seen_namespaces = _collect_namespaces(live_records)
@@ -160,7 +160,10 @@ def _infer_scopes(
 
 
 def _infer_full_dump_coverage(listings: Sequence[Listing]) -> Iterator[Coverage]:
-    """Recognise `cluster-info dump --all-namespaces` by the two built-in namespaces that run no workloads."""
+    """Recognise `cluster-info dump --all-namespaces` by the two built-in namespaces that run no workloads.
+
+    If the dump does not name them, two empty lists of one kind in one file are taken to be theirs.
+    """
     scopes: dict[str, set[str]] = {}
     empty_list_counts: Counter[tuple[str, str]] = Counter()
     files = {}
