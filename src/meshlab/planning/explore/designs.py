@@ -78,7 +78,7 @@ def generate_designs(
     designs_by_name = {CURRENT_DESIGN_NAME: Design(CURRENT_DESIGN_NAME, current_choices, topology)}
     if refining_dimensions:
         name = ", ".join(f"{key}={current_choices[key]}" for key in refining_dimensions)
-        refinement = "; ".join(DIMENSIONS[key].describe for key in refining_dimensions)
+        refinement = "; ".join(DIMENSIONS[key].note for key in refining_dimensions)
         designs_by_name[name] = Design(
             name, current_choices, _apply_choices(topology, current_choices, changes), refinement
         )
@@ -102,7 +102,7 @@ def generate_designs(
 
 def _refines_spec(name: str, value: str, topology: Topology) -> bool:
     dimension = DIMENSIONS[name]
-    return bool(dimension.describe) and dimension.change(topology, value) != topology
+    return bool(dimension.note) and dimension.change(topology, value) != topology
 
 
 def _apply_choices(

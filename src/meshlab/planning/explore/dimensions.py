@@ -15,7 +15,7 @@ class Dimension:
     """One design choice.
 
     ``today`` returns a topology's current value, or None if the dimension does not apply. ``change`` applies a
-    value. Applying the current value changes nothing, unless the dimension adds detail to the spec; ``describe``
+    value. Applying the current value changes nothing, unless the dimension adds detail to the spec; ``note``
     then describes that detail. With `accepts`, any value that passes it is valid, and `values` are examples.
     """
 
@@ -24,7 +24,7 @@ class Dimension:
     today: Callable[[Topology], str | None]
     change: Callable[[Topology, str], Topology]
     meaning: str
-    describe: str = ""
+    note: str = ""
     accepts: Callable[[str], bool] | None = None
 
 
@@ -158,8 +158,8 @@ DIMENSIONS = {
             _get_switch_layout,
             data_centre.with_switches,
             "top-of-rack switches: one shared, or one per worker",
-            describe="the spec models the top-of-rack switch as a free link whose failure only partitions the
-            machines; "
+            note="the spec models the top-of-rack switch as a free link whose failure only partitions the"
+            " machines; "
             "here it is a device with a price, whose failure takes its machines down",
         ),
     )
