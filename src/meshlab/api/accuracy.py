@@ -30,16 +30,21 @@ def accuracy() -> Accuracy:
 
 
 class Accuracy(Table):
-    """The accuracy targets, and in how many experiments each is met. Returned by `meshlab.accuracy`."""
+    """The accuracy targets, and in how many experiments each is met. Returned by `meshlab.accuracy`.
+
+    `experiments` holds each experiment by name: its ``"setting"``, and its measurements under ``"real"``.
+    """
 
     def __init__(self) -> None:
         from meshlab.validation.results import evaluate_targets, format_target_row, load_compared_results
 
         self.experiments = load_compared_results()
+        # Cell 3 of a formatted row describes the worst result.
         rows = [
             (title, len(results), sum(met for *_, met in results), format_target_row(title, results)[3])
             for title, results in evaluate_targets(self.experiments)
         ]
+        # "commit" experiments time writes. In the others, each of the "n" samples is one injected fault.
         fault_count = sum(
             experiment["real"]["n"]
             for experiment in self.experiments.values()

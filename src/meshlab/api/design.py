@@ -49,6 +49,7 @@ class Design(Topology):
         return Imported.from_topology(self).gaps
 
     def _with_topology(self, topology: Topology) -> Self:
+        """Return a copy with another design, keeping the binding and the tables from `with_inputs`."""
         return replace(self, **get_topology_fields(topology) | {"inputs": self.inputs})
 
     def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
@@ -401,6 +402,7 @@ class Design(Topology):
 
     __hash__ = Topology.__hash__
 
+    # Hidden from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:

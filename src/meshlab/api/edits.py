@@ -36,6 +36,7 @@ _REFERENCE_KEYS = (
     *("site", "zone", "host", "between", "discovery", "within", "group", "needs"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
+"""Spec keys whose values name other components, and so follow a rename."""
 _FREE_FORM_MAPPINGS = ("labels", "node-selector", "selector", "extended-resources")
 """Mappings whose keys are the user's text, in which an underscore is not a dash."""
 _RESERVED_ADDRESS_COUNT = 4
@@ -74,6 +75,7 @@ def to_spec(topology: Topology) -> Entry:
     for firewall in spec.get("firewalls", ()):
         for rules_key, peers_key in (("rules", "sources"), ("egress", "destinations")):
             for rule in firewall.get(rules_key, ()):
+                # A peer with a slash is a CIDR, not a component name.
                 rule[peers_key] = [peer for peer in rule[peers_key] if "/" in peer or peer in topology]
             # An empty egress list allows everything, so an emptied egress rule stays and fails validation.
             if rules_key == "rules" and rules_key in firewall:
@@ -212,6 +214,10 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
 
 
 def _iter_entries(spec: Entry) -> Iterator[Entry]:
+    """Yield the entry of every component.
+
+    The ``drawn`` section (edges of an imported diagram) and ``left-out`` (what an import omitted) hold none.
+    """
     for section, value in spec.items():
         if section in ("overlay", "discovery", "orchestrator"):
             yield value
@@ -239,7 +245,7 @@ def set_fields(entry: Entry, changes: Entry) -> None:
     if {"site", "zone"} & changes.keys():
         implied_changes |= {"site": None, "zone": None}
     if changes.get("instance-type") not in (None, entry.get("instance-type")):
-        size = get_instance_size(str(changes["instance-type"]))
+        size = get_instance_size(str(changes["instance-type"]))  # (cores, memory in bytes)
         implied_changes |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
     changes = implied_changes | changes
     if "observed" in entry:
@@ -260,7 +266,8 @@ def set_fields(entry: Entry, changes: Entry) -> None:
 def _is_still_observed(marker: str, entry: Entry, changes: Entry) -> bool:
     """Return whether a value that was read from a live cluster still counts as observed after the changes.
 
-    A value that the user sets becomes part of the design. Labels and taints that are only carried over do not.
+    `marker` is a field name, ``labels.KEY`` or ``taints.TAINT``. A value that the user sets becomes part of the
+    design. Labels and taints that are only carried over do not.
     """
     field, _, key = marker.partition(".")
     if field not in changes:
@@ -344,6 +351,7 @@ def _assign_address(topology: Topology, entry: Entry, context: str) -> None:
     cidr = getattr(topology[place], "subnet", "") or getattr(topology[place], "network", "")
     if not cidr and not (local_addresses and local_addresses[0].is_private):
         return
+    # Without a CIDR, assume the 256 addresses around an existing machine (a /24 in IPv4).
     subnet = ipaddress.ip_network(
         cidr or f"{local_addresses[0]}/{local_addresses[0].max_prefixlen - 8}", strict=False
     )
@@ -354,7 +362,7 @@ def _assign_address(topology: Topology, entry: Entry, context: str) -> None:
         int(address) - int(subnet.network_address) + 1 for address in local_addresses if address in subnet
     )
     start = max(offsets, default=_RESERVED_ADDRESS_COUNT)
-    end = subnet.num_addresses - 1
+    end = subnet.num_addresses - 1  # the broadcast address, which is excluded
     for offset in chain(range(start, end), range(_RESERVED_ADDRESS_COUNT, min(start, end))):
         if str(subnet[offset]) not in taken_addresses:
             entry["address"] = str(subnet[offset])

@@ -42,6 +42,7 @@ def build_network_graph(topology: Topology) -> nx.Graph[str]:
             link is None and source.site != destination.site
         ):
             continue
+        # NEIGHBOUR is the default latency between unlinked machines of one site.
         latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel_delay_s)
         bandwidths = (source.network_rate, destination.network_rate, link.bandwidth if link else 0.0)
         graph.add_edge(

@@ -219,5 +219,6 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
 
 
 def _expand_home(file: str | Path) -> str | Path:
+    """Expand a leading ``~/``. Any other name is returned as given, so a string stays a string."""
     path = arguments.check_path("file", file)
     return file if path == Path(file) else path

@@ -74,6 +74,7 @@ class Result(ABC):
             + (Prose(notes)._repr_html_() if notes else "")
         )
 
+    # Hidden from type checkers, which would otherwise accept any attribute name.
     if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> Any:

@@ -68,6 +68,7 @@ class Snapshot(snapshot.Snapshot, Result):
         if record.kind == "Event":
             reason = record.get("reason") or ""
             message = record.get("message") or record.get("note") or ""
+        # The owner is a (kind, namespace, name) key.
         owner = f"{record.owner[0]}/{record.owner[2]}" if record.owner else ""
         return (
             *record.key,

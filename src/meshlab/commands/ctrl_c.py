@@ -29,6 +29,7 @@ class InterruptHandler:
 
     def __init__(self, schedule_retry: Callable[[InterruptHandler], None] | None = None) -> None:
         self._schedule_retry = schedule_retry or _retry_on_alarm
+        # The frame id and bytecode offset at which the interrupt was deferred; None if none is pending.
         self._last_position: tuple[int, int] | None = None
 
     def __call__(self, signum: int, frame: FrameType | None) -> None:

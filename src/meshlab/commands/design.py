@@ -157,6 +157,7 @@ def _export_topology(topology: Topology, output_format: str, as_json: bool, sour
 
 
 def _format_reliability(component: Any) -> str:
+    """Format failures per year and the mean repair time. The rate is per second; a year has 31,557,600."""
     from meshlab.model.units import humanize_duration
 
     reliability = component.reliability

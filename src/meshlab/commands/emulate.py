@@ -34,6 +34,7 @@ OnMachine = Annotated[
 _EMULATOR_HELP = "name or state directory of the emulated cluster; needed only if several are running"
 EmulatorName = Annotated[str | None, typer.Argument(metavar="NAME", help=_EMULATOR_HELP)]
 _selected_emulator: ContextVar[str | None] = ContextVar("selected", default=None)
+"""The group's ``--name`` option, for its subcommands; None if it was not given."""
 
 
 @app.callback()
@@ -434,6 +435,11 @@ def heal(
 
 
 def _inject_fault(body: dict[str, Any], as_json: bool) -> None:
+    """Send a fault to the emulator's supervisor process, and print its reply.
+
+    Some fault ids differ from their commands: ``weather`` is `api-faults`, ``say`` is `inject-log`, and
+    ``narrow`` is `mtu-blackhole`.
+    """
     from meshlab.emulate.control import SupervisorClient
 
     response = SupervisorClient.load(_find_state_directory()).call("/fault", body)

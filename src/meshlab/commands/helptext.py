@@ -19,6 +19,7 @@ FORMER_OPTIONS = {
     "--resume": "--release",
     "--stop": "--end",
 }
+"""The former name of each option, which is still accepted as a hidden alias."""
 OPTIONAL_VALUES = ("--from-cluster",)
 """Options whose value may be left out, which Typer does not support. The value is then an empty string."""
 _PLACEHOLDERS = {"bool": "", "int": "N", "float": "NUMBER", "path": "PATH"}
@@ -41,6 +42,7 @@ class Command(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         expanded_args = []
+        # The appended "-" makes the end of the line look like another option.
         for argument, next_argument in pairwise([*args, "-"]):
             expanded_args.append(argument)
             if argument in OPTIONAL_VALUES and next_argument.startswith("-"):

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 table = text_table
 
 _SHARED_ARGUMENTS = ("budget", "growth", "load", "replicates", "samples", "seed", "workers")
+"""Python arguments whose command-line option has the same name."""
 
 Spec = Annotated[Path, typer.Argument(metavar="SPEC", help="a spec file, or `reference` for the example")]
 Json = Annotated[bool, typer.Option("--json", help="print the result as JSON")]
@@ -98,7 +99,7 @@ def update_status_line(text: str) -> None:
     max_width = get_terminal_width(sys.stderr) - 1
     line = sanitize_text(text, single_line=True)
     line = line if len(line) <= max_width else line[: max_width - 1] + "…"
-    print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)
+    print(f"\r{line}\x1b[K", end="", file=sys.stderr, flush=True)  # ESC [K erases the rest of the line
 
 
 @contextmanager
@@ -115,7 +116,7 @@ def show_activity(label: str) -> Iterator[None]:
         while not finished.wait(delay_s):
             delay_s = 0.5
             update_status_line(f"{label} … {time.monotonic() - start:.0f} s")
-        if delay_s != 1.5:
+        if delay_s != 1.5:  # the label was shown, so clear it
             update_status_line("")
 
     thread = threading.Thread(target=show, name="working", daemon=True)
@@ -183,7 +184,7 @@ def ensure_writable(file: Path | None, *, folder: bool = False) -> None:
         elif file.exists() and not os.access(file, os.W_OK):
             raise PermissionError(EACCES, "permission denied")
         with NamedTemporaryFile(dir=file if folder else file.parent, prefix=".meshlab-") as probe:
-            probe.write(b"\0" * 4096)
+            probe.write(b"\0" * 4096)  # an empty file would not reveal a full disk
             probe.flush()
 
 

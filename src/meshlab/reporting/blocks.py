@@ -66,7 +66,7 @@ class Statement:
 
 @dataclass(frozen=True)
 class Fact:
-    """A numbered finding, shown with excerpts of its evidence."""
+    """A numbered finding with the heading `head`, shown with excerpts of its `evidence` (``file:line``)."""
 
     number: int
     head: str

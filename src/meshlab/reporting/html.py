@@ -26,7 +26,7 @@ _LONG_WORD_CHARS = 26
 
 @dataclass(frozen=True)
 class Cell:
-    """A table cell with a CSS class or inline style. `markup` is trusted HTML and is not escaped."""
+    """A table cell with a CSS class (`kind`) or inline style. `markup` is trusted HTML and is not escaped."""
 
     text: str = ""
     kind: str = ""

@@ -1,4 +1,7 @@
-"""A standalone HTML page that replays an incident and compares predicted with observed states."""
+"""A standalone HTML page that replays an incident and compares predicted with observed states.
+
+A "map" is the topology diagram at one time. The "lanes" are the timeline plot, with a row per component.
+"""
 
 from __future__ import annotations
 

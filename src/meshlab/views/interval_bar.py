@@ -34,6 +34,7 @@ def render_interval_bar(
     """
 
     def to_x(value: float) -> float:
+        """Map a value to a pixel, clamped to the axis, which has a 4 px margin on each side."""
         return 4 + (WIDTH_PX - 8) * min(1.0, max(0.0, _to_axis_fraction(value, axis_range, logarithmic)))
 
     x0 = to_x(low)

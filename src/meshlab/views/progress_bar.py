@@ -27,7 +27,7 @@ class NotebookProgressBar:
 
     def __init__(self, label: str) -> None:
         self.label = label
-        self._handle: Any = None
+        self._handle: Any = None  # IPython's display handle; None outside a notebook
         self._last_update = 0.0
 
     def update(self, done: int, total: int, current_item: str = "") -> None:

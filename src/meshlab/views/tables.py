@@ -273,6 +273,7 @@ def causes(explanation: Explanation, limit: int = 6) -> Sheet:
         }
         for cause in explanation.causes[:limit]
     ]
+    # "Named" causes are candidates that were not simulated.
     named_cause_rows = [
         {
             "cause": cause.name,
@@ -297,7 +298,7 @@ def proposals(report: Report) -> Sheet:
 
 
 def targets(results: Iterable[tuple[str, list[tuple[str, float, bool]]]]) -> Sheet:
-    """Tabulate the validation targets and the number of experiment cells that meet each."""
+    """Tabulate the validation targets and the number of experiments ("cells") that meet each."""
     from meshlab.validation.results import format_target_row
 
     rows = []

@@ -18,6 +18,7 @@ UNIT_PATTERN = r"(?:%|[a-zA-Zµ°][\w/·]{0,5})"
 NO_BREAK_MARKER = "\ufdd0"
 """Placeholder for a non-breaking space. It is a Unicode noncharacter, so it does not occur in normal text."""
 _QUANTITY_SPACE_PATTERN = re.compile(rf"(?<=\d) (?={UNIT_PATTERN}(?:[\s,;)]|$))|(?<=[±<>~]) (?=\d)")
+# ANSI SGR codes.
 _RED = "31"
 _YELLOW = "33"
 _GREEN = "32"

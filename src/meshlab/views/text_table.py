@@ -50,6 +50,7 @@ def _render_grid(columns: Sequence[str], rows: Sequence[Sequence[str]], widths: 
     from rich.table import Table
     from rich.text import Text
 
+    # Rich describes a box in eight lines. Only the third, the rule under the header, is drawn.
     header_rule_box = Box("    \n    \n ── \n    \n    \n    \n    \n    \n")
     grid = Table(box=header_rule_box, show_edge=False, pad_edge=False, padding=(0, COLUMN_GAP - 1, 0, 0))
     for index, column in enumerate(columns):

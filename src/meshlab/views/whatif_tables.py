@@ -89,6 +89,7 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
 
 
 def _describe_exhaustion(result: WhatIfResult, earliest: Resource) -> tuple[str, str]:
+    """Describe the first resource to run out. A risk within the horizon above `LIKELY` warns; above 50 % is bad."""
     text = (
         f"{earliest.subject}'s {earliest.resource} runs out first, in {years(earliest.days_left.mid)}; "
         f"probability of running out within {span(result.horizon)}: {share(earliest.within_horizon)}"
@@ -135,7 +136,7 @@ def _render_capacity(result: WhatIfResult, baseline: WhatIfResult, show_bars: bo
         return ""
     baseline_resources = {(resource.subject, resource.resource): resource for resource in baseline.resources}
     axis_range = (0.0, MOST_YEARS)
-    horizon = result.horizon / 86_400 / DAYS
+    horizon = result.horizon / 86_400 / DAYS  # seconds to years
     rows: list[tuple[str | Cell, ...]] = []
     for resource in result.resources[:_MAX_RESOURCE_ROWS]:
         previous = baseline_resources.get((resource.subject, resource.resource))

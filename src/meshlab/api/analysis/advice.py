@@ -64,6 +64,7 @@ class RecoveryOptions(Result):
         rows = []
         for group in self.groups:
             for action in group.actions:
+                # "exposure" is how long the action takes, and the risk of losing quorum meanwhile.
                 duration_s = action.exposure.seconds.mid if action.exposure else None
                 risk = action.exposure.risk.mid if action.exposure and group.now.serving else None
                 rows.append((group.group, action.what, action.keeps_data, duration_s, risk))

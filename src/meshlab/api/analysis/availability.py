@@ -37,7 +37,12 @@ _NUMERIC_COLUMNS = (
 
 
 class Availability(Result):
-    """The exact availability of each service. Returned by `Cluster.availability`."""
+    """The exact availability of each service. Returned by `Cluster.availability`.
+
+    `mission_s` also requests the probability of an outage within that period. `coverage` records how much of
+    the cluster the spec describes. An "unrated" component has no failure rate, which makes the downtime a lower
+    bound.
+    """
 
     def __init__(
         self, topology: Topology, service: str | None, seed: int, *, mission_s: float | None = None

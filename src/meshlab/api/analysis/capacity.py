@@ -47,7 +47,11 @@ if TYPE_CHECKING:
 
 
 class Capacity(Result):
-    """A forecast of N+1 capacity and resource exhaustion. Returned by `Cluster.capacity`."""
+    """A forecast of N+1 capacity and resource exhaustion. Returned by `Cluster.capacity`.
+
+    The forecast starts on `day` and covers `horizon` seconds, with all growth rates multiplied by `growth`.
+    `coverage` records how much of the cluster the spec describes.
+    """
 
     def __init__(
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
@@ -89,6 +93,7 @@ class Capacity(Result):
 
     @cached_property
     def _losses(self) -> tuple[Loss, ...]:
+        """The effect of losing each node, host and zone on the first day of the forecast."""
         return n_plus_one(project_topology(self._topology, self._day, day=self._day))
 
     @property
@@ -105,6 +110,7 @@ class Capacity(Result):
         reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
         fit_text = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
         summary = f"{self.headroom.summary}. {fit_text}"
+        # DAYS is days per year. A "generic" size is a default estimate, not this cluster's.
         first_runout = next(
             (
                 runout
@@ -323,7 +329,11 @@ def _fetch_live_prices(
 
 
 class Cost(Result):
-    """The monthly bill, item by item. Returned by `Cluster.cost`."""
+    """The monthly bill, item by item. Returned by `Cluster.cost`.
+
+    With `aws`, prices come from the Pricing API and the session is then closed. If the API fails, the error is
+    raised when `required` is true; otherwise the bundled prices apply.
+    """
 
     def __init__(
         self,

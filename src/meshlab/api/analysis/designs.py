@@ -182,7 +182,7 @@ class Comparison(Result):
         return (
             self.to_frame()
             .loc[[variant.design.name for variant in formatting.select_displayed_designs(self.exploration)]]
-            .iloc[:, :4]
+            .iloc[:, :4]  # without the latency columns
         )
 
     def to_dict(self) -> dict[str, Any]:
@@ -233,7 +233,11 @@ class WorkerSizing(Table):
 
 
 class Sweep(Table):
-    """One result per value of a field, stacked under that value. Returned by `Cluster.sweep`."""
+    """One result per value of a field, stacked under that value. Returned by `Cluster.sweep`.
+
+    `field` maps one spec key to its values. For each value, `change` returns the edited cluster and `measure`
+    evaluates it.
+    """
 
     def __init__(
         self,

@@ -240,6 +240,9 @@ def build_scenario(
 class Simulation(Result):
     """Downtime per service over many runs of a scenario. Returned by `Cluster.simulate`.
 
+    `observed` is the live state to start from, if any. `workers` counts processes, not nodes. `scheduler` is
+    the address of a Dask scheduler (``tcp://HOST:8786``); empty runs the replicates locally.
+
     Attributes
     ----------
     scenario

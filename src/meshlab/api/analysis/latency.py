@@ -22,7 +22,12 @@ _REQUEST_PATH_KINDS = ("machine", "group", "zone", "site", "link", "orchestrator
 
 
 class Latencies(Result):
-    """Latency quantiles of a round trip or of requests. Returned by `Cluster.latency`."""
+    """Latency quantiles of a round trip or of requests. Returned by `Cluster.latency`.
+
+    `endpoints` holds the two machines of a round trip. If it is empty, `request` (None for every kind) is
+    estimated at `load` requests per second. `relayed` lets peers forward traffic that has no direct path, which
+    KubeSpan does not do.
+    """
 
     def __init__(
         self,

@@ -24,6 +24,9 @@ if TYPE_CHECKING:
 class CapacityReport(Result):
     """A verdict per capacity-planning question. Returned by `Cluster.report`.
 
+    `horizon` is in seconds, `growth` multiplies all growth rates, and `load` is in requests per second.
+    `against` holds other designs to compare with, by label.
+
     Attributes
     ----------
     files, pages
@@ -109,6 +112,7 @@ class CapacityReport(Result):
         return Table("Recommended changes" if len(frame) else "No change is recommended", frame)
 
     def _extract_rows(self, section: int) -> list[list[str]]:
+        """Return the table rows of a report section as text. Section 0 has the verdicts, and 1 the actions."""
         tables = (
             block for block in self._report.sections[section].blocks if isinstance(block, document.Table)
         )

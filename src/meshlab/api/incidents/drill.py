@@ -91,6 +91,7 @@ def drill(
         seconds=duration_s,
         calm=baseline_s,
     )
+    # `blows` are the faults on offer. Reversed, so that the first of each kind wins.
     faults = {str(option.body["fault"]): option for option in reversed(panel.blows)}
     if fault not in faults:
         raise UnknownComponent(fault, sorted(faults), "fault")

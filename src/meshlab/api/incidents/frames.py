@@ -2,7 +2,8 @@
 
 Most functions read the `summary`, which is the JSON document of a log diagnosis. In it, a "finding" is one
 detected symptom or change, an "episode" is a period of related findings, and the "ranking" lists the candidate
-causes.
+causes. The key ``"proof"`` holds citations of log lines. A cause has its supporting evidence under ``"for"``,
+and the causes that tie with it under ``"alike"``.
 """
 
 from __future__ import annotations
@@ -222,7 +223,11 @@ def tabulate_recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
 def tabulate_logged_outages(
     impacts: Iterable[Impact], simulation: Mapping[str, Any], resolved: bool
 ) -> pd.DataFrame:
-    """Return the lower bound on downtime that the logs prove, and the prediction if there is one."""
+    """Return the lower bound on downtime that the logs prove, and the prediction if there is one.
+
+    ``ongoing`` is missing for a service without logged outage intervals (`spells`), and False if the episode is
+    `resolved`.
+    """
     predicted = simulation.get("predicted_s", {})
     rows = [
         (
@@ -245,7 +250,7 @@ def tabulate_logged_outages(
 
 def tabulate_counterfactuals(results: Iterable[Counterfactual]) -> pd.DataFrame:
     """Return the downtime that each change would have saved, the largest saving first."""
-    sorted_results = sorted(results, key=lambda result: -result.saved[1])
+    sorted_results = sorted(results, key=lambda result: -result.saved[1])  # saved is (p05, p50, p95)
     rows = [
         (result.change, result.service, result.was, result.would, *result.saved) for result in sorted_results
     ]

@@ -173,6 +173,7 @@ class Incident(Result):
     """
 
     def __init__(self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int) -> None:
+        """Wrap the `stored` evidence and its `summary`, the JSON document of the log diagnosis."""
         assert stored.folder is not None
         self._stored_incident = stored
         self._summary = summary
@@ -180,7 +181,7 @@ class Incident(Result):
         self._seed = seed
         self._temporary_dir = scratch
         self._parent: Incident | None = None
-        self._simulations: dict[int | None, Simulated | NotSimulated] = {}
+        self._simulations: dict[int | None, Simulated | NotSimulated] = {}  # by episode index
 
     @property
     def recorded(self) -> bool:
@@ -460,6 +461,7 @@ class Incident(Result):
             for cause in self._ranking["causes"][:1]
             for index in cause.get("findings", ())
         ]
+        # Plot the episode with a 300 s margin, clipped to since= and until=.
         starts, ends = zip(
             get_requested_period(self._stored_incident), period(self._summary, 300.0), strict=True
         )
@@ -563,6 +565,7 @@ class Incident(Result):
 
     @property
     def _ranking(self) -> Mapping[str, Any]:
+        """The ranked causes as JSON. ``"quiet"`` means that no fault was seen; a cause's ``"for"`` is its evidence."""
         return self._recorded_ranking if self.recorded else dict(self._summary["ranking"])
 
     @property

@@ -167,7 +167,7 @@ def _read_unparsed_lines(folder: Path, summary: Mapping[str, Any]) -> Iterator[t
         with (folder / SOURCES / name).open("rb") as stream:
             if len(numbers) < count:  # The store lists only the first few.
                 parser = FileParser(READERS, max_listed=count)
-                deque(parser.read_runs(stream), maxlen=0)
+                deque(parser.read_runs(stream), maxlen=0)  # consumed only to fill parser.counts
                 numbers = {number for number, _ in parser.counts.listed}
                 stream.seek(0)
             for number, line in enumerate(stream, 1):

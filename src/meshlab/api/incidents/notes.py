@@ -29,7 +29,11 @@ def describe_coverage(summary: Summary) -> str:
 def describe_caveats(
     stored: Incident, summary: Summary, recording: PostMortem | None, *, parsed: bool
 ) -> Iterator[str]:
-    """Yield the limits of a diagnosis. `parsed` is whether any line was recognised."""
+    """Yield the limits of a diagnosis. `parsed` is whether any line was recognised.
+
+    `recording` is the analysis of an incident with health probes; None for saved logs. An incident is
+    "designed" if the user gave its spec, and "modelled" if it has a given or derived topology.
+    """
     from meshlab.incident.collect.observe.timeline_builder import get_overload_notes
 
     machines = {machine.name for machine in stored.topology.machines}

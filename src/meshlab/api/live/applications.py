@@ -42,6 +42,7 @@ class ApplicationMatcher:
         matched_ids = {id(pod_set) for pod_set in self.matches.values()}
         for workload in workloads:
             if workload.name not in self.matches:
+                # The importer's notes (`gaps`) mark the workloads that it split from one controller.
                 is_variant = any(gap.startswith("variants") for gap in workload.gaps)
                 candidates = self._pod_sets_by_name.get(_IMPORT_SUFFIX.sub("", workload.name), ())
                 self._match(
@@ -94,6 +95,7 @@ def count_desired_pods(pod_set: PodSet) -> int:
     """Return how many pods the controller wants, or without one how many pods exist."""
     if pod_set.owner is None or pod_set.controller == "job" or pod_set.owner.kind != pod_set.kind:
         return len(pod_set.pods)
+    # replica_counts returns (ready, desired).
     if pod_set.kind == "DaemonSet":
         return max(len(pod_set.pods), replica_counts(pod_set.kind, pod_set.owner.data)[1])
     return replica_counts(pod_set.kind, {"spec": pod_set.spec})[1]

@@ -114,6 +114,7 @@ class Assessment:
         )
 
     def _assess_controller(self, service: Service) -> HealthReading:
+        # A controller is healthy while its leader keeps renewing the Lease, whose holder is "HOSTNAME_UUID".
         lease = self._snapshot.find("Lease", "kube-system", LEASES.get(service.name, ""))
         renewed_at = unix_time(lease.get("spec", "renewTime")) if lease else None
         if lease is None or renewed_at is None:

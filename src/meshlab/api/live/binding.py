@@ -1,7 +1,7 @@
 """Bind a cluster design to the live systems that run it: AWS, Talos, Kubernetes, Vault and Omni.
 
 A `Binding` reaches them through a target (a named set of endpoints and credential locations) or through the
-user's client objects. `Cluster` delegates its live reads to it.
+user's client objects. `Cluster` delegates its live reads to it. The ``embedded`` target is the local emulator.
 """
 
 from __future__ import annotations

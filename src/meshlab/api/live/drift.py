@@ -43,6 +43,7 @@ class FieldComparison(NamedTuple):
     expected: str
     actual: str | None
     source: str
+    """The system that was read, such as ``aws``; ``plan`` for a resource that meshlab provisioned."""
 
 
 class DriftReport(Table):
@@ -242,7 +243,7 @@ def _compare_application(
 
 
 def _is_autoscaled(application: Workload) -> bool:
-    # Specs of earlier releases record an autoscaler only as a gap.
+    # Specs of earlier releases record an autoscaler only in `gaps`, the importer's list of assumptions.
     return bool(application.max_replicas) or any(gap.startswith("autoscaling") for gap in application.gaps)
 
 

@@ -43,6 +43,7 @@ def assess_group(inventory: Inventory, group: RaftGroup, machines: Mapping[str, 
 def _assess_etcd(inventory: Inventory, group: RaftGroup, machines: Mapping[str, HealthReading]) -> GroupState:
     records = inventory.snapshot.get_records("EtcdMember")
     hosts = {record: _find_etcd_host(inventory, record) for record in records}
+    # Only a member that responded has the "leader" key. "listed" marks those in etcd's member list.
     responding_members = [record for record in records if "leader" in record.status]
     members = _find_stopped_etcd_services(inventory, group)
     for record in responding_members:
@@ -106,6 +107,7 @@ def _assess_vault(
     inventory: Inventory, group: RaftGroup, machines: Mapping[str, HealthReading]
 ) -> GroupState:
     snapshot = inventory.snapshot
+    # The server behind the user's Vault client, as opposed to those read pod by pod.
     endpoint = next(
         (record for record in snapshot.get_records("VaultServer") if record.status.get("endpoint")), None
     )
@@ -194,6 +196,7 @@ def _combine_members(
     if group_reading.state == UNKNOWN and not any(
         reading.source == group_reading.source for reading in observed_members.values()
     ):
+        # No member was read from the group's own system, so machine failures alone do not decide its state.
         return GroupState(group_reading, "", members, voters)
     failed_states = {
         name: reading.state

@@ -96,7 +96,7 @@ def observe(topology: Topology, snapshot: Snapshot) -> InitialClusterState:
             leaders[name] = group.leader
     for workload in (*topology.workloads, *topology.applications):
         if workload.role == "vault":
-            continue
+            continue  # covered by its Raft group above
         hosts = [machine for machine in workload.bound if machine not in down_names]
         state = assessment.readings[workload.name].state
         pods = assessment.inventory.get_pods(workload)

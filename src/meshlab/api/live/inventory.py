@@ -193,6 +193,7 @@ def _match_nodes(topology: Topology, snapshot: Snapshot) -> dict[str, Record]:
     for node in snapshot.get_records("Node"):
         for address in get_node_addresses(node):
             nodes_by_address.setdefault(address, []).append(node)
+        # A machine may be named after its Node, cut to the 63 characters of a DNS label or to the first dot.
         for name in {node.name[:63], node.name.partition(".")[0]}:
             nodes_by_name.setdefault(name, []).append(node)
     node_by_machine: dict[str, Record] = {}

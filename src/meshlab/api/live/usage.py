@@ -34,6 +34,7 @@ USAGE_FILE = "usage.json"
 QUERY_TIMEOUT_S = 30.0
 _PROBE_TIMEOUT_S = 5.0
 _MAX_SERVICES = 5
+"""How many discovered Prometheus Services are tried."""
 _MAX_SAMPLES = 1_000_000
 """The limit on samples in a history. Larger clusters get a coarser step, so that the saved file can still be loaded."""
 _STEP_HOURS = (1, 2, 3, 4, 6, 8, 12, 24)
@@ -170,7 +171,11 @@ def _proxy_get(
 def _scope_to_cluster(
     client: Prometheus, snapshot: Snapshot, at: float, deadline: float, *, discovered: bool
 ) -> Prometheus:
-    """Return the client, with a selector if the server is shared and exactly one cluster has our nodes."""
+    """Return the client, with a selector if the server is shared and exactly one cluster has our nodes.
+
+    More than half of that cluster's nodes must be ours. A `discovered` server is one that the user did not
+    name: it gets a short timeout, and must have metrics of our nodes at Unix time `at`.
+    """
     remaining_s = deadline - time.monotonic()
     if remaining_s <= 0:
         raise LiveError("the time limit was reached")

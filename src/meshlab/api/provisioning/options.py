@@ -17,6 +17,7 @@ _REQUEST_DEFAULTS = {field.name: field.default for field in fields(PlanRequest)}
 _FIELD_BY_OPTION = {
     option: field for field, option in OPTION_NAMES.items() if option not in _REQUEST_DEFAULTS
 }
+"""The `PlanRequest` field of each option that is named differently from its field."""
 _CHOICES = {
     "mode": ("omni", "direct"),
     "upgrade": ("talos", "kubernetes"),

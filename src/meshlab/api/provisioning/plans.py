@@ -162,6 +162,7 @@ class ClusterPlan(Result):
         verdicts: Sequence[GuardVerdict] = (),
         leave_out: Sequence[str] = (),
     ) -> None:
+        """Wrap a plan with the quorum guard's `verdicts`. `leave_out` names machines that a destroy does not wipe."""
         self.plan = plan
         self.topology = topology
         self.target = target
@@ -198,6 +199,7 @@ class ClusterPlan(Result):
             with Workspace.locate(self.target, self.plan.cluster).open_journal() as journal:
                 finished_runs = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
             for name in reversed(finished_runs):
+                # `life` distinguishes this cluster from destroyed ones of the same name.
                 if name.startswith(f"{self.plan.purpose}-{self.plan.life}-"):
                     earlier_handle = attach(self.target, self.plan.cluster, name)
                     if earlier_handle.plan.name == self.plan.name:

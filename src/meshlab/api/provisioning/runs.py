@@ -213,6 +213,7 @@ class Run(Result):
                 ),
                 math.nan,
             )
+            # The runner writes one INTENT record before each attempt.
             attempts = sum(record.kind is RecordKind.INTENT for record in step_records)
             detail = (
                 step_records[-1].text
@@ -236,6 +237,7 @@ class Run(Result):
         A check whose status is ``not run`` has not passed.
         """
         plan = self._handle.plan
+        # In the journal, a "claim" is a verification check, and "holds" is whether it passed.
         verifications = (
             record.data for record in reversed(self._handle.records()) if "claims" in record.data
         )

@@ -166,7 +166,7 @@ def restore(
 
 
 def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> None:
-    """Write an emulated cluster's admin kubeconfig (mode 0600), pointing at one machine's API server.
+    """Write an emulated cluster's admin kubeconfig (mode 0600), pointing at the API server at address `machine`.
 
     Raises
     ------
@@ -197,7 +197,7 @@ def _open_secret_store(target: Target, cluster: str) -> SecretStore:
 
 
 def _point_kubeconfig_at(kubeconfig: Secret[bytes], target: Target, cluster: str, machine: str) -> str:
-    """Return the kubeconfig with its server set to the address at which this host reaches `machine`.
+    """Return the kubeconfig with its server set to the address at which this host reaches the IP address `machine`.
 
     Behind an SSH bastion, that is the machine's own address: the user has to add `proxy-url` or a tunnel. A
     kubeconfig from Omni is returned unchanged, because it connects through Omni.

@@ -1,4 +1,7 @@
-"""Reproduce operator mistakes on the emulated cluster, through its APIs and with its stored credentials."""
+"""Reproduce operator mistakes on the emulated cluster, through its APIs and with its stored credentials.
+
+`state_dir` is the emulator's directory; None selects the default one. `Target.embedded` gives its endpoints.
+"""
 
 from __future__ import annotations
 

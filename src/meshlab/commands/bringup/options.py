@@ -71,7 +71,7 @@ Snapshot = Annotated[
         "etcd|vault|FILE",
     ),
 ]
-Save = Annotated[Store, typer.Option("--save", hidden=True)]
+Save = Annotated[Store, typer.Option("--save", hidden=True)]  # same as --snapshot etcd|vault
 Rekey = Annotated[
     str | None,
     _maintenance_option(

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from meshlab.provision.run.status import RunStatus
 
 QUORUM_UNAFFECTED = "untouched"
-COMPLETED_STATES = ("done", "adopted")
+COMPLETED_STATES = ("done", "adopted")  # "adopted": the step's result was already in place
 MAX_DIFF_LINES = 12
 
 

@@ -1,4 +1,9 @@
-"""The `plan`, `apply` and `destroy` commands, which preview and make changes to live systems."""
+"""The `plan`, `apply` and `destroy` commands, which preview and make changes to live systems.
+
+The default target, ``embedded``, is the local emulator. A "verdict" is the quorum guard's decision on whether
+etcd and Vault keep a majority during a step. The maintenance options look unused because `_build_request` reads
+them from ``locals()``.
+"""
 
 from __future__ import annotations
 
@@ -364,7 +369,7 @@ def _execute_plan(
                 print_notice(f"{disk_check.subject}: {disk_check.detail if given_phrase else disk_check}")
         phrase = _get_approval_phrase(run_plan, target, given_phrase, yes, required_phrase)
         if preflight_result:
-            preflight_result.require(split_phrase(phrase)[1])
+            preflight_result.require(split_phrase(phrase)[1])  # the disks that the phrase allows wiping
         return phrase
 
     return run_interactively(

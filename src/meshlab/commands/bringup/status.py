@@ -1,4 +1,7 @@
-"""The `status` command: the current run, the health of the cluster, and upcoming expiry dates."""
+"""The `status` command: the current run, the health of the cluster, and upcoming expiry dates.
+
+A "run" is the execution of a provisioning plan. The default target, ``embedded``, is the local emulator.
+"""
 
 from __future__ import annotations
 
@@ -264,6 +267,7 @@ def _summarize_machines(assessment: Assessment) -> dict[str, dict[str, str]] | N
 
 
 def _describe_participation(member: HealthReading | None, machine_responds: bool) -> str:
+    """Return a Raft member's state: ``no part`` if it has failed, and empty if the machine is not a member."""
     if member is None:
         return ""
     if not machine_responds:

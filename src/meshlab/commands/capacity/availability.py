@@ -2,7 +2,7 @@
 
 A fault tree expresses an outage (its "top" event) as a logical function of component failures; Open-PSA is an
 XML format for such trees. A "cut set" is a set of failures that together cause the outage. A "mission" is a
-fixed period that starts with all components healthy.
+fixed period that starts with all components healthy. A "crew" repairs one component at a time.
 """
 
 from __future__ import annotations
@@ -295,6 +295,7 @@ def _describe_limiting_factor(result: ServiceAvailability) -> str:
 
 
 def _format_details(result: ServiceAvailability) -> str:
+    """Tabulate cut sets and component importance. RAW and RRW are risk achievement and risk reduction worth."""
     cut_set_rows = [[" + ".join(cut_set.events), f"{cut_set.probability:.3g}"] for cut_set in result.cut_sets]
     importance_rows = [
         [
@@ -386,7 +387,7 @@ def _solve_fault_trees(
 
 
 def make_progress_printer(name: str) -> Callable[[str, int], None]:
-    """Return a callback that prints the solver's progress at most every ten seconds."""
+    """Return a callback that prints the solver's phase and decision diagram size at most every ten seconds."""
     last_printed = time.monotonic()
 
     def progress(phase: str, nodes: int) -> None:

@@ -81,5 +81,6 @@ def cost(
 
 
 def _format_dollars(monthly: Mapping[str, float]) -> str:
+    """Format the median, with its interval unless that is narrower than half a cent."""
     low, mid, high = (monthly[key] for key in ("low", "mid", "high"))
     return f"{mid:,.2f}" if high - low < 0.005 else f"{mid:,.2f} ({low:,.2f} to {high:,.2f})"

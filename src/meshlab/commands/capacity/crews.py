@@ -24,8 +24,11 @@ class CrewOptions:
     """The repair crew options from the command line, not yet validated."""
 
     count: int
+    """0 means unlimited."""
     order: str
+    """``first``, ``random``, or comma-separated component names and kinds, the most urgent first."""
     inspection: str | None
+    """The time spent before each repair, such as ``30m``; None for no inspection."""
 
     def resolve(self, topology: Topology) -> Crews:
         """Build the crews, looking up the names and kinds of a priority list in the topology.

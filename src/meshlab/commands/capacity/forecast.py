@@ -121,6 +121,7 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
             yield f"{len(rows) - MAX_ROWS} more rows: --verbose shows them"
 
     headline = forecast["headroom"]["summary"]
+    # List the resources that run out within MOST_YEARS or the horizon. DAYS is days per year.
     cutoff_days = max(MOST_YEARS * DAYS, forecast["horizon_s"] / 86_400)
     resources = sorted(
         forecast["resources"],
@@ -131,6 +132,7 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
     ]
     yield headline
     yield from [f"does not fit: {problem}" for problem in forecast["shortages"]] or [forecast["verdict"]]
+    # A "generic" size is a default estimate, not this cluster's.
     non_generic_resources = [resource for resource in listed_resources if not resource["generic"]]
     if non_generic_resources:
         runout = non_generic_resources[0]
@@ -221,6 +223,7 @@ def _format_requirement_row(requirement: Document) -> list[str]:
 
 
 def _format_citations(sources: Sequence[str]) -> Iterator[str]:
+    """Yield a short citation per source. The tag ``[T]`` marks a value from the spec, and ``[M]`` a measured one."""
     from meshlab.planning.provenance import describe, split_source
 
     for source in sources:
@@ -240,6 +243,7 @@ def _format_interval(seconds: Document) -> str:
 
 
 def _get_days_left(resource: Document) -> list[float]:
+    """Return the low, median and high estimate of the days left; infinite where it never runs out."""
     values = (resource["days_left"][key] for key in ("low", "mid", "high"))
     return [float("inf") if value is None else value for value in values]
 

@@ -105,6 +105,7 @@ def latency(
 
 
 def _parse_round_trip(option: str, text: str) -> float:
+    """Parse a round-trip time to seconds. 0 means that the option was not given."""
     seconds = parse_duration_option(option, text, f"for example {option} 90ms") if text else 0.0
     if seconds > 2:
         raise InputError.single(option, f"must be at most 2s, got {text}", "for example 90ms")

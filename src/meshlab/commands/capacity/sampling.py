@@ -27,9 +27,12 @@ class SamplingOptions:
 
     samples: int | None
     half_width: str | None
+    """The margin to sample until, instead of a fixed count: absolute (``1e-6``) or relative (``10%``)."""
     seed: int
     workers: int
+    """The number of threads."""
     scheduler: str
+    """The address of a Dask scheduler; empty to sample locally."""
 
     def __bool__(self) -> bool:
         return self.samples is not None or self.half_width is not None
@@ -83,7 +86,7 @@ def sample_services(
 def sample_missions(
     topology: Topology, services: list[str], options: SamplingOptions, mission_s: float, crews: Crews
 ) -> dict[str, MissionEstimate]:
-    """Sample each service over a mission that starts with all components healthy."""
+    """Sample each service over a mission. `crews` limits how many components are repaired at once."""
     from meshlab.availability import structure
     from meshlab.availability.sampling import sample_mission
     from meshlab.availability.trees.formula import to_failure_circuit

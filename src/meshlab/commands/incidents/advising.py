@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from meshlab.planning.advise import Advice, Escalation, RecoveryAction
 
 MAX_DEAD_VOTERS = 9
+"""The largest N in ``--state GROUP=dead-voter:N``. A dead voter is a Raft member without a machine."""
 
 
 def advise(
@@ -172,6 +173,7 @@ def _format_group_advice(advice: Advice) -> str:
 
 
 def _format_risk(action: RecoveryAction, serving: bool) -> str:
+    """Format an action's duration and, if the group is still `serving`, the risk of losing quorum meanwhile."""
     from meshlab.model.units import humanize_duration
 
     if action.exposure is None:

@@ -115,7 +115,7 @@ def select_episode(summary: Summary, time: float | None, number: int | None = No
     if time is None:
         return summary
     summary = select(summary, at=time)
-    start, end = period(summary, 1.0)
+    start, end = period(summary, 1.0)  # with a margin of one second
     if not start <= time <= end:
         print_notice("--at: showing a nearby episode, which does not include that time")
     return summary
@@ -134,7 +134,7 @@ def temporary_folder() -> Iterator[Path]:
     """Yield a temporary directory that is deleted afterwards, even on SIGTERM or SIGHUP."""
 
     def exit_on_signal(number: int, _: object) -> None:
-        raise SystemExit(128 + number)
+        raise SystemExit(128 + number)  # the shell's exit status for a signal
 
     # Leave signals alone if nohup or a parent process has changed their handling.
     handled_signals = [
@@ -197,7 +197,7 @@ def events(
         if as_json:
             print(json.dumps(event, ensure_ascii=False))
             continue
-        timestamp = (event["from"] or "").replace("T", " ").rstrip("Z")[:23]
+        timestamp = (event["from"] or "").replace("T", " ").rstrip("Z")[:23]  # to milliseconds
         print(
             sanitize_text(
                 f"{timestamp:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]"

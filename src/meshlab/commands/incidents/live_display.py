@@ -2,7 +2,8 @@
 
 Both are rendered from the JSON document of the live analysis. In it, ``not_well`` holds the unhealthy
 components, ``ranking`` the candidate causes, and ``do`` and ``never`` the actions to take and to avoid.
-``silent_since`` is the time since which no machine has responded.
+``silent_since`` is the time since which no machine has responded. Times are ISO 8601, so ``[11:19]`` is
+HH:MM:SS.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ class LiveIncidentDisplay:
         self._next_refresh_s = 0.0
 
     def __call__(self, now: float, end: float, unresponsive: str) -> None:
+        """Refresh the display. `now` is seconds into the recording; `unresponsive` has comma-separated names."""
         from meshlab.incident.live_analysis.analysis import LiveAnalysis
 
         if now < self._next_refresh_s:

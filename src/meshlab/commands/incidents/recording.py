@@ -40,6 +40,7 @@ class RecordingProgress(_ProgressLine):
     """Displays the time recorded so far and the unresponsive components."""
 
     def __call__(self, now: float, end: float, unresponsive: str) -> None:
+        """Show `now` of `end` seconds. `end` is infinite for a recording that runs until Ctrl-C."""
         elapsed = f"{now:.0f} s, until Ctrl-C" if isinf(end) else f"{now:.0f} of {end:.0f} s"
         self.show(elapsed + (f"  no response: {unresponsive}" if unresponsive else ""))
 

@@ -43,7 +43,10 @@ def print_triage(summary: Summary, as_json: bool, **extra_keys: Any) -> None:
 
 
 def build_document(summary: Summary) -> dict[str, Any]:
-    """Return the summary with the selected episode's ranking at its top level."""
+    """Return the summary with the selected episode's ranking at its top level.
+
+    A recording of health probes (``"watched"``) gets `RECORDING_HINT` instead of causes.
+    """
     ranking = (
         {"causes": [], "why_no_causes": RECORDING_HINT} if summary.get("watched") else summary["ranking"]
     )

@@ -57,6 +57,7 @@ def calibrate(
         raise InputError.single(output, "the output must be a .json or .yaml file", "name it measured.yaml")
     ensure_writable(output)
     evidence = load_measurements(sources or (), topology)
+    # "embedded" means the emulated cluster, which has its own default timings.
     base_parameters = Parameters.embedded() if evidence.embedded_sources else Parameters.defaults()
     calibration = fit_parameters(
         topology,
@@ -101,6 +102,7 @@ def calibrate(
 
 
 def _format_previous_value(row: Parameter | None) -> str:
+    """Format a parameter's median and its source's leading tag, such as ``[M]`` (measured) or ``[E]`` (estimated)."""
     from meshlab.planning.provenance import describe
 
     return "-" if row is None else f"{row.value.quantile(0.5):.4g} {describe(row.source[:3])}".strip()

@@ -136,6 +136,7 @@ def _read_metrics(path: Path, topology: Topology, inputs: CalibrationInputs, mac
     from meshlab.parameters.calibration.scrape import read_scrape
 
     if not machine:
+        # Longest first, so that worker-10.prom does not match worker-1.
         names = sorted((m.name for m in topology.machines), key=len, reverse=True)
         machine = next((name for name in names if path.name.startswith(name)), "")
     if not machine:
@@ -183,9 +184,8 @@ def _read_run(folder: Path, topology: Topology, inputs: CalibrationInputs) -> No
 def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Iterator[StepRun]:
     """Yield the steps that succeeded on the first attempt, from a run's journal records.
 
-    Such a step has one start ("intent") record, then a result from the same runner process. Other steps would
-    distort the durations: one whose resource already existed was not executed, and one that was retried or
-    resolved after a crash took longer than usual.
+    Such a step has exactly one start ("intent") record and one result. Other steps would distort the durations:
+    one whose resource already existed was not executed, and one that was retried took longer than usual.
     """
     from meshlab.parameters.calibration.steps import StepRun
     from meshlab.provision.state.records import RecordKind
@@ -199,7 +199,7 @@ def extract_step_runs(plan: Plan, records: Iterable[Record], file: str) -> Itera
         if [record.kind for record in entries] != [RecordKind.INTENT, RecordKind.RESULT]:
             continue
         start, end = entries
-        if start.life != end.life:  # written by different runner processes
+        if start.life != end.life:  # different generations: the cluster was destroyed in between
             continue
         step = steps[name]
         yield StepRun(step.operation, start.time, end.time, file, end.seq, step.duration)

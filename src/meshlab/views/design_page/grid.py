@@ -20,7 +20,11 @@ SLIDER_VALUES: dict[str, tuple[float, ...]] = {
     "distance": (1, 2, 5),
     "workers": (0, 1, 2),
 }
-"""The values of each slider, including the baseline value."""
+"""The values of each slider, including the baseline value.
+
+``growth`` multiplies growth rates, ``months`` is the horizon, ``load`` is in requests per second, ``distance``
+multiplies inter-site latency, and ``workers`` counts extra workers.
+"""
 BASELINE = {"growth": 1, "months": 24, "load": 0, "distance": 1, "workers": 0}
 SLIDERS_BY_SECTION: dict[str, tuple[str, ...]] = {
     "room": ("workers", "growth", "months"),

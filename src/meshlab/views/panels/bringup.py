@@ -90,6 +90,7 @@ class BringUpPanel(Panel):
         self._skip_checks = skip_checks
         self._warnings: list[str] = []
         self._workspace = Workspace.locate(target, plan.cluster)
+        # The state directory and journal file, once seen to exist. Used to detect their deletion.
         self._known_paths: set[Path] = set()
         self._previous_run_id = self._find_last_completed_run()
         self._attach()
@@ -99,7 +100,8 @@ class BringUpPanel(Panel):
         self._step_states = {step.id: "waiting" for step in self.plan}
         self._records: list[Record] = []
         self._run_status: RunStatus | None = None
-        self._rendered_record_count = -1
+        self._rendered_record_count = -1  # -1 forces the first render, even with no records
+        # The step selected when the run last stopped, so that polling does not undo the user's selection.
         self._stopped_step_id = ""
         self._diagram_states: dict[str, State] = {}
         self._diagram_worker: LatestRequestWorker[dict[str, State], str] = LatestRequestWorker(
@@ -113,9 +115,9 @@ class BringUpPanel(Panel):
         )
         self._message = ""
         self._step_impacts = StepImpacts(self.plan, topology)
-        self._follower: threading.Thread | None = None
+        self._follower: threading.Thread | None = None  # polls the journal while `_following` is true
         self._following = False
-        self._wake = threading.Event()
+        self._wake = threading.Event()  # ends the follower's idle wait
         self._read_journal()
 
     def _find_last_completed_run(self) -> str | None:
@@ -279,6 +281,7 @@ class BringUpPanel(Panel):
 
     @property
     def _has_drifted(self) -> bool:
+        """Whether this bring-up has completed before, so that its changes are drift."""
         return bool(self._previous_run_id) and self.plan.purpose == "bring-up"
 
     def hold_command(self) -> str:
@@ -557,7 +560,7 @@ class BringUpPanel(Panel):
             time.sleep(POLL_S)
             with self._lock:
                 self._following = False
-                if self._heartbeat.comm is None:
+                if self._heartbeat.comm is None:  # the widget was closed
                     return
                 try:
                     self._read_journal()

@@ -61,7 +61,7 @@ class FailurePanel(Panel):
         self.topology = topology
         self._failed_components = set(down)
         for name in self._failed_components:
-            topology[name]
+            topology[name]  # raises UnknownComponent
         self._stopped_by_service = stopped or {}
         self.states = self._evaluate()
         self._diagram_worker: LatestRequestWorker[tuple[dict[str, State], str], str] = LatestRequestWorker(
@@ -76,7 +76,7 @@ class FailurePanel(Panel):
     @synchronized
     def set(self, name: str, failed: bool) -> None:
         """Mark a component as failed or healthy, and update the display."""
-        self.topology[name]
+        self.topology[name]  # raises UnknownComponent
         (self._failed_components.add if failed else self._failed_components.discard)(name)
         with freeze_heap():
             self.states = self._evaluate()

@@ -102,7 +102,7 @@ class BreakPanel(Panel):
         return folders
 
     def _get_next_folder(self) -> Path:
-        count = len(self._list_folders())
+        count = len(self._list_folders())  # the first folder has no suffix; the second ends in -2
         return (
             self._first_folder.with_name(f"{self._first_folder.name}-{count + 1}")
             if count

@@ -212,7 +212,7 @@ class IncidentPanel(Panel):
             description="event",
             layout=make_layout(width="98%"),
         )
-        self._syncing_controls = False
+        self._syncing_controls = False  # true while code sets the controls, whose events are then ignored
         self._slider.observe(lambda change: self._on_time_change(change["new"]), names="value")
         self._jump.observe(lambda change: self._on_time_change(change["new"]), names="value")
         self._table = widgets.HTML(layout=make_layout(flex="1 1 420px"))

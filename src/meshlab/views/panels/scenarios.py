@@ -46,6 +46,9 @@ class ScenarioPanelResult:
 class ScenarioPanel(Panel):
     """Simulate a selected scenario. Results are reproducible for a given seed.
 
+    `chosen` is the label to start with; empty for the first. ``request`` is the latest selection, and
+    ``answer`` the displayed result, which lags behind it during a simulation.
+
     Parameters
     ----------
     scenarios

@@ -69,8 +69,8 @@ class ValidationPanel(Panel):
         cell = chosen or next(iter(self.documents))
         self.request = ComparisonRequest(cell, _list_comparable_metrics(self.documents[cell])[0])
         self.shown = ComparisonCurves(self.request, {})
-        self._syncing_controls = False
-        self._samples: dict[str, Samples] = {}
+        self._syncing_controls = False  # true while code sets the controls, whose events are then ignored
+        self._samples: dict[str, Samples] = {}  # cached simulations, by experiment
         self._worker: LatestRequestWorker[ComparisonRequest, ComparisonCurves] = LatestRequestWorker(
             self._simulate, self._show_curves, self._lock, self._show_error
         )

@@ -75,8 +75,8 @@ class WhatIfPanel(Panel):
         self.months = 24
         self.base: WhatIfResult = self.quick(self.change, self.horizon)
         self.answer = self.base
-        self._syncing_controls = False
-        self._writer: threading.Thread | None = None
+        self._syncing_controls = False  # true while code sets the sliders, whose events are then ignored
+        self._writer: threading.Thread | None = None  # runs the latest export
 
     @property
     def horizon(self) -> float:
@@ -93,7 +93,11 @@ class WhatIfPanel(Panel):
         distance: float | None = None,
         workers: int | None = None,
     ) -> None:
-        """Set the given sliders and update the results."""
+        """Set the given sliders and update the results. None leaves a slider unchanged.
+
+        `growth` multiplies growth rates, `months` is the horizon, `load` is in requests per second, `distance`
+        multiplies inter-site latency, and `workers` counts extra workers.
+        """
         current = self.change
         self.change = Change(
             current.growth if growth is None else growth,

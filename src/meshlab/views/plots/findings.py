@@ -30,6 +30,7 @@ _SEVERITY_STYLES = (
 )
 """Label, colour and half height of the marks of each severity."""
 _TICK_SPACING = 0.11
+"""The minimum distance between time labels, as a fraction of the axis width."""
 
 
 def plot_findings(
@@ -134,11 +135,12 @@ def _draw_finding(
     )
     if not finding["ended"]:
         axes.plot(end + 0.01, row, ">", color=TEXT_COLOUR, ms=5, label="no end logged", clip_on=False)
-    elif end - start < 0.005:
+    elif end - start < 0.005:  # too narrow to see as a bar
         axes.plot(start, row, "o", mfc=style.colour, mec=TEXT_COLOUR, ms=6)
 
 
 def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], positions: list[float]) -> None:
+    """Draw a mark per bin of log records. A bin's ``"part"`` indexes the components; ``"rank"`` is its severity."""
     import numpy as np
 
     x = np.array(positions)

@@ -45,7 +45,10 @@ TICK_INTERVALS_S = (
 
 
 def render_swimlanes(lanes: Sequence[Lane]) -> str:
-    """Return the chart as SVG. Each marker shows its finding's number and links to it."""
+    """Return the chart as SVG. Each marker shows its finding's number and links to it.
+
+    A lane's `heard` is the period that its logs cover. The axis's `stretches` are its uncompressed periods.
+    """
     axis = Axis(
         (time for lane in lanes for mark in lane.marks for time in (mark.start, mark.end)),
         (time for lane in lanes if lane.heard for time in lane.heard),
@@ -128,7 +131,7 @@ def _render_axis(axis: Axis, height: int) -> Iterator[str]:
         (step for step in TICK_INTERVALS_S if step >= 10 * CHAR_FRACTION * visible_s), TICK_INTERVALS_S[-1]
     )
     for number, (start, end) in enumerate(axis.stretches):
-        first_tick = -(-start // step) * step
+        first_tick = -(-start // step) * step  # rounded up to a multiple of the step
         times = [first_tick + n * step for n in range(int((end - first_tick) // step) + 1)] or [
             (start + end) / 2
         ]

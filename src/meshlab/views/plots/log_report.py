@@ -32,7 +32,7 @@ def render_log_report(
         "lanes": render_swimlanes(page.lanes),
         "lines": render_log_viewer(records) if records else "",
     }
-    if modelled(incident):
+    if modelled(incident):  # its topology was given, or derived from the evidence
         from meshlab.views.state_badges import render_png
         from meshlab.views.topology.plot import plot_topology
 

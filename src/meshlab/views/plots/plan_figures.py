@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 DPI = 150
 _ANNOTATION_GID = "beside"
+"""Marks the row summaries to the right of the axes, which `_fit_margins` measures."""
 _MANAGED_AXES_GID = "meshlab-chart"
 """Marks axes that were created here, whose figure may be laid out freely."""
 _LABEL_PADDING_INCHES = 0.2
@@ -50,6 +51,7 @@ HOP_STYLES = {
 }
 """The fill colour and hatch for each kind of hop, which is one stage on the path of a request."""
 _AVAILABILITY_MARKS = ((526.0, "99.9 %"), (52.6, "99.99 %"), (5.26, "99.999 %"))
+"""Yearly downtime in minutes, with its availability. A year has 525,960 minutes."""
 
 
 def render_plan_figures(answers: Answers, dpi: int = DPI) -> dict[str, bytes]:
@@ -100,7 +102,7 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     ranked = sorted(known_results, key=lambda result: (result.unavailability, result.service))
     if not ranked:
         return _plot_placeholder("Availability is unknown: the spec has no service with failure rates", ax)
-    floor_minutes = 0.01
+    floor_minutes = 0.01  # a log scale cannot show zero
     labels = [_truncate(service(result.service), 30) for result in ranked]
     figure, ax = _prepare_axes(ax, len(ranked), left=max(1.3, 0.08 * max(map(len, labels))), right=2.7)
     for y, result in enumerate(ranked):
@@ -293,6 +295,7 @@ def _plot_placeholder(title: str, ax: Axes | None) -> Figure:
 
 
 def _prepare_axes(ax: Axes | None, rows: int, *, left: float, right: float) -> tuple[Figure, Axes]:
+    """Return `ax` with its figure, or new ones for `rows` rows. The margins `left` and `right` are in inches."""
     from matplotlib.figure import Figure
 
     if ax is not None:

@@ -30,6 +30,7 @@ def critical_path(plan: Plan) -> list[str]:
     chain: list[str] = []
     candidates = [step.id for step in reversed(plan.steps)]
     while candidates:
+        # Times are (start, end): follow the step that ends last.
         chain.insert(0, max(candidates, key=lambda name: times[name][1]))
         candidates = list(plan[chain[0]].needs)
     return chain

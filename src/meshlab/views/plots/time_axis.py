@@ -46,7 +46,7 @@ _TICK_INTERVALS_S = (
 
 
 def find_active_span(timelines: Sequence[Timeline], lanes: Sequence[str]) -> tuple[float, float]:
-    """Return the time range that contains all changes in `lanes`, or the full range if zooming gains little."""
+    """Return the time range with all changes of the components in `lanes`; the full range if zooming gains little."""
     end = max((t.horizon for t in timelines), default=0.0) or 1.0
     shown_components = set(lanes)
     changes = [event.time for t in timelines for event in t.events if event.kind == "fault"]
@@ -81,6 +81,7 @@ def format_time_axis(axes: Axes, start: float, end: float, label: str = "", *, t
     from matplotlib.ticker import FuncFormatter, MultipleLocator
 
     span_s = max(end - start, 1e-9)
+    # The smallest round step that gives at most 12 intervals.
     step = next(
         (candidate for candidate in _TICK_INTERVALS_S if span_s / candidate <= 12),
         math.ceil(span_s / 12 / 86400) * 86400,

@@ -216,6 +216,7 @@ def _label_interval(
     letter = STATE_LETTERS[interval.state]
     if not letter or fraction < 0.010:
         return
+    # About 125 characters fit across the axis at the default width.
     max_chars = int(fraction * 125 * _get_width_ratio(axes)) - 2
     parts = [letter]
     if not interval.state.serving:
@@ -304,6 +305,7 @@ def _draw_faults(
 
 def _estimate_label_width(text: str) -> float:
     """Return the fraction of the axis needed for a fault label and its count suffix."""
+    # Labels are cut at 46 characters; 8 more allow for the marker and suffix. The axis holds about 150.
     return (min(len(text), 46) + 8) / 150
 
 

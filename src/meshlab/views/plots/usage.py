@@ -20,7 +20,10 @@ MAX_PANELS = 6
 def plot_usage(
     rows: Sequence[UsageRow], horizon: float, growth: float = 1.0, ax: Axes | None = None
 ) -> Figure:
-    """Draw the resources that reach their limits first, or only the first on `ax`. `horizon` is in seconds."""
+    """Draw the resources that reach their limits first, or only the first on `ax`.
+
+    `horizon` is in seconds, and `growth` multiplies the measured growth rates.
+    """
     from matplotlib.figure import Figure
 
     shown_rows = sorted(rows, key=lambda row: (_estimate_days_left(row, growth), not row.limit))[
@@ -87,7 +90,7 @@ def _draw_resource(ax: Axes, row: UsageRow, horizon_days: float, growth: float) 
             if days_left <= horizon_days
             else min(horizon_days, 3 * trend.history_days)
         )
-        days = np.linspace(0, min(forecast_days, 36_525), 50)
+        days = np.linspace(0, min(forecast_days, 36_525), 50)  # at most 100 years
         low, mid, high = np.array([trend.interval(day * growth) for day in days]).T / scale
         future = (trend.end + days * 86_400).astype("datetime64[s]")
         ax.plot(future, mid, color="#35618f", ls="--", label="forecast peak")

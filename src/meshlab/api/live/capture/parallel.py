@@ -37,11 +37,12 @@ class ParallelReads:
 
     def __init__(self, timeout_s: float) -> None:
         self.activity = ""
+        """The progress text, which running reads may set."""
         self._timeout_s = timeout_s
         self._deadline = time.monotonic() + timeout_s
         self._condition = threading.Condition()
         self._reads: list[_Read] = []
-        self._abandoned = False
+        self._abandoned = False  # set when `finish` stops waiting; later requests of the reads then raise
 
     def start(self, kind: str, scope: str, read: Callable[[], Iterable[Record]]) -> None:
         """Start a read, which may start further ones. If it returns a `Snapshot`, that snapshot's coverage is used."""

@@ -38,6 +38,7 @@ def start_pod_reads(reads: ParallelReads, connections: Connections, pods: Snapsh
     from meshlab.provision.manifests import vault
 
     names = {pod.name for pod in pods.get_records("Pod", vault.NAMESPACE)}
+    # The replica count is not known here; the number of all pods is an upper bound for it.
     for name in names.intersection(vault.list_pod_names(len(pods.get_records("Pod")))):
         reads.start("VaultServer", name, partial(_read_pod, reads, connections, name))
 

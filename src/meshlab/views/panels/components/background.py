@@ -36,7 +36,7 @@ class LatestRequestWorker(Generic[RequestT, ResultT]):
         self._show = show
         self._on_error = on_error
         self._condition = threading.Condition(lock or threading.RLock())
-        self._pending: list[RequestT] = []
+        self._pending: list[RequestT] = []  # at most one: the latest request that has not started
         self._busy = False
         self.error: Exception | None = None
 

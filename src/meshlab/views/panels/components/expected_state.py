@@ -22,6 +22,8 @@ def compute_expected_states(
         for name in resolve_components(missing, topology)
     }
     for step in plan:
+        # A step with `only` affects one Raft member, not its machine. One with `until` starts a rollout
+        # in an unknown order, so only its final states are shown.
         for effect in () if step.only else resolve_effects(step, topology):
             if step_states[step.id] == "working" and effect.during and not step.until:
                 states[effect.component] = effect.during

@@ -71,4 +71,4 @@ def _send_heartbeats() -> None:
                 return
         for widget in open_widgets:
             widget.send({"beat": 1})
-        del open_widgets
+        del open_widgets  # the list must not keep the widgets alive during the wait

@@ -34,7 +34,7 @@ class Panel:
 
     def __init__(self) -> None:
         self._lock = threading.RLock()
-        self._container: widgets.VBox | None = None
+        self._container: widgets.VBox | None = None  # None until `widget` is first called
         self._heartbeat: Any = None
 
     def widget(self) -> widgets.VBox:
@@ -65,6 +65,7 @@ class Panel:
         return {}
 
     def _build(self) -> Sequence[widgets.Widget]:
+        """Create the child widgets. Called once, by `widget`, before the first `_refresh`."""
         raise NotImplementedError
 
     def _refresh(self) -> None:

@@ -24,7 +24,7 @@ STEP_STATE_BY_RECORD = {
     RecordKind.NEEDS_YOU: "needs-you",
     RecordKind.REFUSED: "refused",
 }
-"""The state of a step after a journal record."""
+"""The state of a step after a journal record. "Adopted" means that its result was already in place."""
 COMPLETED_STATES = ("done", "adopted")
 FAILURE_HEADLINES = {
     "failed": "Failed",

@@ -29,7 +29,11 @@ def format_step_state(state: str) -> str:
 
 
 class StepList(anywidget.AnyWidget):
-    """Steps grouped by phase. `stands` maps step ids to states, and `chosen` is the selected step's id."""
+    """Steps grouped by phase.
+
+    `titles` lists ``[step id, title]`` pairs, and `irreversible` lists step ids. `stands` and `phases` map step
+    ids to states and to phase names. `chosen` is the selected step's id.
+    """
 
     _esm = (Path(__file__).parent / "steps.js").read_text(encoding="utf-8")
     titles: traitlets.List[list[str]] = traitlets.List().tag(sync=True)

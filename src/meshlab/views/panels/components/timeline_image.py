@@ -16,7 +16,7 @@ class TimelineImage:
     def __init__(self, figure: Figure, alt_text: str) -> None:
         self.picture = render_svg_image(figure, alt_text)  # rendering finalises the layout
         (axes,) = figure.axes
-        box = axes.get_position()
+        box = axes.get_position()  # the plot area, in fractions of the image size
         self.left = box.x0
         self.width = box.width
         self.top = 1 - box.y1
