@@ -51,6 +51,7 @@ class _MarkdownWriter:
                 return head + "".join(f"\n  > {_escape(text)}\n" for text in excerpts)
             case blocks.Code():
                 text = sanitize.sanitize_text(block.content(self.document.quotes))
+                # Longer than any run of backticks in the text, which therefore cannot close the block.
                 fence = "```" + max(re.findall("`+", text), key=len, default="")
                 return f"{fence}\n{text}\n{fence}" + self.render_citations(block.evidence, "\n{}")
             case blocks.Definitions():
