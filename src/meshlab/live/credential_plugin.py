@@ -21,7 +21,11 @@ LOGIN_TIMEOUT_S = 300.0
 
 
 class CredentialPlugin:
-    """A plugin and the credential that it last returned. A relative command is resolved against `folder`."""
+    """A plugin and the credential that it last returned.
+
+    `settings` is the user's ``exec`` section and `cluster` is the ExecCredential's ``spec.cluster``. A relative
+    command is resolved against `folder`.
+    """
 
     def __init__(self, settings: dict[str, Any], folder: Path, cluster: dict[str, Any]) -> None:
         self._settings = settings
@@ -31,6 +35,7 @@ class CredentialPlugin:
         self.token = Secret("", name="token")
         self.key = Secret("", name="client key")
         self.certificate = ""
+        # Unix time. 0 makes the plugin run before the next request; infinity means no expiry.
         self.expires_at = 0.0
 
     @property

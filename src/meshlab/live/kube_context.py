@@ -43,6 +43,7 @@ class _KubeconfigEntry(NamedTuple):
         return as_string(self.values.get(key))
 
     def make_error(self, key: str, message: str, hint: str = _KUBECONFIG_HINT) -> InputError:
+        # `parse_yaml` records the (line, column) of each key in `places`.
         line, _ = getattr(self.values, "places", {}).get(key, (0, 0))
         return InputError.single(self.file, message, hint, line)
 
@@ -155,6 +156,7 @@ def load_context(file: str | os.PathLike[str] | None = None, context: str | None
         problem = f"has no context {context!r}" if context else "has no current context"
         raise InputError.single(paths[0], problem, f"choose one of: {', '.join(sections['context'])}")
     context_entry = sections["context"][context]
+    # A context may omit the user.
     sections["user"].setdefault("", _KubeconfigEntry({}, context_entry.file))
     for section in ("cluster", "user"):
         if context_entry.get_string(section) not in sections[section]:

@@ -65,6 +65,7 @@ class Kubeconfig:
     @property
     def token_expires_at(self) -> datetime | None:
         """The token's expiry time, or None unless it is a JWT with an ``exp`` claim."""
+        # A JWT is header.payload.signature, in base64 without padding.
         body = self.token.reveal().split(".")[1:2]
         try:
             claims = json.loads(base64.urlsafe_b64decode(body[0] + "=" * (-len(body[0]) % 4)))

@@ -294,6 +294,7 @@ class KubernetesApi(KubernetesTransport):
                 f"{host} is not one of this cluster's API servers ({known_hosts})"
             ) from None
         except LiveError as error:
+            # 500 is the normal response of a server that is not ready.
             self.readiness_error = "" if getattr(error, "status", 0) == 500 else str(error)[:300]
         except urllib3.exceptions.HTTPError as error:
             self.readiness_error = error_text(error)
@@ -383,6 +384,7 @@ class KubernetesApi(KubernetesTransport):
                         del objects_by_uid[item["metadata"]["uid"]]
                     yield event, item
             except KubernetesError as error:
+                # 410 Gone: the resource version has expired, so list again.
                 if error.code == 410:
                     version = ""
                 elif error.code not in _RETRYABLE_STATUSES or failures == _MAX_WATCH_RETRIES:
@@ -415,6 +417,7 @@ class KubernetesApi(KubernetesTransport):
         if fields:
             query["fieldSelector"] = fields
         path = self.path(api_version, kind, namespace) + "?" + urlencode(query)
+        # The extra 2 s let the server end the watch before the read times out.
         status, response = self._open(
             "GET", path, None, "", min(self._timeouts.watch_silence_s, remaining_s + 2)
         )
@@ -470,6 +473,7 @@ class KubernetesApi(KubernetesTransport):
                 if predicate(items):
                     return items
             except KubernetesError as error:
+                # 0: no server responded. 404: the kind may not be served yet.
                 if error.code not in _RETRYABLE_STATUSES | {0, 404}:
                     raise
                 last_status = str(error)

@@ -117,6 +117,7 @@ class _AuthenticatedPool:
 
     def __init__(self, access: KubeContext | _BorrowedClient) -> None:
         self.access = access
+        # Set by `authenticate`. While None, each request reads the client's current headers.
         self.pinned_headers: Mapping[str, str] | None = None
 
     def headers(self) -> Mapping[str, str]:

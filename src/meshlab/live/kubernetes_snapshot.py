@@ -70,6 +70,7 @@ def _list_records(
 def _classify_error(kind: str, error: KubernetesError) -> Outcome:
     if error.code in (401, 403):
         return Outcome.DENIED
+    # Every cluster serves nodes and pods, so a 404 for them is a failure.
     if error.code == 404 and kind not in ("Node", "Pod"):
         return Outcome.NOT_SERVED
     return Outcome.FAILED

@@ -102,7 +102,10 @@ def decode_object(body: str | bytes) -> Object:
 
 
 class KubernetesTransport:
-    """Sends each request to the first reachable API server."""
+    """Sends each request to the first reachable API server.
+
+    `dial` maps a server's host to the address to connect to. Empty `endpoints` selects the kubeconfig's server.
+    """
 
     def __init__(
         self,
@@ -115,6 +118,7 @@ class KubernetesTransport:
         self._kubeconfig = kubeconfig
         self._headers = {"User-Agent": "meshlab", **kubeconfig.headers()}
         self._dial = dial
+        # Per API server: its base URL with `{}` in place of the dialled address, and its connection pool.
         self._servers: list[tuple[str, Any]] = []
         self._hosts: list[str] = []
         for url in endpoints or (kubeconfig.server,):
@@ -123,7 +127,9 @@ class KubernetesTransport:
             pool = create_pool(host, self.create_tls_context(), POOL_SIZE)
             self._hosts.append(host)
             self._servers.append((f"{parsed_url.scheme}://{{}}:{parsed_url.port or 443}", pool))
+        # The index in `_servers` and `_hosts` of the server in use.
         self._current = 0
+        # The discovery cache: API version -> kind -> APIResource.
         self._kinds: dict[str, dict[str, Object]] = {}
 
     def create_tls_context(self) -> ssl.SSLContext:

@@ -22,6 +22,7 @@ StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 CHUNK_BYTES = 64 * 1024
 _LINGER_S = 1.0
+"""The time limit for flushing pending data after one side of a relay closes."""
 _EXHAUSTION_ERRNOS = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _EXHAUSTION_PAUSE_S = 0.5
 

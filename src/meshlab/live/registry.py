@@ -78,6 +78,7 @@ class ImageReference:
         repository = match[1]
         if host == DOCKER_HUB and "/" not in repository:
             repository = f"library/{repository}"
+        # A digest (group 3) takes precedence over a tag (group 2).
         return cls(host, repository, match[3] or match[2] or "latest")
 
     @property
@@ -136,6 +137,7 @@ def fetch_architectures(
 class _Response:
     status: int
     challenge: str
+    """The ``WWW-Authenticate`` header; empty if absent."""
     body: bytes
 
 

@@ -135,6 +135,7 @@ class Patience:
     etcd_voters: float = 1200.0
     kubernetes_api: float = 900.0
     mesh: float = 600.0
+    """The wait for KubeSpan peers to connect."""
     nodes_ready: float = 900.0
     pods_running: float = 900.0
     vault_voters: float = 300.0

@@ -17,6 +17,7 @@ from meshlab.planning.tables import ClientSoftware, RangeRow, WorkloadRowKey, lo
 _VERSION_TAG_PATTERN = re.compile(r"v?(\d+(?:\.\d+)*)")
 EVERY_WORKLOAD = "*"
 _SCALING_QUANTITIES = ("cores-growth", "memory-growth", "replicas-growth")
+"""The quantities that fall back to the ``*`` row if a workload has no row for them."""
 
 
 @dataclass(frozen=True)
@@ -49,6 +50,7 @@ class RowSelector:
     role: str = ""
     programs: tuple[ClientProgram, ...] = ()
     user_rows_only: bool = False
+    """Ignore the tables bundled with meshlab."""
     excluded_parts: tuple[str, ...] = ()
 
     def select_rows(
@@ -144,6 +146,7 @@ def build_row_selector(workload: Workload, topology: Topology) -> RowSelector:
                 bool(default_mode and not workload.mode),
             )
         )
+    # Audit logs with dedicated storage do not add to the workload's data.
     rotated_parts = (f"{workload.role}/audit",) if workload.audit_storage else ()
     return RowSelector(workload.name, workload.role, tuple(programs), excluded_parts=rotated_parts)
 

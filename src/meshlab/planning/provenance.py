@@ -53,6 +53,8 @@ def split_source(text: str) -> tuple[str | SourceDocument, ...]:
     """Split a stored source into text and documents (keys of ``data/sources.csv``); tags become words."""
     for old, new in _ALIASES.items():
         text = text.replace(old, new)
+    # Drop a redundant [E]. Then a leading [X] becomes "label: ", any other [X] "(label)", and [X note] "(label:
+    # note)".
     text = re.sub(rf"({_ESTIMATE_LABEL}[^\[]*) \[E\]", r"\1", text)
     text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_LABELS_BY_TAG[tag[1]]}: ", text)
     text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_LABELS_BY_TAG[tag[1]]})", text.removesuffix(": "))

@@ -47,6 +47,7 @@ class GrowthSampler:
         self.day = day or today()
         self._rows: dict[tuple[RowSelector, str], tuple[tuple[WorkloadRowKey, RangeRow], ...]] = {}
         self._row_samples: dict[WorkloadRowKey, NDArray[np.float64]] = {}
+        # Summed samples by (contributing rows, quantity), shared by workloads that select the same rows.
         self._totals: dict[tuple[tuple[WorkloadRowKey, ...], str], NDArray[np.float64]] = {}
 
     def select_rows(
@@ -126,6 +127,7 @@ class GrowthSampler:
 
 
 def _get_part_name(key: WorkloadRowKey) -> str:
+    """Return ``ledger`` for ``solana/ledger``, or an empty string for a row about the whole workload."""
     return key.workload.partition("/")[2]
 
 

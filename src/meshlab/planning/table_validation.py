@@ -53,6 +53,7 @@ _WORKLOAD_COLUMNS: Columns = {
     "quantity": ("resource",),
     **dict.fromkeys(("client", "mode", "since"), ()),
 }
+# For each kind of table: column name -> other accepted headers.
 COLUMNS: dict[str, Columns] = {
     "prices": {
         "item": ("name", "instance-type"),
@@ -113,6 +114,7 @@ _PRICE_UNITS = {
     "*": "USD/h",
 }
 """The billing unit of each item, keyed by space-separated glob patterns."""
+# Space-separated spellings -> (dimension, factor to its base unit). An empty dimension is a pure number.
 _UNIT_SPELLINGS = {
     "s sec second": ("time", 1.0),
     "min minute": ("time", 60.0),
@@ -154,6 +156,7 @@ def validate_rows(table: CsvTable, kind: str, *, is_user_table: bool) -> dict[tu
     problems = []
     exchange_rates: dict[str, float] = {}
     dayfirst = cells.detect_day_first(row["date"] for row in table.rows)
+    # Read exchange rates first, because other prices are converted with them.
     for row in sorted(table.rows, key=lambda row: not is_exchange_rate(row["item"])):
         try:
             key, units = _parse_key(row, kind)
@@ -179,7 +182,7 @@ def is_exchange_rate(item: str) -> bool:
 
 
 def format_row_source(row: TableRow, origin: str = "") -> str:
-    """Return a row's source with its date. A user's row also names its file, and is tagged as stated."""
+    """Return a row's source and date. A user's row also names its file, and defaults to the tag [T] (user-stated)."""
     text = ", ".join(filter(None, (origin, row["source"])))
     if origin and not re.search(r"\[[SDREMT]\]", text):
         text += " [T]"
@@ -235,6 +238,7 @@ def _parse_unit(unit: str, exchange_rates: Mapping[str, float]) -> tuple[list[tu
             or _DIMENSION_AND_SCALE_BY_UNIT.get(word.removesuffix("s"))
             or fallback
         )
+        # Every word after the first is a divisor, as in USD/GB-month.
         power = -1 if index else 1
         dimensions += [(name, power)] if name else []
         scale *= factor**power
@@ -309,12 +313,14 @@ def _parse_amounts(
         units = (target,)
         default_unit = default_unit or unit
     if kind == "requirements" and values:
+        # `low` and `mid` hold the minimum, and `high` the recommended value. 0 means not given.
         return values.get("least", 0.0), values.get("least", 0.0), values.get("advised", 0.0), units[0]
     if "mid" not in values:
         raise ValueError("the row has no value")
     low, mid, high = (values.get(column, values["mid"]) for column in ("low", "mid", "high"))
     if not low <= mid <= high:
         raise ValueError("the values must be in the order low <= mid <= high")
+    # A service life or an exchange rate cannot be zero.
     if not low and (units[0] == "month" or is_exchange_rate(row["item"])):
         raise ValueError(f"{row['item']} must be greater than 0")
     return low, mid, high, units[0]

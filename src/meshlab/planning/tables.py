@@ -202,7 +202,11 @@ def _overrides_key(new_key: WorkloadRowKey, old_key: WorkloadRowKey) -> bool:
 
 @dataclass(frozen=True)
 class ClientSoftware:
-    """A program that a workload can run: its part, the names that identify it in images, and its default mode."""
+    """A blockchain node implementation, such as Geth.
+
+    `part` is its function in a workload, such as ``ethereum/execution``. `images` are the names that identify
+    it in an image path. `mode` is its default data retention mode, such as ``full``.
+    """
 
     part: str
     name: str
@@ -281,4 +285,5 @@ def _load_table(path: Path, kind: str = "") -> CsvTable:
 
 @lru_cache
 def _read_cached(path: Path, kind: str, version: tuple[int, ...]) -> CsvTable:
+    """Read a table. `version` is used only as part of the cache key."""
     return read_table(path, COLUMNS.get(kind), REQUIRED_COLUMNS.get(kind, ()))

@@ -71,8 +71,11 @@ class Prometheus:
         self.selector = parse_selector(selector)
         self.service = ServiceAddress.parse(url.strip())
         self.url = ""
+        # The URL's query parameters, which are sent with every request.
         self._parameters: list[tuple[str, str]] = []
+        # Stored only so that `_redact` can remove it from messages.
         self._password = ""
+        # None without a URL, until `with_proxy` supplies a connection.
         self._transport: Transport | None = None
         self._headers = _validate_headers(headers or {})
         if token:

@@ -34,6 +34,7 @@ CLUSTER_LABELS = (
 )
 """Labels that distinguish clusters. Region and zone are not among them, because one cluster can span several."""
 BY_CLUSTER = ", ".join(CLUSTER_LABELS)
+"""The label list for a PromQL ``by (...)`` clause that keeps clusters apart."""
 REPLICA_LABELS = ("prometheus_replica", "replica", "__replica__", "receive_replica", "rule_replica")
 """Labels that distinguish the HA replicas of one Prometheus."""
 _INFRASTRUCTURE_METRIC_PREFIXES = ("node_", "kubelet_", "container_", "kube_pod_container_", "etcd_")

@@ -27,6 +27,7 @@ class EndpointAccess:
         self._target = target
         self._clock = clock
         self._lock = threading.Lock()
+        # The cached endpoint and the clock time of its probe.
         self._last_reachable: tuple[str, float] = ("", float("-inf"))
 
     def select_host(self) -> str:

@@ -43,6 +43,7 @@ class JumpHostAccess:
         self._clock = clock
         self._lock = threading.Lock()
         self._closed = threading.Event()
+        # Machine address -> (local loopback address, its `ssh` process).
         self._tunnels: dict[str, tuple[str, subprocess.Popen[bytes]]] = {}
         self._failed_at = float("-inf")
         self._failure = ""
@@ -143,6 +144,7 @@ def _allocate_loopback_address(machine: str) -> str:
     """Return a loopback address with free ports, stable per machine if possible."""
     number = int(ipaddress.ip_address(machine))
     for attempt in range(1, 250):
+        # Each attempt advances the second octet. `- 2` and `+ 1` skip the network and broadcast addresses.
         address = str(_LOOPBACK[(number + attempt * 0x10000) % (_LOOPBACK.num_addresses - 2) + 1])
         if all(_is_port_free(address, port) for port in FORWARDED_PORTS):
             return address

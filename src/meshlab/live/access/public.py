@@ -24,6 +24,7 @@ class PublicAccess:
         self._clock = clock
         self._lock = threading.Lock()
         self._fetched_at = float("-inf")
+        # Private address -> public address.
         self._public_ips: dict[str, str] = {}
 
     def address(self, machine: str) -> str:

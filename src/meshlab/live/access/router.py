@@ -34,6 +34,7 @@ class AccessRouter:
         return self._get_method(machine).address(machine)
 
     def _get_method(self, machine: str, endpoints: Sequence[str] = ()) -> AccessMethod:
+        """Return the machine's access method. If no `reach` rule matches, use the Talos `endpoints`, if any."""
         rule = self._target.get_reach_rule(machine)
         if endpoints and rule not in self._target.reach:
             rule = ReachRule(rule.source, "endpoint", ",".join(endpoints))

@@ -53,6 +53,7 @@ class LaunchSpec:
     kms_key: str | None = None
     hop_limit: int = 1
     profile: str | None = None
+    """The name of the IAM instance profile, if any."""
     termination_protection: bool = True
     tags: Mapping[str, str] | None = None
 

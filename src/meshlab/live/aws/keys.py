@@ -155,6 +155,7 @@ class InstanceRoleAccess:
     """The instance profile association and IMDS hop limit, which determine whether pods can use a role."""
 
     association: str
+    """The association ID; empty if the instance has no profile."""
     profile: str
     hop_limit: int
 
@@ -198,6 +199,7 @@ class IamEntity:
     """A role or an instance profile. `id` is its name, and IAM never reuses `unique_id`."""
 
     kind: str
+    """``role`` or ``instance profile``."""
     id: str
     unique_id: str
     created: datetime

@@ -300,6 +300,7 @@ def sanitize_description(text: str) -> str:
 
 def _to_ip_permission(group: str, rule: GroupRule) -> dict[str, Any]:
     description = {"Description": text} if (text := sanitize_description(rule.description)) else {}
+    # Protocol "-1" means all protocols and takes no port range.
     ports = {"FromPort": rule.first_port, "ToPort": rule.last_port} if rule.protocol != "-1" else {}
     permission: dict[str, Any] = {"IpProtocol": rule.protocol, **ports}
     for peer in rule.peers:

@@ -46,6 +46,7 @@ class Subnet:
     zone: str
     cidr: str
     public: bool
+    """Whether new instances get a public address."""
     tags: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -67,6 +68,7 @@ class RouteTable:
     routes: tuple[tuple[str, str], ...]
     associations: tuple[tuple[str, str], ...]
     main: bool
+    """Whether this is the VPC's main route table."""
     tags: Mapping[str, str] = field(default_factory=dict)
 
 

@@ -35,6 +35,7 @@ def read(aws: AwsSession, name: str) -> tuple[str, int]:
             )
         if int(expected_version) == version:
             return text, latest_version
+        # This version's writer lost a race, so read the previous version (`NAME:VERSION`).
         value, version = _get_parameter(aws, f"{name}:{version - 1}") if version > 1 else ("", 0)
     return "", latest_version
 

@@ -17,6 +17,7 @@ def resolve_principal(aws: AwsSession, identity: CallerIdentity) -> str:
     AwsError
         DENIED without iam:GetRole, which is needed because a session ARN omits the role's path.
     """
+    # The resource part of arn:partition:service:region:account:resource.
     kind, _, name = identity.arn.split(":", 5)[5].partition("/")
     if kind == "assumed-role":
         return str(aws.call("iam", "get_role", RoleName=name.partition("/")[0])["Role"]["Arn"])
@@ -68,6 +69,7 @@ def simulate(
 def _simulate_batch(
     aws: AwsSession, actions: list[str], unrelated_keys: Collection[str], **params: Any
 ) -> dict[str, bool]:
+    """Return whether each action is allowed, omitting those that the simulator cannot decide."""
     try:
         rows = aws.rows(
             "iam", "simulate_principal_policy", "EvaluationResults", ActionNames=actions, **params

@@ -1,4 +1,7 @@
-"""Fetch current list prices from the AWS Pricing API, in the format of the bundled ``data/prices.csv``."""
+"""Fetch current list prices from the AWS Pricing API, in the format of the bundled ``data/prices.csv``.
+
+The provenance tag ``[S]`` marks a price that comes from a cited source.
+"""
 
 from __future__ import annotations
 

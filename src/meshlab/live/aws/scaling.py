@@ -33,7 +33,9 @@ class ScalingGroup:
     max_size: int
     desired_capacity: int
     template: str
+    """The launch template ID."""
     subnets: str
+    """Comma-separated subnet IDs."""
     suspended_processes: frozenset[str]
     members: Mapping[str, str]
     deleting: bool
@@ -67,6 +69,7 @@ def find_groups_by_tag(aws: AwsSession, key: str, value: str) -> list[ScalingGro
                 entry["ProcessName"] for entry in row.get("SuspendedProcesses", ())
             ),
             members={entry["InstanceId"]: entry["LifecycleState"] for entry in row.get("Instances", ())},
+            # AWS sets Status only while a group is being deleted.
             deleting=bool(row.get("Status")),
             tags=parse_tags(row),
             arn=row["AutoScalingGroupARN"],

@@ -68,6 +68,7 @@ class AwsCallRecord:
     operation: str
     request_id: str
     token: str | None
+    """The call's ``ClientToken`` (idempotency token), if it had one."""
     code: str
     seconds: float
 
@@ -140,9 +141,11 @@ class AwsSession:
         self._on_call = on_call
         self._clock = clock
         self._sleep = sleep
+        # Keyed by (service name, whether botocore retries).
         self._clients: dict[tuple[str, bool], Any] = {}
         self._lock = threading.RLock()
         self._boto: Any = None
+        # Resource name or ID -> clock time of its creation. See `mark_created`.
         self._created_at: dict[str, float] = {}
         self._random = random.Random()
         self._read_cache: SingleFlightCache | None = None
@@ -462,6 +465,7 @@ def _create_isolated_session() -> Any:
     from botocore.credentials import CredentialResolver
     from botocore.session import Session
 
+    # botocore's tuple is (config key, environment variables, default, converter). This disables AWS_PROFILE.
     session = Session(session_vars={"profile": (None, [], None, None)})
     session.set_config_variable("config_file", os.devnull)
     session.set_config_variable("credentials_file", os.devnull)

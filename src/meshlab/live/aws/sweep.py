@@ -139,6 +139,7 @@ class Leftovers:
     """
 
     resources: tuple[str, ...]
+    """The ARNs of the resources that still have the cluster's tag."""
     interfaces: tuple[str, ...]
     roles: tuple[str, ...] = ()
     pending_keys: tuple[str, ...] = ()
@@ -169,6 +170,7 @@ def find_leftovers(
         TagFilters=[{"Key": name, "Values": [value]}],
     )
     arns = sorted(row["ResourceARN"] for row in rows)
+    # The last field of arn:partition:service:region:account:resource is KIND/ID.
     kinds = {arn.split(":", 5)[5].partition("/")[0] for arn in arns if ":ec2:" in arn} & set(_DESCRIBE_CALLS)
     existing_ids = {kind: _find_ids_by_tag(aws, kind, {name: value}) for kind in sorted(kinds)}
     resources = []

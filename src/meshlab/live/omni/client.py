@@ -131,6 +131,7 @@ class OmniClient:
 
     def machine_log(self, machine: str) -> Iterator[bytes]:
         """Stream the logs that Omni has stored for a machine ID. The machine may be offline."""
+        # A `tail_lines` of -1 requests the whole log.
         request = self._management.MachineLogsRequest(machine_id=machine, tail_lines=-1)
         return (item.bytes.rstrip(b"\n") + b"\n" for item in self._stream("MachineLogs", request))
 
@@ -279,6 +280,7 @@ class OmniClient:
         self._update_join_token(token, datetime.now(UTC) + lifetime)
 
     def _update_join_token(self, token: Secret[str], valid_until: datetime | None) -> None:
+        """Set a token's expiry and make it valid, or revoke it if `valid_until` is None."""
         try:
             existing = self.find(types.JOIN_TOKEN, token.reveal())
             if existing is not None and (valid_until or not existing.spec.revoked):

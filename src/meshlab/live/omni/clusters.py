@@ -64,6 +64,7 @@ def diff_template(
     desired_resources = [*template.read(text), *extra_resources]
     if install_disks.uses_resources(client):
         desired_resources = list(install_disks.extract_disk_resources(desired_resources))
+    # `template.read` returns the Cluster resource first.
     cluster_name = desired_resources[0].id
     existing_resources = {
         (item.type, item.id): item

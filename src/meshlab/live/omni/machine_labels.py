@@ -45,6 +45,7 @@ def build_patch(cluster: str, machine: str, text: str) -> DesiredResource:
     """Build a machine-scoped config patch, which omnictl's template sync leaves alone."""
     patch_labels = {CLUSTER_LABEL: cluster, types.LABEL_OWN_MACHINE: machine}
     spec = _import_specs().ConfigPatchSpec(data=text)
+    # Omni applies patches in ID order. 400 is the weight that templates give to machine patches.
     return DesiredResource(
         types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, patch_labels, {"name": "meshlab"}
     )

@@ -10,6 +10,7 @@ PREFIX = "omni.sidero.dev/"
 LABEL_CLUSTER = f"{PREFIX}cluster"
 LABEL_MACHINE_SET = f"{PREFIX}machine-set"
 LABEL_MACHINE = f"{PREFIX}cluster-machine"
+"""Marks a patch that applies to one machine in one cluster."""
 LABEL_OWN_MACHINE = f"{PREFIX}machine"
 """Marks a patch that applies to a machine in any cluster."""
 LABEL_CONTROL_PLANE = f"{PREFIX}role-controlplane"
@@ -25,6 +26,7 @@ ANNOTATION_LOCKED = f"{PREFIX}locked"
 def _define_type(
     plural: str, message: str, namespace: str = "default", columns: tuple[tuple[str, str], ...] = ()
 ) -> ResourceType:
+    """Define a type whose spec is the protobuf `message`. `columns` are (title, JSONPath) pairs for tables."""
     return ResourceType(f"{plural}.omni.sidero.dev", namespace, "omni_specs", message, columns=columns)
 
 

@@ -27,6 +27,7 @@ SIGNED_HEADERS = (
     "authorization",
 )
 CLOCK_SKEW_S = 300.0
+"""The maximum difference between a signature's timestamp and the verifier's clock."""
 SERVICE_ACCOUNT_DOMAIN = "serviceaccount.omni.sidero.dev"
 UNSIGNED_METHODS = frozenset(
     f"/auth.AuthService/{name}"

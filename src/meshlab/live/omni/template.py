@@ -28,6 +28,7 @@ CLUSTER_WEIGHT = 200
 SET_WEIGHT = 400
 MACHINE_WEIGHT = 400
 _ROLLING_STRATEGY = 1
+"""``Rolling`` in the protobuf enum of machine set strategies; 0 is ``Unset``."""
 
 
 class TemplateError(MeshlabError, ValueError):

@@ -33,6 +33,7 @@ class MachineEvent:
 
     id: str
     actor_id: str
+    """Identifies the API request that caused the event, such as the one that `TalosClient.reboot` sends."""
     kind: str
     payload: Any
 
@@ -91,11 +92,13 @@ class TalosClient:
         self._channel = channel or TalosChannel(
             endpoint, talosconfig, timeout_s=timeout_s, dial=dial, fingerprint=fingerprint
         )
+        # Generated protobuf modules. `_pb` is the machine API's, and COSI is Talos' resource API.
         self._pb: Any = machine_pb2
         self._cosi: Any = cosi_resource_pb2
         self._storage: Any = storage_pb2
         self._cluster: Any = cluster_pb2
         self._lifecycle: Any = lifecycle_pb2
+        # gRPC service descriptors.
         self._machine: Any = machine_pb2.DESCRIPTOR.services_by_name["MachineService"]
         self._state: Any = cosi_resource_pb2.DESCRIPTOR.services_by_name["State"]
         self._time: Any = time_pb2.DESCRIPTOR.services_by_name["TimeService"]
@@ -438,6 +441,7 @@ class TalosClient:
             wait_timeout=Duration(seconds=round(wait_s)), cluster_info=info
         )
         service = self._cluster.DESCRIPTOR.services_by_name["ClusterService"]
+        # The deadline exceeds `wait_s`, so that Talos can report its own timeout first.
         for item in self._stream(service, "HealthCheck", request, wait_s + 10.0):
             error = _extract_proxy_error(item, self.name, "HealthCheck")
             if error is not None:

@@ -15,6 +15,7 @@ class ConfigView:
 
     def __init__(self, documents: list[Mapping[str, Any]]) -> None:
         self._documents = documents
+        # The v1alpha1 document, which has the `machine` and `cluster` sections. Empty if absent.
         self.main: Mapping[str, Any] = next(
             (
                 document

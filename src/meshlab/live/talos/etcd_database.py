@@ -29,7 +29,9 @@ class EtcdBackupStream:
 
     def __post_init__(self) -> None:
         self._digest = hashlib.sha256()
+        # The last 32 bytes so far. They are not hashed yet, because they may be the snapshot's own hash.
         self._tail = b""
+        # The first 20 bytes, which end with `_BBOLT_MAGIC`.
         self._head = b""
 
     def __iter__(self) -> Iterator[bytes]:

@@ -9,9 +9,11 @@ from typing import Any
 from meshlab.live.talos.resources import EXTENSION_STATUS
 
 EMPTY_SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
+"""The ID of the schematic without customizations."""
 SCHEMATIC_ENTRY = "schematic"
 """Image Factory adds an extension of this name, whose version is the schematic ID."""
 _GENERATED_ENTRIES = frozenset({SCHEMATIC_ENTRY, "modules.dep", "embedded-config"})
+"""Entries that Talos lists as extensions but that the image build generates."""
 
 
 @dataclass(frozen=True)

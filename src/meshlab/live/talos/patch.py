@@ -8,6 +8,7 @@ from typing import Any
 from meshlab.live import yaml_text
 
 REPLACED_LISTS = frozenset({"podSubnets", "serviceSubnets", "auditPolicy", "ports"})
+"""Keys whose list a patch replaces instead of extending."""
 
 
 def apply_patches(config: str, patches: list[str]) -> str:

@@ -395,7 +395,9 @@ class Resource:
     id: str
     version: str
     phase: str
+    """``running`` or ``tearingDown``."""
     owner: str = ""
+    """The controller that manages the resource; empty if a user created it."""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     created: datetime | None = None

@@ -128,6 +128,7 @@ class SecretsBundle:
             },
         }
         if self.secondary_cas:  # talosctl ignores unknown keys
+            # "beside" is meshlab's stored key for `secondary_cas`.
             document["beside"] = {
                 ca_name: encode_pair(entry.authority) | {"former": entry.former}
                 for ca_name, entry in self.secondary_cas.items()

@@ -77,6 +77,7 @@ class ClusterSettings:
     discovery: bool = True
     discovery_endpoint: str | None = None
     kubespan: KubeSpanSettings | None = field(default_factory=KubeSpanSettings)
+    """None disables KubeSpan."""
     api_cert_sans: tuple[str, ...] = ()
     cni: Literal["flannel", "none"] = "flannel"
     etcd_extra_args: Mapping[str, str] = field(default_factory=dict)

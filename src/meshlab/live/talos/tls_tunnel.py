@@ -68,6 +68,7 @@ class _TunnelState:
     connect_timeout_s: float
     fingerprint: str = ""
     problem: str = ""
+    """The last connection's error message; empty if it succeeded."""
     timed_out: bool = False
     certificate_rejected: bool = False
     listener: SocketListener | None = None
@@ -221,6 +222,7 @@ async def _relay_connection(
         def on_error(error: BaseException) -> None:
             if isinstance(error, ssl.SSLError):
                 message = f"TLS with {state.host}:{state.port} failed: {error}"
+                # A TLS 1.3 server rejects a client certificate with an alert after the handshake.
                 state.record_outcome(message, certificate_rejected="ALERT" in (error.reason or ""))
 
         await relay_streams((reader, writer), (remote_reader, remote_writer), on_error, state.record_activity)
@@ -250,6 +252,7 @@ def _enable_keepalive(connection: Any) -> None:
         ("TCP_KEEPIDLE", 10),
         ("TCP_KEEPINTVL", 5),
         ("TCP_KEEPCNT", 3),
+        # In milliseconds. Equal to the keepalive limit above: 10 s + 3 * 5 s.
         ("TCP_USER_TIMEOUT", 25_000),
     ):
         if hasattr(socket, option):

@@ -46,6 +46,7 @@ class Health:
     standby: bool
     version: str = ""
     cluster: str = ""
+    """Vault's cluster ID; empty if the server does not report one."""
 
     @property
     def active(self) -> bool:
@@ -484,6 +485,7 @@ class VaultClient:
 
     @contextmanager
     def _translate_errors(self, *, mutating: bool) -> Iterator[None]:
+        """Convert errors to `VaultError`. A lost response to a `mutating` request is an ``unknown-outcome``."""
         import requests
         from hvac import exceptions as hv
 

@@ -55,6 +55,7 @@ class RekeyClient:
     def __init__(self, client: VaultClient, *, recovery: bool = False) -> None:
         self._client = client
         self._paths = RECOVERY_REKEY_PATHS if recovery else UNSEAL_REKEY_PATHS
+        # The entry of `_paths` that the server supports; empty until the first request.
         self._path = ""
 
     def read_status(self) -> RekeyStatus:

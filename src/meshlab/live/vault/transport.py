@@ -114,6 +114,7 @@ def _create_adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSoc
             return super().send(request, *args, **kwargs)
 
         def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
+            # requests calls this hook with the connection pool before each request.
             if connect is not None:
                 conn.ConnectionCls = DialledConnection
 

@@ -1,4 +1,7 @@
-"""Recovery actions for a Raft group (restore, replace or rebuild), with their steps and durations."""
+"""Recovery actions for a Raft group (restore, replace or rebuild), with their steps and durations.
+
+The quorum margin is the number of further voters that can fail. In sources, [S] means documented and [R] unverified.
+"""
 
 from __future__ import annotations
 
@@ -23,10 +26,12 @@ class RecoveryAction:
     """
 
     kind: str
+    """``restore``, ``bring-back``, ``unseal``, ``find-out``, ``replace`` or ``rebuild``."""
     what: str
     why: str
     steps: tuple[str, ...]
     exposure: Exposure | None
+    """The action's duration, and the probability of losing quorum during it."""
     after: int
     keeps_data: bool
     source: str
@@ -173,6 +178,7 @@ def _plan_replacement(
 ) -> RecoveryAction | None:
     """Plan the replacement of a failed cloud voter: remove it first, then add (etcd docs, Runtime reconfiguration)."""
     machine = topology.machine(voter)
+    # Only cloud machines have an instance type and can be relaunched.
     if not machine.instance_type:
         return None
     zone = _choose_replacement_zone(topology, machine, status.down)

@@ -29,8 +29,7 @@ class GroupQuorumStatus:
     ``up`` lists the voters whose machine is running. ``lost`` maps each other voter to the failed component
     that contains it. ``margin`` is the number of further voters, chosen arbitrarily, that can fail without
     losing quorum; a negative margin counts the missing voters. ``critical_components`` are the remaining single
-    points of
-    failure: components whose failure would break the quorum.
+    points of failure.
     """
 
     group: RaftGroup
@@ -97,6 +96,7 @@ def _compute_margin(
     state: State,
 ) -> int:
     if not state.serving:
+        # At most -1, even if enough voters are running but cannot reach each other.
         return min(len(live_voters) - group.quorum, -1)
     for failure_count in range(1, len(live_voters) + 1):
         # Too many combinations: count voters instead. Reachability was checked for smaller sets.

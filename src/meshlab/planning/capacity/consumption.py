@@ -1,5 +1,7 @@
 """Sample the current usage and daily growth of each limited resource, as input to the capacity forecast.
 
+In sources, [S] means documented, [E] estimated and [T] stated by the user.
+
 Limited resources include disk space, CPU, memory, bandwidth and etcd's database quota. The Monte Carlo samples
 are drawn from measurements where they exist, and otherwise from the rows of the growth table.
 """
@@ -66,10 +68,12 @@ class ResourceConsumption:
     daily: Samples
     limit: float
     consequence: str
+    """What happens when the limit is reached, as shown to the user."""
     users: tuple[str, ...]
     source: str
     growth_sources: tuple[str, ...]
     measured: bool = False
+    """Whether the growth was fitted to measurements instead of taken from a table."""
 
 
 class _UsageSamples(NamedTuple):
@@ -86,6 +90,7 @@ class _UsageSamples(NamedTuple):
     ) -> ResourceConsumption:
         unit = "cores" if resource == "cores" else "B"
         user_names = tuple(users) or (subject,)
+        # `self[2:]` is (source, growth_sources, measured).
         return ResourceConsumption(
             subject, resource, unit, self.used, self.daily, limit, consequence, user_names, *self[2:]
         )
@@ -238,6 +243,7 @@ def _sample_disk_space(
     disk = find_data_disk(machine)
     if disk is None or not disk.size or not is_specified(machine, "disks"):
         return
+    # The data disk is already measured. `/` and `/var` count only if it is also the system disk.
     if any(
         disk.system or measurement.part not in ("/", "/var")
         for measurement in measurements_by_resource.get((machine.name, "storage"), ())
@@ -417,6 +423,7 @@ def _sample_wireguard_load(
     from meshlab.planning.cost.traffic import sample_leader_rate, sample_watch_rate
 
     groups = [group for group in topology.raft_groups if control_plane[0].name in group.voters]
+    # The sampled rates are in bytes per second.
     traffic_bps = 8 * sum(
         (sample_leader_rate(topology, group, traffic_sampler) for group in groups),
         start=sample_watch_rate(topology, traffic_sampler),

@@ -37,6 +37,7 @@ class Fit:
     """
 
     machine: str
+    """The subject of the check: usually a machine, otherwise a workload, a site or the cluster."""
     resource: str
     used: float
     available: float
@@ -115,7 +116,8 @@ def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fi
     """Report each workload with unschedulable pods, comparing its total requests with those of its placed pods."""
     scope = compute_scope(topology)
     for pending in placement.pending:
-        if pending.pinned or scope.reasons(NODES):  # neither proves a shortage
+        # pods tied to a lost node, or an incomplete node list, prove no shortage
+        if pending.pinned or scope.reasons(NODES):
             continue
         workload = topology.workload(pending.workload)
         desired_pods = len(placement.nodes[workload.name])
@@ -218,6 +220,7 @@ def _check_cpu_or_memory(
         system_requirement = replace(
             system_requirement, advised=calculator.get_talos_recommendation(machine, resource) - add_ons
         )
+    # On a worker with pods, count Talos' overhead but name only the workloads in messages.
     unlisted_requirement = system_requirement if machine.role == "worker" and requirements else None
     total_fit = _compare_with_capacity(
         machine.name, resource, available, [system_requirement, *requirements], unlisted_requirement
@@ -318,7 +321,7 @@ def _check_storage(
         yield _make_unknown_fit(machine.name, "storage", _SIZE_LABELS["storage"], "disks")
         return
     system_requirements = [talos_requirement] if disk.system or system_disk is None else []
-    # Provisioning puts a profile's volumes on one disk; other volumes can use any data disk.
+    # Provisioning puts a Vault or blockchain pod's volumes on one disk; other volumes can use any data disk.
     largest_claim_bytes = max(
         (c.size for workload, _ in workload_counts for c in workload.claims if c.type == "local"), default=0.0
     )
@@ -455,6 +458,7 @@ def _check_bandwidth(
             subject, resource, available, [requirement for _, requirement in requirements]
         )
         modes = sorted({calculator.get_assumed_mode(workload) for workload, _ in requirements} - {""})
+        # The shortfall depends on an assumed node mode, so report it as unknown.
         if modes and not fit.fits:
             missing_input = f"node mode: as a {' or '.join(modes)}, {fit.reason}; set `mode` in the spec"
             fit = replace(fit, fits=True, reason="", unknown=missing_input)

@@ -51,7 +51,7 @@ class Resource:
 
     @property
     def generic(self) -> bool:
-        """Whether this is a database whose size is a bundled estimate rather than known for this cluster."""
+        """Whether this is a database whose size is a bundled estimate (source tag [E]), not known for this cluster."""
         return self.resource in ("database quota", "volume") and "[E]" in self.source
 
     @property

@@ -27,6 +27,7 @@ from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
 from meshlab.planning.usage.sampling import evaluate_trend, quantile_to_score
 
 MAX_DAYS = 36_525
+"""The longest period searched: 100 years."""
 FAILURE_DOMAINS = ("node", "host", "zone")
 
 
@@ -185,6 +186,7 @@ def _apply_growth(topology: Topology, growing_demands: Sequence[Demand], days: f
             continue
         fields: dict[str, Any] = {resource: value}
         if resource == "replicas":
+            # The epsilon keeps floating-point error from rounding a whole replica down.
             added_replicas = min(math.floor(value + 1e-9) - workload.replicas, max_pods)
             fields = {
                 "replicas": workload.replicas + added_replicas,
@@ -313,6 +315,7 @@ def _search_end_date(
         return day + timedelta(days) if days <= last_day else None
 
     end = day + timedelta(last_day)
+    # The fastest growth (95th percentile) gives the earliest date.
     earliest = find_failure_date(0.95)
     date = find_failure_date(0.5) if earliest else None
     if date is None:

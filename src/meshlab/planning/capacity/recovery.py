@@ -57,6 +57,7 @@ def recoveries(
     method = f"{samples} samples, seed {seed}"
     results = []
     for position, workload in enumerate(topology.workloads):
+        # Members of a Raft group are covered by `_estimate_voter_recoveries`.
         if workload.group:
             continue
         role = workload.role
@@ -120,6 +121,7 @@ def _estimate_voter_recoveries(
         rates = [voter.network_rate, link.bandwidth if link else 0.0, WIREGUARD_RATE_BPS]
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])
         boot_s = np.asarray(parameters.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
+        # Sizes are in bytes and rates in bits per second. A rate of 0 is unknown.
         transfer_s = (
             8
             * (group.database_size or sampler(size_selectors[0], "size"))

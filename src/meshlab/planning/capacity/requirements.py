@@ -48,6 +48,7 @@ class RequirementCalculator:
         self._requirements_table = load_requirements_table(topology)
         self._growth_table = load_growth_table(topology)
         self._selectors = {w.name: build_row_selector(w, topology) for w in topology.all_workloads}
+        # Machine name -> resource -> total request of its system pods.
         self._system_pods = system_pods(topology)
         self._storage_measurements = {
             m.subject: m for m in topology.inputs.measurements if (m.resource, m.part) == ("storage", "data")
@@ -89,6 +90,7 @@ class RequirementCalculator:
             initial_bytes = row.mid * UNIT_SCALE[row.unit]
             rate = rates.get(key.workload)
             daily_growth = (
+                # The unit "/y" is growth relative to the size.
                 rate.mid * UNIT_SCALE[rate.unit] * (initial_bytes if rate.unit == "/y" else 1.0)
                 if rate
                 else 0.0

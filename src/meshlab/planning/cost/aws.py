@@ -50,6 +50,7 @@ def price_aws(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     load_balancer_count = sum(
         balancer.technology == "aws-nlb" for balancer in topology.get_components(LoadBalancer)
     )
+    # An ELB host name as the API endpoint implies a load balancer, even if the spec lists none.
     if count := load_balancer_count or int(".elb." in topology.networks.endpoint):
         yield make_hourly_line("network load balancer", "nlb", count, sampler, topology.aws_region)
         yield make_hourly_line(

@@ -19,6 +19,7 @@ HOURS_PER_MONTH = 730.5
 GB = 1e9
 GIB = 2**30
 USER_PRICES_LABEL = "your prices"
+"""How hints refer to the user's price table."""
 EBS_TYPES = ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")
 
 

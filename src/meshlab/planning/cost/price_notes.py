@@ -25,6 +25,7 @@ def list_non_default_regions(topology: Topology) -> tuple[str, ...]:
 
 def list_bill_notes(topology: Topology, live_price_keys: Iterable[str] = ()) -> tuple[str, ...]:
     """Return notes on the user's unused price rows and on all assumptions of the bill, including fallback prices."""
+    # The bill is computed only to record which price rows it uses, so two samples suffice.
     sampler = PriceSampler(2, 0, topology=topology)
     compute_monthly_total(topology, sampler)
     notes = [

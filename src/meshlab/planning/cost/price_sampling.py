@@ -54,7 +54,7 @@ class PriceSampler:
         )
 
     def get_used_origins(self) -> set[str]:
-        """Return ``file:line`` of the user's price rows that have been drawn so far."""
+        """Return ``file:line`` of the user's price rows that have been sampled so far."""
         return {self._tables[table][name].origin for table, name in self._row_samples if table == "price"}
 
     def sample_price(self, item: str, region: str = "") -> NDArray[np.float64]:

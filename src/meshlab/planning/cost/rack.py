@@ -83,6 +83,7 @@ def price_on_premises(topology: Topology, sampler: PriceSampler) -> Iterator[Bil
             *_price_transit(topology, sampler),
             *_price_switches(topology, sampler),
         ):
+            # The bundled network prices apply only to a colocation site.
             is_priced = colocated_machines or sampler.has_user_price(item)
             yield (
                 line
@@ -183,6 +184,7 @@ def _price_transit(topology: Topology, sampler: PriceSampler) -> Iterator[tuple[
     ]
     egress = [sample_blockchain_egress_rate(workload, topology, sampler) for workload in replicas]
     if any(sources for _, sources in egress):
+        # Bytes per second to Mbps.
         rate = sum((rate for rate, _ in egress), start=sampler.zeros()) * 8 / 1e6
         traffic_sources = dict.fromkeys(text for _, sources in egress for text in sources)
         source = "; ".join([sampler.format_sources("price", "transit"), *traffic_sources])

@@ -89,6 +89,7 @@ def _estimate_member_sync(topology: Topology, group: RaftGroup, sampler: PriceSa
     for boundary in ("zones", "regions", "internet"):
         follower_count = _count_followers_across(topology, group, boundary)
         if follower_count:
+            # `member-sync` is a count per year.
             monthly_bytes = follower_count * size * sampler.sample_traffic("member-sync") / 12
             source = f"{sampler.format_sources('traffic', 'member-sync')}; {rows[0].source}"
             yield Flow(f"{group.name} members made anew", boundary, monthly_bytes, source)
@@ -128,6 +129,7 @@ def sample_blockchain_egress_rate(
 ) -> tuple[NDArray[np.float64], tuple[str, ...]]:
     """Return the bytes per second that one blockchain node sends, and the sources (empty if the rate is unknown)."""
     rows = build_row_selector(workload, topology).select_rows(load_growth_table(topology), "traffic")
+    # The rows are in Mbps.
     part_rates = (sampler.sample_row(f"{key.workload}/traffic", row) * 1e6 / 8 for key, row in rows)
     return sum(part_rates, start=sampler.zeros()), tuple(row.source for _, row in rows)
 
@@ -143,6 +145,7 @@ def _sample_follower_rate(topology: Topology, group: RaftGroup, sampler: PriceSa
     overhead = sampler.sample_traffic("packet-overhead")
     if group.engine == "etcd":
         leases = len(topology.machines) * sampler.sample_traffic("lease-write")
+        # kube-controller-manager and kube-scheduler each renew a leader lease, hence the 2.
         writes_per_s = (
             leases + 2 * sampler.sample_traffic("controller-write") + sampler.sample_traffic("other-write")
         )

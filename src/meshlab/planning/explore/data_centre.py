@@ -94,6 +94,7 @@ def _load_switch_reliability() -> Reliability:
     repair = load_exploration_table()["switch-repair"]
     return Reliability(
         row.mid / YEAR_S,
+        # The arguments are the median and the sigma of the logarithm.
         Distribution.lognormal(repair.mid, 1.5),
         row.low / YEAR_S,
         row.high / YEAR_S,

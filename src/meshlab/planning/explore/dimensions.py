@@ -24,6 +24,7 @@ class Dimension:
     today: Callable[[Topology], str | None]
     change: Callable[[Topology, str], Topology]
     meaning: str
+    """The description shown to the user."""
     note: str = ""
     accepts: Callable[[str], bool] | None = None
 
@@ -168,7 +169,7 @@ DIMENSIONS = {
 
 
 _DEFAULT_VALUE_COUNTS = {"spare-workers": 2, "uplink": 0, "worker-memory": 0}
-"""Limits on the number of values tried by default. A dimension with 0 is suggested in rejection messages."""
+"""How many of a dimension's values are tried by default. With 0, it is only suggested in rejection messages."""
 
 
 def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tuple[str, ...]]:
@@ -249,6 +250,7 @@ def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, t
 
 def _is_applicable(dimension: Dimension, topology: Topology) -> bool:
     """Return whether the topology has this dimension and supports all its standard values."""
+    # Only the worker count and size have `accepts`. They matter only if there are applications to schedule.
     if dimension.today(topology) is None or (dimension.accepts and not topology.applications):
         return False
     try:

@@ -109,8 +109,10 @@ class Exploration:
     limits: Limits
     recommendation: Recommendation
     method: str
+    """A description of the calculation, including sample counts and the seed."""
     load: float = 0.0
     sizing: Sizing | None = None
+    """The N+1 analysis: whether all pods fit after losing any one node, host or zone, and the possible fixes."""
 
     @property
     def today(self) -> EvaluatedDesign:
@@ -118,7 +120,7 @@ class Exploration:
 
     @property
     def base(self) -> EvaluatedDesign:
-        """The baseline for comparisons: the refined current design if there is one, otherwise the current design."""
+        """The baseline for comparisons: the current design, in its more detailed (refined) form if there is one."""
         return next((candidate for candidate in self.designs if candidate.design.refinement), self.today)
 
     def __getitem__(self, name: str) -> EvaluatedDesign:
@@ -217,6 +219,7 @@ def explore(
         (option for option in sizing.options if not arguments or option.size in sizes), None
     )
     choices = choices or _select_default_dimensions(topology, precise_metrics, asked, n_plus_one_fix)
+    # `tor` is the top-of-rack switch dimension.
     if (
         not arguments
         and "tor" in choices
@@ -357,6 +360,7 @@ def _select_compared_services(design_metrics: Sequence[DesignMetrics], service: 
     affected_services = [
         name
         for name in names
+        # Rounding removes floating-point noise.
         if len({round(metrics.downtime[name].point, 15) for metrics in design_metrics}) > 1
     ]
     return tuple(affected_services or names)

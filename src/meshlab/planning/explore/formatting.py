@@ -194,7 +194,7 @@ def _format_closest(recommendation: Recommendation) -> list[str]:
 
 
 def format_baseline_notes(exploration: Exploration) -> list[str]:
-    """Explain how the refined baseline differs from the spec, if there is one."""
+    """Explain how the refined baseline (the current design in more detail) differs from the spec, if it exists."""
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
     baseline = exploration.base

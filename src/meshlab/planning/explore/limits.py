@@ -25,7 +25,9 @@ class Limits:
     horizon: float = 24.0
     budget: float = float("inf")
     availability: dict[str, float] = field(default_factory=dict)
+    """The minimum availability by service, as a fraction."""
     latency: dict[str, float] = field(default_factory=dict)
+    """The maximum p99 latency by request type."""
 
 
 @dataclass(frozen=True)

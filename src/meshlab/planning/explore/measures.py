@@ -76,6 +76,7 @@ class DesignMetrics:
     latency: dict[str, TailLatency]
     exhausted: Samples
     first_exhausted: str
+    """The resource that runs out first in the most samples, such as ``worker-1's memory``."""
     cost: Samples
     unpriced: Mapping[str, float] = field(default_factory=dict)
     correction: SamplingCorrection | None = None
@@ -198,6 +199,7 @@ class DesignMeasurer:
         self.load = load
         self.growth_sampler = GrowthSampler(load_growth_table(topology), samples, seed, day)
         self.price_sampler = PriceSampler(samples, seed, topology=topology)
+        # Service formula -> (the unavailability of each of its events when it was evaluated, the result).
         self._downtime_cache: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
         self._latency_cache: dict[tuple[object, ...], dict[str, TailLatency]] = {}
 
@@ -244,6 +246,7 @@ class DesignMeasurer:
             cached = self._downtime_cache.get(formula)
             if cached is None or cached[0] != key:
                 count = next((values.size for values in samples.values()), 1)
+                # One row per failure event. Column 0 holds the point estimate and the others the samples.
                 unavailability = np.zeros((len(diagrams.events), 1 + count))
                 for i, event in enumerate(diagrams.events):
                     if event in samples:
@@ -285,6 +288,7 @@ class DesignMeasurer:
 
 
 def _without_idle_workers(topology: Topology) -> Topology:
+    """Remove workers without workloads, unless there are applications, which can run on any worker."""
     if topology.applications:
         return topology
     busy_machines = {name for w in topology.workloads for name in w.machines}

@@ -26,6 +26,7 @@ def compute_objectives(design_metrics: Sequence[DesignMetrics], services: Sequen
         (
             *(_round_significant(metrics.downtime[name].point, 9) for name in services),
             *(_round_significant(metrics.latency[kind].p99, 2) for kind in sorted(metrics.latency)),
+            # The cap replaces infinity (never), which would make relative gains undefined.
             -round(min(metrics.exhaustion_quantile(0.5), 1e9), 1),
             float(round(metrics.cost_mid)),
         )

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 MIN_IMPROVEMENT_PROBABILITY = 0.95
 """The fraction of samples in which a design must reduce downtime to be recommended for that reason."""
 _STUDENT_T_95 = 2.093
-"""Student's t, 19 degrees of freedom, two-sided 95 %."""
+"""Student's t for a two-sided 95 % interval with 19 degrees of freedom (`LATENCY_BATCHES` - 1)."""
 MIN_SAVED_MINUTES = 1.0
 """The smallest yearly downtime reduction, summed over services, that is worth paying for."""
 MAX_SLOWDOWN = 1.1
@@ -52,6 +52,7 @@ class DesignComparison:
     longer: Estimate
     costs: Estimate
     fully_priced: bool = True
+    """Whether both designs have the same unpriced items, so that `costs` is the complete difference."""
 
     @property
     def per_dollar(self) -> float | None:
@@ -105,6 +106,7 @@ class Recommendation:
     buys: DesignComparison | None
     alternatives: tuple[Alternative, ...]
     rule: str
+    """The selection rule, as text for the user."""
     nearest: ClosestDesign | None = None
     against: str = CURRENT_DESIGN_NAME
 
@@ -226,7 +228,7 @@ def recommend(
         compare_with_baseline(design.name, metrics, design_metrics[baseline_index], services)
         for design, metrics in zip(designs, design_metrics, strict=True)
     ]
-    # The refined baseline is the current design, so it is not a candidate for change.
+    # The refined baseline is the current design modelled in more detail, so it is not a candidate for change.
     feasible_indices = [
         index
         for index, reason in enumerate(rejections)

@@ -39,6 +39,7 @@ def load_backbones() -> tuple[Backbone, ...]:
 
 
 def _parse_backbone(row: TableRow) -> Backbone:
+    # The table is in milliseconds.
     low, mid, high = (float(row[key]) / 1000 for key in ("low", "mid", "high"))
     failures_per_year = float(row["fails-per-year"])
     repair_s = float(row["repair-minutes"]) * 60
@@ -76,6 +77,7 @@ def spread_over_regions(topology: Topology) -> Topology:
         zone = variant[zone_names[position % 3]]
         assert isinstance(zone, Zone)
         moved_machine = replace(machine, zone=zone.name, site=zone.site)
+        # Nodes in the home region (index 0) keep their addresses.
         if position % 3:
             moved_machine = replace(moved_machine, address=_make_address(zone.subnet, position))
         variant = variant.with_component(moved_machine)

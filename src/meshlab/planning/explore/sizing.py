@@ -45,6 +45,7 @@ class WorkerChange:
     """
 
     size: str = "1x"
+    """The new size of the `resized` machines: a factor or an instance type. ``1x`` means unchanged."""
     resized: tuple[str, ...] = ()
     added: tuple[Machine, ...] = ()
     monthly: float | None = None
@@ -88,10 +89,12 @@ class Sizing:
 
     headroom: Headroom
     day: date
+    """The date from which growth is projected."""
     end: date
     domains: tuple[str, ...]
     options: tuple[WorkerChange, ...] = ()
     uncovered: tuple[str, ...] = ()
+    """The kinds of loss, such as ``zone``, that no change of the workers covers."""
 
     @property
     def fix(self) -> WorkerChange | None:
@@ -194,6 +197,7 @@ def size_workers(
     available_domains = tuple(
         d for d in DOMAINS if d == "node" or any(getattr(machine, d) for machine in topology.machines)
     )
+    # Try to cover every kind of loss. If nothing helps, drop the largest kind and retry.
     for count in range(len(available_domains), 0, -1):
         domains = available_domains[:count]
         unschedulable = {
@@ -282,9 +286,11 @@ def _find_workers_to_add(
         )
         if len(expanded_topology.workers) + max(nodes_needed, 1) > workers.MAX_WORKERS:
             return None
+        # Add only a quarter of the estimate before checking again.
         for _ in range(max(1, math.floor(nodes_needed / 4))):
             added_workers.append(workers.pick_least_crowded(expanded_topology, templates))
             expanded_topology = workers.add_worker(expanded_topology, added_workers[-1])[0]
+    # Remove added workers that turn out to be unnecessary.
     for template in dict.fromkeys(added_workers if len(added_workers) > 1 else ()):
         while template in added_workers:
             remaining_workers = list(added_workers)

@@ -13,7 +13,10 @@ ETCD_QUOTA_BYTES = 2_147_483_648.0
 
 
 def get_spec_limit(topology: Topology, subject: str, resource: str, part: str = "") -> float:
-    """Return the size of a machine, disk, volume or etcd quota, in cores or bytes; 0 if it is unknown."""
+    """Return the size of a machine, disk, volume or etcd quota, in cores or bytes; 0 if it is unknown.
+
+    For storage, `part` is a workload's volume name or a machine's mount point.
+    """
     component = find_component(topology, subject)
     if isinstance(component, RaftGroup):
         return component.quota or ETCD_QUOTA_BYTES
@@ -25,6 +28,7 @@ def get_spec_limit(topology: Topology, subject: str, resource: str, part: str = 
         return 0.0
     if resource != "storage":
         return float(getattr(component, resource))
+    # `/` and `/var` are on the system disk, and any other mount point on a data disk.
     disks = [disk for disk in component.disks if disk.system == (part in ("/", "/var"))]
     if not disks and part in ("", "/", "/var"):
         disks = list(component.disks)

@@ -65,6 +65,7 @@ _NON_USAGE_KEYWORDS = {
 _GENERIC_WORDS = {"", "value", "size", "data", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
 _GENERIC_WORDS = _GENERIC_WORDS.union(*_RESOURCE_KEYWORDS.values(), *_ROLE_KEYWORDS.values())
 _NODE_LABELS = ("node", "nodename", "machine", "host", "hostname", "instance")
+# Labels whose values are not searched for component names or keywords.
 _CONTEXT_LABELS = {
     "job",
     "namespace",
@@ -81,6 +82,8 @@ _CONTEXT_LABELS = {
     "id",
 }
 _VAULT_POD_PATTERN = re.compile(r"(.*-)?(vault|openbao)-\d+")
+# Removed from a pod name to get its workload's: nothing, a StatefulSet ordinal or DaemonSet suffix, or a
+# Deployment's ReplicaSet hash and suffix.
 _POD_SUFFIX_PATTERNS = (
     r"$",
     r"-(\d+|[a-z0-9]{5})$",
@@ -146,6 +149,7 @@ class SeriesMatcher:
         claim = labels.get("persistentvolumeclaim", "")
         component = self._find_component(series, legend, stem)
         name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
+        # Remove object names, so that a pod called `memory-cache` does not suggest a resource.
         words = f"-{legend}-"
         for identifier in (
             claim,
@@ -299,7 +303,7 @@ def _slugify(text: str) -> str:
 
 
 def _list_phrases(slug: str) -> list[str]:
-    """Return the runs of consecutive words in a slug, longest first."""
+    """Return the runs of up to 12 consecutive words in a slug, longest first."""
     words = slug.split("-")
     phrases = (
         "-".join(words[start : start + length]) for start in range(len(words)) for length in range(1, 13)

@@ -21,6 +21,7 @@ PLOTTED_POINTS = 400
 _WEEK_S = 604_800.0
 _VIRTUAL_FILE_SYSTEMS = ("tmpfs", "overlay", "squashfs", "ramfs", "rootfs", "vfat")
 Samples = tuple[Values, Values]
+"""Unix times and the values at those times."""
 
 
 def measure(
@@ -45,6 +46,7 @@ def measure(
     measurements = []
     steps = StepCounter(len(groups), progress)
     mounts: dict[tuple[str, str], str] = {}
+    # Within each (subject, resource), the shortest mount point comes first, so it wins over its bind mounts.
     for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
         steps.begin(target.subject)
         first_series = group[0][1]
@@ -105,6 +107,7 @@ def _build_measurement(
     ]
     limits = [(series.times, series.values) for match, series in group if match.role == "limit"]
     spec_limit = get_spec_limit(topology, *target[:3])
+    # (times, values), so `capacity[1][-1]` is the latest capacity.
     capacity = _reduce_by_time(limits, np.minimum) if limits else (np.zeros(1), np.array([spec_limit]))
     usage_pairs = [pair for pair in group if pair[0].role in ("used", "counter")]
     usage_pairs = usage_pairs or [pair for pair in group if pair[0].role == "free"]
@@ -124,6 +127,7 @@ def _build_measurement(
         if len(sample_intervals) and len(usage_pairs) > 1
         else 0.0
     )
+    # Pod -> (container, CPU, mode) -> duplicate series. The pod "" holds series that name no pod.
     pods: dict[str, dict[object, list[Samples]]] = {}
     for match, series in usage_pairs:
         summand_key = (
@@ -152,11 +156,13 @@ def _build_measurement(
     component = find_component(topology, target.subject)
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)
+    # A capacity over twice the claim is that of the underlying file system, as with NFS.
     if target.claim and capacity[1][-1] > 2 * spec_limit > 0:
         target = target._replace(part=SHARED_FILE_SYSTEM)
         spec_limit = 0.0
     file = usage_pairs[0][1].file
     is_server = "://" in file or ServiceAddress.parse(file)
+    # The start index of each plotted bucket. `-(-a // b)` rounds up.
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
     return Measurement(
         *target,
@@ -165,6 +171,7 @@ def _build_measurement(
         limit=float(capacity[1][-1]) if limits else 0.0,
         stated_limit=spec_limit,
         in_spec=component is not None,
+        # The source tag [M] means measured.
         source=f"{file if is_server else Path(file).name} [M]",
         times=tuple(times[starts].tolist()),
         values=tuple(np.maximum.reduceat(values, starts).tolist()),
@@ -179,6 +186,7 @@ def _sum_pods(pods: Sequence[Samples]) -> Samples:
 
     times, total = _reduce_by_time(pods, np.add)
     _, count = _reduce_by_time([(pod_times, np.ones(len(pod_times))) for pod_times, _ in pods], np.add)
+    # Scale the total down where the pod count exceeds its median over five samples.
     return times, total * np.minimum(median_filter(count, 5, mode="mirror") / count, 1.0)
 
 
@@ -189,6 +197,7 @@ def _convert_to_used(match: SeriesMatch, series: Series, capacity: Samples) -> S
     resource = match.target.resource
     if match.role == "counter":
         rate = np.diff(values) / np.diff(times)
+        # A negative rate is a counter reset.
         return times[1:][rate >= 0], rate[rate >= 0]
     limit = capacity[1][np.maximum(np.searchsorted(capacity[0], times, side="right") - 1, 0)]
     if (series.unit == "share" or match.role == "free") and not limit.all():
@@ -196,6 +205,7 @@ def _convert_to_used(match: SeriesMatch, series: Series, capacity: Samples) -> S
             "a percentage or a free amount needs a capacity, in the spec or as a series"
         )
     if not series.unit and series.name.count("_bytes") == 0:
+        # Values below 100 kB are unlikely to be bytes, and values far above the core count unlikely to be cores.
         too_small = resource != "cores" and values.max() < 1e5
         if too_small or (resource == "cores" and values.max() > 1.5 * limit.max() > 0):
             raise UnusableSeriesError(

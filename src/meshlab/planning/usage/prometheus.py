@@ -17,6 +17,7 @@ from meshlab.prometheus.selector import selector_text
 from meshlab.prometheus.transport import PrometheusError
 
 _TARGET_POINT_COUNT = 720
+"""Samples per series: hourly for 30 days."""
 _REQUESTS_PER_QUERY = 6
 _VOLUME_USED_METRIC = "kubelet_volume_stats_used_bytes"
 _CLAIM_LABELS = ("namespace", "persistentvolumeclaim", *CLUSTER_LABELS)

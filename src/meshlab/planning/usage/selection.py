@@ -25,6 +25,7 @@ _IDENTITY_LABELS = {
     "node_filesystem_": ("instance", "mountpoint", "device"),
 }
 """The labels that identify an object within one cluster, by metric prefix. The first label is required."""
+# Labels of a scrape target or container, which can differ for one object within a cluster.
 _TARGET_LABELS = (
     "instance",
     "node",
@@ -118,6 +119,7 @@ def _pair_by_object(series: Sequence[Series]) -> Iterator[tuple[Series, Series]]
 
 
 def _have_conflicting_values(first: Series, second: Series) -> bool:
+    """Return whether most simultaneous samples differ by more than `_RELATIVE_TOLERANCE`."""
     overlap = (first.times >= second.times[0]) & (first.times <= second.times[-1])
     if overlap.sum() < min(4, max(len(first.times), len(second.times))):  # a pod that moved overlaps briefly
         return False

@@ -45,6 +45,7 @@ _LABEL_COLUMNS = {
     "namespace",
 }
 _LABEL_PATTERN = re.compile(r'(\w+)\s*[=:]\s*"([^"]*)"')
+# Unit spelling -> (factor, base unit). A share is a fraction of the capacity.
 _UNITS = {"%": (0.01, "share"), "m": (1e-3, "cores"), "": (1.0, "")}
 _UNITS |= {"percent": _UNITS["%"], "pct": _UNITS["%"], "ratio": (1.0, "share"), "millicores": _UNITS["m"]}
 _UNITS |= dict.fromkeys(("core", "cores", "vcpu"), (1.0, "cores"))
@@ -69,6 +70,7 @@ class Series:
     values: Values
     file: str
     line: int = 0
+    """The line in `file`, for messages; 0 for JSON and query results."""
     unit: str = ""
 
     def __str__(self) -> str:
@@ -153,6 +155,7 @@ def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
             labels = {str(key): str(value) for key, value in entry["metric"].items()}
             pairs = entry["values"] if "values" in entry else [entry["value"]]
             times, values = _sort_finite_samples([(float(time), float(value)) for time, value in pairs])
+            # Unix seconds stay below 1e11, so this rejects timestamps in milliseconds.
             if not np.all((times >= 0) & (times < 1e11)):
                 raise ValueError
         except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
@@ -249,6 +252,7 @@ def _parse_times(table: CsvTable) -> dict[int, float]:
     if not {"time", "date"} & set(table.columns):
         raise InputError.single(table.file, "no time column", "name it `time` or `date`", table.header_line)
     texts = [
+        # A time cell with four consecutive digits already includes the date.
         row["time"] if re.search(r"\d{4}", row["time"]) else f"{row['date']} {row['time']}".strip()
         for row in table.rows
     ]
@@ -266,6 +270,7 @@ def _parse_times(table: CsvTable) -> dict[int, float]:
 
 
 def _is_numeric(table: CsvTable, column: str) -> bool:
+    """Return whether at least half of the first 50 values are numbers, optionally with a unit."""
     non_empty_cells = list(
         islice((row[column] for row in table.rows if row[column].lower() not in cells.MISSING), 50)
     )

@@ -52,6 +52,7 @@ class UsageRow:
             "growth_per_day": measurement.trend.slope if measurement.trend.fitted else None,
             **{key: trend[key] for key in ("history_days", "pattern", "steps")},
             "last_sample": str(get_last_sample_date(measurement.trend)),
+            # [M] is the source tag for measured values.
             "source": measurement.source.removesuffix(" [M]"),
         }
 

@@ -18,6 +18,7 @@ Values = NDArray[np.float64]
 MIN_DAYS = 7
 MIN_PEAKS = 4
 MAX_PEAKS = 120
+"""Only this many of the most recent peaks are fitted."""
 _DAY_S = 86_400.0
 _OUTLIER_SIGMAS = 6.0
 """Robust standard deviations beyond which a change is an event rather than noise."""
@@ -45,6 +46,7 @@ def fit_trend(times: Values, values: Values) -> Trend:
     (158, 2.0)
     """
     end = float(times[-1])
+    # Days are relative to the last sample throughout this module, so they are zero or negative.
     days = (times - times[-1]) / _DAY_S
     if len(times) == 1:
         return Trend(end, 0.0, float(values[0]), pattern="current")
@@ -91,12 +93,14 @@ def _find_peaks(
     ends = np.append(starts[1:], len(days))
     peak_indices = np.lexsort((values, -windows))[ends - 1]
     keep = ends - starts >= np.floor(min_coverage * np.median(ends - starts))
+    # Keep an incomplete last window if its peak is no lower than that of the last complete one.
     keep[-1] |= values[peak_indices[-1]] >= values[peak_indices[keep][-1]]
     return days[peak_indices[keep]], values[peak_indices[keep]]
 
 
 def _estimate_robust_sigma(values: Values) -> float:
     """Estimate the standard deviation from the median absolute deviation."""
+    # 1.4826 is the ratio of the two for a normal distribution.
     return 1.4826 * float(np.median(np.abs(values - np.median(values))))
 
 
@@ -120,8 +124,10 @@ def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     if len(drop_starts) < 2:
         return no_drops
     cycle = days[drop_starts[-1]] - days[drop_starts[0]]
+    # Two drops are no cycle if over two cycle lengths before or after them have no drop.
     if len(drop_starts) == 2 and max(days[drop_starts[0]] - days[0], -days[drop_starts[1]]) > 2.1 * cycle:
         return no_drops
+    # A ramp regains much of a drop, without a single large jump, and is close to linear.
     ramps = [
         end - start >= 2
         and values[end] - values[start] > 0.4 * np.median(drop_sizes)
@@ -136,6 +142,7 @@ def _find_cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> 
     """Return the peak of each pruning cycle, and a prior for the noise of these peaks."""
     bounds = list(pairwise([0, *(drops + 1)]))
     peak_indices = np.array([start + values[start:end].argmax() for start, end in bounds])
+    # A drop that follows missing samples may hide its cycle's peak.
     observed = np.diff(days)[drops] < 3 * np.median(np.diff(days))
     if observed.sum() >= 2:
         peak_indices = peak_indices[observed]
@@ -156,6 +163,7 @@ def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
         float(np.sum((peaks - design_matrix @ np.linalg.lstsq(design_matrix, peaks, rcond=None)[0]) ** 2))
         for design_matrix in (curve, np.hstack([curve, weekdays]))
     )
+    # The model has 9 parameters: 3 for the quadratic trend and 6 for the weekdays.
     variance = weekly_residual / (len(peak_days) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
     is_significant = (
         trend_residual > 2 * weekly_residual
@@ -216,9 +224,11 @@ def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[fl
     min_times = np.minimum.outer(abs(scaled_times), abs(scaled_times))
     max_times = np.maximum.outer(abs(scaled_times), abs(scaled_times))
     min_times = min_times * (np.outer(scaled_times, scaled_times) > 0)
+    # In the order of `_MODEL_VARIANCES`: a random walk, an integrated random walk and a constant slope.
     kernels = np.array(
         [min_times, min_times**2 * (3 * max_times - min_times) / 6, np.outer(scaled_times, scaled_times)]
     )
+    # The two extra points are the forecasts. `+ 1` is the last peak's noise, which all differences share.
     covariance = np.tensordot(_MODEL_VARIANCES, kernels, 1) + np.eye(count + 2) + 1
     past_covariance = covariance[:, :count, :count]
     cross_covariance = covariance[:, :count, count:]

@@ -32,11 +32,14 @@ class WhatIfResult:
 
     change: Change
     horizon: float
+    """The planning period in seconds."""
     services: Mapping[str, ServiceAvailability]
     requests: tuple[Latency, ...]
     resources: tuple[Resource, ...]
+    """The forecasts, starting with the resource that runs out first."""
     fits: tuple[Fit, ...]
     total: CostItem
+    """The total monthly cost."""
 
     @property
     def first(self) -> Resource | None:
@@ -81,6 +84,7 @@ class WhatIfEvaluator:
         self.seed = seed
         self._growth_sampler = GrowthSampler(load_growth_table(topology), samples, seed, day)
         self._price_sampler = PriceSampler(samples, seed, topology=topology)
+        # A cached function that returns the topology after a `Change`.
         self.design = lru_cache(_CACHE_SIZE)(self._build_design)
         self._cached_steady_state = lru_cache(_CACHE_SIZE)(self._evaluate_steady_state)
         self._cached_latencies = lru_cache(_CACHE_SIZE)(self._estimate_latencies)

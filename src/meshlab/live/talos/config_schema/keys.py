@@ -12,6 +12,7 @@ Table = dict[str, Any]
 
 
 def _keys(names: str, **nested: Any) -> Table:
+    """Build a table from space-separated keys with unchecked values and from keys with `nested` tables."""
     return dict.fromkeys(names.split()) | nested
 
 

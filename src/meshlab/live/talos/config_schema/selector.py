@@ -77,6 +77,7 @@ class _SelectorParser:
     """A recursive-descent parser whose methods return the CEL type of the expression they consume."""
 
     def __init__(self, tokens: list[tuple[str, str]]) -> None:
+        # (type, text) pairs. The text of the final sentinel appears in error messages.
         self._tokens = [*tokens, ("end", "its end")]
         self._position = 0
 
@@ -151,6 +152,7 @@ class _SelectorParser:
                 self._accept(",")
             return "list"
         token_type, text = self._next_token
+        # Never advance past the end sentinel.
         self._position += token_type != "end"
         if token_type == "text":
             return self._parse_method_calls("string")

@@ -152,6 +152,7 @@ def _check_version_features(view: ConfigView, release: TalosMinor) -> Iterator[s
 
 
 def _check_images(view: ConfigView, talos: str) -> Iterator[str]:
+    # A worker runs only the first component, the kubelet.
     for component in _KUBERNETES_COMPONENTS if view.role == "controlplane" else _KUBERNETES_COMPONENTS[:1]:
         image = str(view.get_value(f"{component}.image") or "").partition("@")[0]
         tag = image.rpartition("/")[2].partition(":")[2]
@@ -242,6 +243,7 @@ def _check_extra_documents(view: ConfigView) -> Iterator[str]:
             if not view.get_value(key):
                 yield f"KubeSpanConfig: needs {key}"
     mtu = kubespan.get("mtu")
+    # 1280 bytes is the minimum MTU of IPv6.
     if mtu is not None and (not isinstance(mtu, int) or mtu < 1280):
         yield f"KubeSpanConfig.mtu: {mtu} is below 1280"
     hostname = view.document("HostnameConfig") or {}

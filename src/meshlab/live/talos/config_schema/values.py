@@ -84,6 +84,7 @@ def check_taints(value: Any) -> str:
 
 def check_subnets(value: Any) -> str:
     """Require CIDRs or addresses, optionally negated with ``!``."""
+    # For a non-list, the placeholder fails to parse and so produces the error.
     for entry in value if isinstance(value, list) else ["no list"]:
         try:
             ipaddress.ip_network(str(entry).removeprefix("!"), strict=False)
@@ -274,7 +275,7 @@ CHECKS_BY_KIND: Mapping[str, Mapping[str, ValueCheck]] = {
 
 
 def check_values(document: Mapping[str, Any], kind: str) -> Iterator[str]:
-    """Yield an error for each invalid value in a document. Absent keys are skipped."""
+    """Yield an error for each invalid value, skipping absent keys. `kind` is empty for the v1alpha1 document."""
     for path, check in (CHECKS_BY_KIND.get(kind, {}) if kind else V1ALPHA1_CHECKS).items():
         value = _get_path(document, path)
         if value is not None and (error := check(value)):
