@@ -338,6 +338,7 @@ class EmulatedCluster:
         """Return the status of all machines, pods and processes."""
         return {
             "spec": self.topology.name,
+            # "struck" counts the random API faults injected so far.
             "struck": dict(self.api_faults.injected_counts),
             "machines": [self._describe_machine(m) for m in self.topology.machines],
             "api_server": self.hooks.api_server,
@@ -356,6 +357,7 @@ class EmulatedCluster:
         return {
             "name": machine_spec.name,
             "address": machine_spec.address,
+            # "dial" is the loopback address that clients connect to.
             "dial": self.fabric_address(machine_spec.name),
             "stage": machine.stage if machine else "not there",
             "powered": self.fabric.powered(machine_spec.name) and machine is not None and machine.powered,
@@ -411,6 +413,7 @@ def _build_hardware(
 ) -> Hardware:
     # A replacement instance gets a new hardware identity, even at the same address.
     identity = f"{topology.name}/{machine_spec.name}" + (f"/{instance.id}" if instance else "")
+    # Bytes 0-15 become the UUID, 16-20 the MAC address and 21-23 the disk serial numbers.
     digest = hashlib.sha256(identity.encode()).digest()
     site = next(s for s in topology.sites if s.name == machine_spec.site)
     zone = next((z for z in topology.zones if z.name == machine_spec.zone), None)
@@ -434,6 +437,7 @@ def _build_hardware(
         name=machine_spec.name,
         address=machine_spec.address,
         uuid=str(uuid.UUID(bytes=digest[:16], version=4)),
+        # 0x02 marks a locally administered unicast address.
         mac=":".join(f"{byte:02x}" for byte in (0x02, *digest[16:21])),
         network=(zone.subnet if zone else "")
         or site.network

@@ -51,6 +51,7 @@ def list_releases(software: str) -> list[str]:
         (*row.version, patch)
         for row in load_compatibility_ranges()
         if (row.subject, row.dependency) == ("published", software)
+        # `highest` is (major, minor, patch).
         for patch in range(row.highest[2] + 1)
     }
     declared_images = (_split_image(image) for image in _read_declared_images())

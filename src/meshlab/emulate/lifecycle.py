@@ -34,7 +34,7 @@ Progress = Callable[[str], None]
 
 
 def state_dir() -> Path:
-    """The state directory of the first embedded cluster; `running.select` finds the others."""
+    """The state directory of the first emulated cluster; `running.select` finds the others."""
     return running.default_directory()
 
 
@@ -81,6 +81,8 @@ def up(
     ----------
     state
         The state directory. Defaults to the first free one in the state root.
+    deadline
+        The startup timeout, in seconds.
     reach
         Whether clients can reach EC2 machines at their private addresses, or only at their public ones.
     mode
@@ -230,6 +232,7 @@ def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progr
     while True:
         ready = (folder / "target.json").exists()
         with contextlib.suppress(OSError):
+            # The last item is empty, or a line that is still being written.
             for line in (folder / "progress").read_text().split("\n")[reported_line_count:-1]:
                 progress(line)
                 reported_line_count += 1

@@ -121,6 +121,7 @@ def supervisor_pid(folder: Path) -> int | None:
     try:
         record = json.loads((folder / SUPERVISOR_FILE).read_text())
         process = psutil.Process(int(record["pid"]))
+        # The start time distinguishes the supervisor from a later process that reuses its pid.
         is_same_process = abs(process.create_time() - float(record["started"])) < 1.0
         return process.pid if is_same_process and process.status() != psutil.STATUS_ZOMBIE else None
     except (OSError, ValueError, KeyError, psutil.Error):
@@ -159,7 +160,7 @@ def directory_for(topology: Topology) -> Path:
 
 
 def target_for(topology: Topology) -> Target:
-    """The target that ``embedded`` means for a cluster: the emulator that has its machines.
+    """Resolve the target name ``embedded`` to the emulator that has the cluster's machines.
 
     Raises
     ------

@@ -146,6 +146,7 @@ class SavedCluster:
             request.query.get("fieldSelector", ""), info.resource.plural
         )
         return [
+            # Only events.k8s.io events are stored as another resource (core events).
             obj if info.resource.storage is None else to_events_v1(obj)
             for obj in self._objects.get(info.resource.plural, ())
             if info.namespace in ("", obj["metadata"].get("namespace"))

@@ -68,6 +68,7 @@ class SavedLogOptions:
         if self.last_s is not None:
             since = max((row.time for row in log_rows if row.dated), default=0.0) - self.last_s
         for row in log_rows:
+            # `t_hi` is the latest time at which the line can have been logged.
             if row.t_hi >= since:
                 prefix = f"{format_rfc3339(row.time) if row.dated else ZERO_TIME} " if self.timestamps else ""
                 lines += [f"{prefix}{line}\n" for line in sanitize_text(row.text).split("\n")]

@@ -72,6 +72,7 @@ def _list_machine_names(incident: Incident) -> list[str]:
 def _build_node(incident: Incident, name: str) -> Object:
     machine = incident.topology.machine(name)
     timeline = incident.timeline
+    # Read the state just before the end of the timeline.
     state = timeline.state_at(name, max(0.0, timeline.horizon - 1e-6))
     ready_condition = (
         {"type": "Ready", "status": _READY_STATUS.get(state, "Unknown"), "reason": str(state)}

@@ -34,7 +34,10 @@ if TYPE_CHECKING:
 
 
 class Supervisor:
-    """The owner of an emulated cluster, its fault injector and the control API."""
+    """The owner of an emulated cluster, its fault injector and the control API.
+
+    `state` is the state directory. `EmulatedCluster` describes the options, where `fault_seed` is `api_faults`.
+    """
 
     def __init__(
         self,
@@ -76,7 +79,7 @@ class Supervisor:
                 await runner.cleanup()
 
     def _describe_components(self) -> dict[str, str]:
-        """Return the program that runs each component: a vendor's, with its version, or ``stand-in``."""
+        """Return the program that runs each component: a vendor's, with its version, or ``stand-in`` if emulated."""
         hooks = self.cluster.hooks
         components = {
             "etcd": binaries.format_name_and_version("etcd"),

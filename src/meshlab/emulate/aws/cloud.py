@@ -143,6 +143,7 @@ class AwsCloud:
         }
         self.endpoint = ""
         self._hosts: tuple[str, ...] = ()
+        """The accepted values of the Host header."""
 
     @property
     def instances(self) -> InstanceManager:

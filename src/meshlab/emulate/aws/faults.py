@@ -37,8 +37,10 @@ def build_access_denied_error(call: AwsRequest, detail: str) -> AwsFault:
 @dataclass
 class _ScheduledFault:
     pattern: str
+    """A glob that matches operation names."""
     remaining: int
     fault: AwsFault | None
+    """None drops the reply. An empty error code stands for the service's throttling error."""
 
     def consume_if_matching(self, call: AwsRequest) -> bool:
         if self.remaining <= 0 or not fnmatch.fnmatchcase(call.operation, self.pattern):
@@ -64,8 +66,11 @@ class AwsFaultInjector:
     _faults_after_call: list[_ScheduledFault] = field(default_factory=list)
     _denied_patterns: set[str] = field(default_factory=set)
     api_faults: ApiFaultInjector = field(default_factory=ApiFaultInjector)
+    """The source of random faults, as opposed to scheduled ones."""
     _response_faults: dict[str, ApiFault] = field(default_factory=dict)
+    """Random faults to raise after a call has run, by request ID."""
     full_zones: set[str] = field(default_factory=set)
+    """Availability zones that have no capacity for instances."""
 
     def throttle(self, operation: str = "*", n: int = 1) -> None:
         """Throttle the next ``n`` calls, with RequestLimitExceeded for EC2 and Throttling for other services."""

@@ -43,7 +43,9 @@ class EmulatedInstance:
     subnet: str = ""
     vcpus: int = 0
     profile: str | None = None
+    """The name of the IAM instance profile, if any."""
     disk_key: str | None = None
+    """The KMS key for its EBS volumes. None if the launch named no key."""
     talos: str = ""
     """The Talos version of the AMI. Empty for other images."""
 
@@ -78,7 +80,9 @@ class _InstanceRecord:
     impaired: bool = False
     stopped_in_moto: bool = False
     events: list[dict[str, Any]] = field(default_factory=list)
+    """Scheduled EC2 events, such as a retirement."""
     task: asyncio.Task[None] | None = None
+    """The timer of the pending state transition, if any."""
 
 
 class InstanceManager:

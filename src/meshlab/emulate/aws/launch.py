@@ -142,7 +142,10 @@ async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
 
 
 async def describe(call: AwsRequest, context: RuleContext, is_hidden: Any) -> wire.AwsResponse:
-    """Implement DescribeInstances with tracked states, the client-token filter and read lag."""
+    """Implement DescribeInstances with tracked states, the client-token filter and read lag.
+
+    `is_hidden` takes an instance ID and returns whether the instance is too new for reads to see.
+    """
     state_fields = {"instance-state-name": "Name", "instance-state-code": "Code"}
     filters = call.params.get("Filters") or []
     local_filters = [f for f in filters if f["Name"] in state_fields or f["Name"] == "client-token"]

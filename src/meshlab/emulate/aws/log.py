@@ -36,10 +36,12 @@ class RequestLogEntry:
     operation: str
     request_id: str
     token: str | None
+    """The client (idempotency) token, if one was sent."""
     mutating: bool
     dry_run: bool
     code: str
     committed: bool
+    """Whether the call changed the account, even if the client received an error or no reply."""
     params: dict[str, Any] = field(repr=False)
     resources: tuple[str, ...] = ()
     message: str = ""
@@ -47,6 +49,7 @@ class RequestLogEntry:
     user_agent: str = ""
     region: str = ""
     invoked_by: str = ""
+    """The AWS service that made the call. Empty for a direct call."""
 
 
 def redact_params(value: Any) -> Any:
@@ -94,12 +97,14 @@ class RequestLog:
             message,
             call.access_key,
             next((v for k, v in call.headers.items() if k.lower() == "user-agent"), ""),
+            # CloudTrail records global services in us-east-1.
             "us-east-1" if call.service in ("iam", "route53") else call.region,
         )
         self._append(entry)
 
     def record_autoscaling_termination(self, instance_id: str, region: str) -> None:
         """Record a TerminateInstances call by Auto Scaling, without terminating the instance."""
+        # The fields of `RequestLogEntry` from `service` to `committed`.
         call = ("ec2", "TerminateInstances", str(uuid.uuid4()), None, True, False, "ok", True)
         params = {"InstanceIds": [instance_id]}
         service = "autoscaling.amazonaws.com"

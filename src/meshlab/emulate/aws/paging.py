@@ -48,6 +48,7 @@ class Paginator:
     def __init__(self, default_page_size: int) -> None:
         self._default_page_size = default_page_size
         self._remaining_rows: dict[str, list[Any]] = {}
+        """The rows not yet returned, by pagination token."""
         self._token_counter = itertools.count()
 
     def paginate(self, call: AwsRequest, result: dict[str, Any]) -> dict[str, Any] | None:

@@ -53,7 +53,9 @@ class _ScalingGroup:
     members: list[str] = field(default_factory=list)
     suspended_processes: set[str] = field(default_factory=set)
     in_service_at: dict[str, float] = field(default_factory=dict)
+    """The clock time at which each member leaves Pending, by instance ID."""
     deleted_at: float | None = None
+    """The clock time at which deletion completes. None unless deletion was requested."""
 
     def configure(self, changes: dict[str, Any]) -> None:
         new_settings = self.settings | changes

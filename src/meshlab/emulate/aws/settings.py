@@ -73,6 +73,7 @@ class AwsSettings:
     standard_vcpus: int = 64
     addresses: int = 5
     seed: int = 0
+    """Seeds the random delay before each new resource becomes visible."""
     page_size: int = 5
     zone_ids: Mapping[str, str] = field(default_factory=dict)
     refused_networks: tuple[tuple[IPv4Network, str], ...] = (

@@ -54,6 +54,7 @@ async def _iter_moto_resources(context: RuleContext) -> AsyncIterator[dict[str, 
         params = {"PaginationToken": response["PaginationToken"]}
 
 
+# Resource type -> (operation, key of the result list, key of the ID in each row).
 _DESCRIBE_OPERATIONS = {
     "vpc": ("DescribeVpcs", "Vpcs", "VpcId"),
     "subnet": ("DescribeSubnets", "Subnets", "SubnetId"),
@@ -81,6 +82,7 @@ def _matches_tag_filters(tags: Mapping[str, str], filters: list[dict[str, Any]])
 
 
 def _matches_type_filters(arn: str, types: list[str]) -> bool:
+    # arn:partition:service:region:account:type/id
     arn_segments = arn.split(":", 5)
     service = arn_segments[2]
     kind = arn_segments[5].partition("/")[0]

@@ -36,6 +36,7 @@ class ClientTokenStore:
 
     def __init__(self) -> None:
         self._bindings: dict[tuple[str, str, str, str], TokenBinding] = {}
+        """Keyed by (service, operation, zone or region, token)."""
 
     def lookup(self, call: AwsRequest, scope: str, fingerprint: str) -> TokenBinding | None:
         """Return the binding of the call's token, or None if the token is absent or new.

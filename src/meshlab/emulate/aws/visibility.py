@@ -20,6 +20,7 @@ from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 _RESOURCE_ID_PATTERN = re.compile(r"^([a-z]+(?:-assoc)?)-[0-9a-f]{8,17}$")
 
+# Resource ID prefix -> (error code, message template).
 NOT_FOUND_ERRORS = {
     "vpc": ("InvalidVpcID.NotFound", "The vpc ID '{}' does not exist"),
     "subnet": ("InvalidSubnetID.NotFound", "The subnet ID '{}' does not exist"),
@@ -38,6 +39,7 @@ NOT_FOUND_ERRORS = {
     "vpce": ("InvalidVpcEndpointId.NotFound", "The Vpc Endpoint Id '{}' does not exist"),
 }
 
+# Operation -> (key of the result list, key of the ID in each row).
 _LIST_RESULT_KEYS = {
     "DescribeVpcs": ("Vpcs", "VpcId"),
     "DescribeSubnets": ("Subnets", "SubnetId"),
@@ -141,6 +143,7 @@ class VisibilityTracker:
             ]
         for resource_type in _RESOURCE_TYPES:
             if call.operation in resource_type.create_operations and not call.params.get("Overwrite"):
+                # The last name is the new resource. Earlier ones, such as an alias's key, already exist.
                 new_resources = resource_type.extract_names(
                     result.get("KeyMetadata") or result.get("HostedZone") or call.params
                 )[-1:]
@@ -232,6 +235,7 @@ class StaleReadCache:
 
         Continuation pages and time-dependent results are never stale.
         """
+        # No operation starts with "-", so unlisted services are never stale.
         can_be_stale = call.operation.startswith(_STALE_OPERATION_PREFIXES.get(call.service, ("-",)))
         if not can_be_stale or "NextToken" in call.params or call.operation == "DescribeInstanceStatus":
             return ""

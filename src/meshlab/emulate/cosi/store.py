@@ -55,6 +55,7 @@ class ResourceStore:
         self.kinds = dict(kinds) | {kind.name: kind for kind in (RESOURCE_DEFINITION, NAMESPACE)}
         self._yaml = yaml or _render_talos_yaml
         self._resources: dict[tuple[str, str], dict[str, Any]] = {}
+        """Keyed by (namespace, type name), then by resource ID."""
         self._watchers: dict[int, tuple[str, str, asyncio.Queue[ResourceEvent]]] = {}
         self._next_watcher = 0
         for kind in list(self.kinds.values()):

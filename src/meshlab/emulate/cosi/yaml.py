@@ -52,6 +52,7 @@ def render_literal_block(text: str) -> str:
         chomping = "+"
     else:
         chomping = ""
+    # "|4" declares the block's indentation. The chomping indicator preserves the trailing newlines.
     return f"|4{chomping}\n" + "\n".join(f"    {line}" if line else "" for line in text.split("\n"))
 
 

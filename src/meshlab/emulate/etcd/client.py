@@ -79,7 +79,7 @@ class EtcdClient:
     ssl_context
         A context with etcd's CA and a client certificate. None for plain HTTP.
     local_addr
-        Loopback address of the calling machine, which identifies the source to the fabric.
+        Loopback address of the calling machine, which identifies the source to the emulated network.
     timeout_s
         Request timeout. etcd's own is 5 s plus two election timeouts (7 s).
     """
@@ -156,6 +156,7 @@ class EtcdClient:
                 f"{self.base_url}: {path} answered HTTP {status}: {text[:200]!r}"
             ) from error
         if status != 200 or "code" in data:
+            # The default, 2, is the gRPC code UNKNOWN.
             raise build_error(
                 int(data.get("code", 2)), str(data.get("message", data.get("error", text[:200])))
             )
@@ -319,7 +320,7 @@ class EtcdClient:
         return parse_member((await self._call("/v3/cluster/member/add", body))["member"])
 
     async def member_promote(self, member_id: int) -> list[EtcdMemberInfo]:
-        """Promote a learner to a voter. Fails with code 9 while it lags behind the leader."""
+        """Promote a learner to a voter. Fails with FAILED_PRECONDITION (9) while it lags behind the leader."""
         data = await self._call("/v3/cluster/member/promote", {"ID": str(member_id)})
         return [parse_member(member) for member in data.get("members", [])]
 

@@ -28,6 +28,7 @@ async def remove_data_disks(cluster: EmulatedCluster, request: FaultRequest) -> 
     name = require_name(request, "component")
     machine = require_powered_machine(cluster, name)
     original_hardware = machine.hardware
+    # The first disk is the system disk.
     if len(original_hardware.disks) < 2:
         raise MeshlabError(
             f"{name} has no data disk; `meshlab emulate lose-disk {name}` wipes the data of its pods"

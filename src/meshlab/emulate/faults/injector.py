@@ -72,6 +72,7 @@ COMPONENT_FAULTS: dict[str, FaultHandler] = {
 }
 _PROCESS_COMPONENT_TYPES = (RaftGroup, Service, Workload)
 LINK_FAULTS = ("partition", "degrade", "narrow")
+"""Cut a link, add latency and loss to it, or drop its large packets (an MTU black hole)."""
 BLACK_HOLE_MAX_BYTES = 1200
 """The largest payload that passes an MTU black hole. TCP sends larger ones at the tunnel's MTU of 1420."""
 REPEATABLE_FAULTS = ("skew", "say", "fill", "no-capacity")
@@ -89,9 +90,12 @@ class ActiveFault:
     text: str
     since: float
     direction: str = "both"
+    """For link faults: ``both``, or ``forward`` for only the first component to the second."""
     latency: float = 0.0
+    """Added one-way delay in seconds."""
     loss: float = 0.0
     machine: str = ""
+    """For a fault of a single process, its machine. Otherwise empty."""
 
 
 class ClusterFaultInjector:
@@ -102,6 +106,7 @@ class ClusterFaultInjector:
         self.active: list[ActiveFault] = []
         self._undo: dict[ActiveFault, Callable[[], Awaitable[object]]] = {}
         self._undo_tasks: dict[tuple[str, tuple[str, ...]], asyncio.Task[Any]] = {}
+        """Undo operations that may still be running, by (fault, components)."""
 
     async def inject(self, request: FaultRequest) -> str:
         """Execute a fault or heal request and return a description of the result.
@@ -250,6 +255,7 @@ class ClusterFaultInjector:
 
     async def _heal(self, name: str | None) -> str:
         if name is not None:
+            # Raises if the component is unknown.
             self.cluster.topology[name]
         healed_faults = [
             active_fault for active_fault in self.active if name is None or name in active_fault.components

@@ -10,6 +10,7 @@ from meshlab.emulate.cluster import EmulatedCluster
 from meshlab.model import MeshlabError
 
 FaultRequest = Mapping[str, Any]
+"""The JSON request: the name in ``fault``, and arguments such as ``component`` and ``machine``."""
 
 
 @dataclass(frozen=True)

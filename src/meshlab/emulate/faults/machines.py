@@ -37,6 +37,7 @@ async def wipe_data_disks(cluster: EmulatedCluster, request: FaultRequest) -> In
 
 def wipe_volumes(machine: Any) -> None:
     """Erase the volumes of a machine's pods."""
+    # Talos prefixes the names of user volumes with "u-".
     for volume in machine.directory.glob("u-*"):
         shutil.rmtree(volume, ignore_errors=True)
         volume.mkdir(mode=0o700)

@@ -52,6 +52,7 @@ async def kill_process(cluster: EmulatedCluster, request: FaultRequest) -> Injec
         start = partial(start_api_server, cluster, host)
     else:
         kill = partial(cluster.processes.kill, get_component_process(cluster, *key).name)
+        # Nothing to do: Talos or the kubelet restarts the process.
         start = partial(asyncio.sleep, 0)
     await kill()
     if not crash_loop:
@@ -198,6 +199,7 @@ async def halt_chain(cluster: EmulatedCluster, request: FaultRequest) -> Injecte
     raise_if_invalid(KINDS["halt"].check_target(cluster.topology[name], cluster.topology))
     chain = cluster.topology.workload(name)
     nodes = [get_component_process(cluster, name, machine) for machine in chain.machines[: chain.replicas]]
+    # An emulated chain node halts on SIGUSR1 and resumes on SIGUSR2.
     await send_signal(cluster, nodes, signal.SIGUSR1)
     return InjectedFault(
         (name,), f"the {name} blockchain is halted", partial(send_signal, cluster, nodes, signal.SIGUSR2)

@@ -40,6 +40,7 @@ def list_symptoms() -> list[str]:
 async def inject_symptom(cluster: EmulatedCluster, request: FaultRequest) -> InjectedFault:
     """Make a machine, one of its programs or AWS report a fault."""
     name = require_name(request, "component")
+    # "word" holds the symptom ID.
     symptom = require_name(request, "word")
     if symptom not in list_symptoms():
         raise MeshlabError(f"unknown log symptom {symptom!r}; available: {', '.join(list_symptoms())}")
@@ -65,6 +66,7 @@ async def inject_symptom(cluster: EmulatedCluster, request: FaultRequest) -> Inj
 async def _emit_log(cluster: EmulatedCluster, name: str, template: InjectedLog) -> None:
     machine = require_powered_machine(cluster, name)
     render_lines = partial(render, template, datetime.now(UTC), machine=name)
+    # `by` names the program that logs the lines.
     match template.by:
         case "kernel":
             for line in render_lines():

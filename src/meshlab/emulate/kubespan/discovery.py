@@ -59,6 +59,7 @@ class DiscoveryService:
         self._ttl_s = ttl_s
         self._clock = clock or time.monotonic
         self._entries: dict[str, dict[str, tuple[Affiliate, float]]] = {}
+        """The (affiliate, expiry time) entries, by cluster ID and then node ID."""
         self._listeners: dict[int, tuple[str, Callable[[], None]]] = {}
         self._next_listener_id = 0
         self.up = True

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from meshlab.live.secret import Secret
 
+# The last byte of a /64 prefix, which gives each of Talos' networks its own range.
 PURPOSE_KUBESPAN = 2
 PURPOSE_SIDEROLINK = 3
 PORT = 51820

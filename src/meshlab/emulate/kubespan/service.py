@@ -33,6 +33,7 @@ kubespan_pb: Any = talos_kubespan_pb2
 PEER_STATE_CODES: Mapping[State, int] = {"unknown": 0, "up": 1, "down": 2}
 MACHINE_TYPES = {"controlplane": 2, "worker": 3}
 HANDSHAKE_BYTES = (92, 148)
+"""The bytes that the initiator of a WireGuard handshake receives and sends."""
 
 
 class Underlay(Protocol):
@@ -77,6 +78,7 @@ class MeshNode:
         self.affiliate = affiliate
         self.identity = identity
         self.peers: dict[str, PeerTunnel] = {}
+        """Tunnels by the peer's WireGuard public key."""
         self.affiliates: dict[str, Affiliate] = {}
         self._cluster_id = cluster_id
         self._store = store

@@ -59,6 +59,7 @@ class ConnectionAttempt:
 class _ExposedPort:
     machine: str
     target: tuple[str, int] | None
+    """The internal server's host and port. None once the port is withdrawn."""
     listener: Listener | None
 
 
@@ -81,15 +82,18 @@ class Fabric:
     def __init__(self, machines: Mapping[str, str], *, seed: int = 0) -> None:
         self._random = Random(seed)
         self._hosts: dict[str, str] = {}
+        """Loopback addresses by machine name."""
         self._machines_by_host: dict[str, str] = {}
         self._links: dict[tuple[str, str], DirectedLink] = {}
         self._ports: dict[tuple[str, int], _ExposedPort] = {}
         self._machines_by_pid: dict[int, str] = {}
         self._powered_off: set[str] = set()
         self._public_addresses: dict[str, str | None] = {}
+        """The public address, if any, of each machine whose private address is closed to the outside."""
         self._black_hole = DirectedLink(OUTSIDE, OUTSIDE, self._random)
         self._black_hole.change(down=True)
         self._relays: dict[Relay, None] = {}
+        """The open connections, as an ordered set."""
         self._traffic: dict[tuple[str, str, int], Traffic] = {}
         self._listeners: list[Listener] = []
         self._closed = False

@@ -62,6 +62,7 @@ class FineTimers:
         if self._descriptor < 0:
             raise OSError(ctypes.get_errno(), "timerfd_create")
         self._heap: list[tuple[float, int, _Timer]] = []
+        """Entries are (deadline, sequence number that breaks ties, timer)."""
         self._count = 0
         self._armed_deadline = float("inf")
         self._sweep_threshold = _MIN_SWEEP_SIZE
@@ -86,6 +87,7 @@ class FineTimers:
         if not self._heap or self._heap[0][0] == self._armed_deadline:
             return
         self._armed_deadline = self._heap[0][0]
+        # An all-zero time would disarm the timerfd.
         seconds, fraction = divmod(max(self._armed_deadline, 1e-9), 1.0)
         spec = _ITimerSpec((0, 0), (int(seconds), min(max(1, int(fraction * 1e9)), 999_999_999)))
         self._settime(self._descriptor, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)

@@ -89,6 +89,7 @@ class DirectedLink:
         self.unimpaired = True
         self.pipes: set[Pipe] = set()
         self._down = False
+        """Whether a machine at either end is powered off."""
         self._cut_at = math.inf
         self._random = random
         self._busy_until = 0.0

@@ -45,6 +45,7 @@ class RelaySocket(asyncio.Protocol):
         self.outgoing: Pipe | None = None
         self.incoming: Pipe | None = None
         self.eof_delivered = False
+        """Whether this socket's EOF has crossed the link to the other side."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)

@@ -124,6 +124,7 @@ def _query_sock_diag(client: Address, server: Address) -> _SocketInfo | None:
     socket_id += socket.inet_aton(client[0]).ljust(16, b"\0") + socket.inet_aton(server[0]).ljust(16, b"\0")
     body = struct.pack("=BBBBI", socket.AF_INET, socket.IPPROTO_TCP, 0, 0, _ANY_STATE)
     body += socket_id + struct.pack("=III", 0, _NO_COOKIE, _NO_COOKIE)
+    # The netlink header has 16 bytes, with the message type at offset 4. Flag 1 is NLM_F_REQUEST.
     header = struct.pack("=IHHII", 16 + len(body), _SOCK_DIAG_BY_FAMILY, 1, 0, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
         kernel.settimeout(1.0)
@@ -135,6 +136,7 @@ def _query_sock_diag(client: Address, server: Address) -> _SocketInfo | None:
         raise OSError("sock_diag refused")
     if reply[16 + 1] == _TCP_LISTEN:  # The kernel matched a listener at the client's former address.
         return None
+    # inet_diag_msg follows the header. It has the TCP state at offset 1, and the UID and inode at 64.
     return _SocketInfo(*struct.unpack_from("=II", reply, 16 + 64))
 
 

@@ -25,6 +25,7 @@ class AccountService:
     """
 
     signed = True
+    """Calls must be signed by a service account."""
 
     def __init__(self, accounts: Iterable[ServiceAccount]) -> None:
         self.keys = {account.identity: account.public_key for account in accounts}

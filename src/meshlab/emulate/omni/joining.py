@@ -50,6 +50,7 @@ class ProvisionService:
     """``sidero.link.ProvisionService``. A machine authenticates with a join token first, then its unique token."""
 
     signed = False
+    """Calls need no service account signature."""
 
     def __init__(self, site: Site, machines: MachineRegistry) -> None:
         self._site = site

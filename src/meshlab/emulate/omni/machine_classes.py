@@ -18,6 +18,7 @@ from meshlab.live.omni import resources as types
 from meshlab.review.compatibility import parse_version
 
 UNLIMITED_ALLOCATION = 1
+"""The ``allocation_type`` that takes every matching machine instead of a fixed count."""
 _SELECTOR_TERM_PATTERN = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")
 
 

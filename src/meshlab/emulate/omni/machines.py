@@ -64,6 +64,7 @@ class MachineRegistry(Mapping[str, MachineProtocol]):
         self._unique_tokens: dict[str, str] = {}
         self._logs: dict[str, list[bytes]] = {}
         self._log_positions: dict[str, tuple[str, int]] = {}
+        """The (boot ID, number of kernel log lines collected) of each machine, by UUID."""
         self._last_seen: dict[str, float] = {}
         self.persistent_token_uuids: set[str] = set()
         """Machines that have connected since Talos was installed, so that their unique token is on disk."""

@@ -30,6 +30,7 @@ MAX_TTL_S = 10 * 365 * 86400
 
 def create_join_token(store: ResourceStore, name: str, expiration: Any = None) -> Secret[str]:
     """Create and store a join token. Like Omni's, it has 32 bytes of entropy."""
+    # 43 base-62 digits hold 256 bits.
     token = "".join(secrets.choice(BASE62) for _ in range(43))
     spec = specs.JoinTokenSpec(name=name)
     if expiration is not None:
@@ -45,6 +46,7 @@ class ManagementService:
     """
 
     signed = True
+    """Calls must be signed by a service account."""
 
     def __init__(
         self,

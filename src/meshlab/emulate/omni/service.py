@@ -88,12 +88,14 @@ class Omni:
         self.join_token = create_join_token(self.store, "initial token")
         self.kubernetes = KubernetesProxy(self._get_kubernetes_backend)
         self.nodes: Callable[[KubernetesProxy, str], OmniNodeClient] = OmniNodeClient
+        """Creates the Kubernetes node client for a cluster, given its name."""
         self.url = ""
         self.accounts = AccountService(accounts)
         self._clusters: dict[str, OmniCluster] = {}
         self._server: Any = None
         self._task: asyncio.Task[None] | None = None
         self.problem = ""
+        """The error of the last reconciliation. Empty if it succeeded."""
         self._publish_initial_resources()
 
     def _publish_initial_resources(self) -> None:

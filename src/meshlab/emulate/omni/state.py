@@ -52,6 +52,7 @@ class StateService:
     """Omni's ``cosi.resource.State``. Calls for the Talos runtime are forwarded to machines."""
 
     signed = True
+    """Calls must be signed by a service account."""
 
     def __init__(
         self, store: ResourceStore, talos_proxy: TalosProxy, log: AuditLog, roles: Mapping[str, str]

@@ -133,6 +133,7 @@ class _ProxiedService:
     """Holds the methods of one service."""
 
     signed = True
+    """Calls must be signed by a service account."""
 
 
 def _require_connected(machine: MachineProtocol) -> MachineProtocol:

@@ -57,6 +57,7 @@ def run_init_container(
         target.write_text(rewrite_addresses(source.read_text()))
         return
     log.write_text(f"cp: can't copy '{match[1]}' to '{match[2]}': No such file or directory\n")
+    # Group 3 is the "|| true" suffix.
     if not match[3]:
         raise ValueError(f"init container {container['name']} exited with status 1")
 

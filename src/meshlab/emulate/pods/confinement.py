@@ -23,6 +23,7 @@ class _ServerOptions:
     data_option: str
     default_port: int
     enable_option: str = ""
+    """The option that turns RPC on. Empty if it is always on."""
     port_option: str = ""
     address_option: str = ""
 
@@ -54,6 +55,7 @@ def check_volume_permissions(pod: Spec, container: Spec) -> None:
         volume = volumes.get(mount["name"], {})
         files = volume.get("secret") or volume.get("configMap") or volume.get("projected")
         if files is not None:
+            # 0o004 is the read permission for other users.
             denied = not files.get("defaultMode", 0o644) & 0o004 and "fsGroup" not in pod_context
         else:
             writable = "persistentVolumeClaim" not in volume or "fsGroup" in pod_context

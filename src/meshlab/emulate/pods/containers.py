@@ -47,6 +47,7 @@ from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.live import private_file
 
 _SOURCE_ROOT = Path(__file__).parents[3]
+"""The directory that contains the ``meshlab`` package."""
 _NEUTRAL_CWD = Path("/")
 """A working directory that contains no pod files."""
 
@@ -80,6 +81,8 @@ class ContainerContext:
         Returns a pod's cluster address, given "namespace/name".
     expose
         Forwards pod ports to ports on 127.0.0.1, given {pod port: internal port}.
+    chain_speed
+        The speed-up factor for blockchain node startup and sync.
     cloud
         The environment variables that point Vault at the cloud API.
     account, proxy
@@ -110,7 +113,10 @@ class _LaunchSpec:
 
 
 class Container:
-    """A supervised container process. A placeholder container has no process and always counts as running."""
+    """A supervised container process. A placeholder container has no process and always counts as running.
+
+    `policy` is the pod's ``restartPolicy``. If `seccomp_failure` is set, every start fails with it.
+    """
 
     def __init__(
         self,
@@ -148,6 +154,7 @@ class Container:
         self._readiness: ProbeTracker | None = None
         self._startup_probe_passed = False
         self._ports: dict[int, int] = {}
+        """Maps pod ports to ports on 127.0.0.1. For Vault, the lowest pod port is taken to be the API."""
         self._tasks: list[asyncio.Task[None]] = []
         self._launch_lock = asyncio.Lock()
 

@@ -57,10 +57,13 @@ class _Pod:
     machine: str
     address: str
     loopback_address: str | None
+    """None for a ``hostNetwork`` pod."""
     folder: Path
+    """Holds ``c/`` (a directory per container), ``v/`` (volumes) and ``s/`` (shared by the containers)."""
     containers: list[Container] = field(default_factory=list)
     ports: set[int] = field(default_factory=set)
     message: str = ""
+    """Why the containers could not be created. Empty if they were."""
 
 
 class LocalPodRuntime:

@@ -120,6 +120,7 @@ def build_local_config(
 
     def rebind_listener(block: str) -> str:
         block, port = _rebind(block, "address", API_PORT, allocate_port, ports)
+        # Vault's cluster port defaults to the API port plus one.
         block, _ = _rebind(block, "cluster_address", port + 1, allocate_port, ports)
         return block
 

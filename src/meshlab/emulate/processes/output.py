@@ -44,7 +44,9 @@ class ContainerLog:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._run_offsets = [self._size()]
+        """The file offset at which each run of the container starts."""
         self._checkpoints: list[tuple[int, float]] = []
+        """The (file size, modification time) at each poll that found new output."""
 
     def poll(self) -> int:
         """Return the file size, recording the modification time if the file has grown."""

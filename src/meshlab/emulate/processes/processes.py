@@ -274,6 +274,7 @@ class ProcessTable:
         child = self._get_running(name)
         if child is None:
             return
+        # A paused process cannot handle SIGTERM.
         _signal_group(child.pid, signal.SIGCONT)
         _signal_group(child.pid, signal.SIGTERM)
         try:

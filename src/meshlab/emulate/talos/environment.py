@@ -74,6 +74,7 @@ class EtcdServiceProtocol(Protocol):
     running: bool
     certificate_defect: CertificateDefect
     voting: asyncio.Event
+    """Set once the member is a voter."""
 
     @property
     def has_data(self) -> bool: ...
@@ -124,7 +125,10 @@ class MachineProtocol(Protocol):
     @property
     def clock_ahead_s(self) -> float: ...
     @property
-    def busy(self) -> str | None: ...
+    def busy(self) -> str | None:
+        """The lifecycle operation in progress, such as a reset, or None."""
+        ...
+
     @property
     def config(self) -> ConfigView | None: ...
     @property
@@ -155,6 +159,7 @@ class MachineProtocol(Protocol):
     def hostname(self) -> str: ...
 
     omni_hostname: str
+    """The hostname that Omni assigns in maintenance mode, or an empty string."""
 
     @property
     def restarting(self) -> bool: ...
@@ -243,6 +248,8 @@ class Site:
         Registers a machine with Omni. Takes the machine, URL and join token; returns the SideroLink address.
     exposure
         The fabric that forwards machine addresses to internal ports. If None, machines bind their addresses directly.
+    planned_addresses
+        The addresses of all machines in the spec, whether or not they currently exist.
     etcd_membership
         Serializes etcd membership changes. etcd drops a change proposed while another is pending, and its proposer
         gets no reply.

@@ -56,6 +56,7 @@ class EtcdService:
         self.allow_promotion = True
         self.certificate_defect = CertificateDefect()
         self.voting = asyncio.Event()
+        """Set once the member has passed a health check as a voter, and cleared when the service stops."""
 
     @property
     def peer_url(self) -> str:
@@ -166,6 +167,7 @@ class EtcdService:
         """
         machine = self._machine
         site = self._machine.site
+        # Machine type 2 is a control-plane node.
         discovered_hostnames = {
             spec.hostname for spec in machine.store.specs(types.MEMBER).values() if spec.machine_type == 2
         }

@@ -92,8 +92,10 @@ class TalosService:
     id: str
     state: str = "Initialized"
     healthy: bool | None = None
+    """None if the health is unknown."""
     message: str = ""
     history: list[tuple[str, str, float]] = field(default_factory=list)
+    """The latest state changes, as (message, state, Unix time)."""
     health_changed_at: float = 0.0
 
     def to_proto(self) -> Any:

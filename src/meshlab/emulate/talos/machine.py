@@ -83,6 +83,7 @@ class Machine:
         self.boot_id = ""
         self.boots = 0
         self.clock_ahead_s = 0.0
+        """The injected clock skew that the machine reports until its next boot."""
         self.config: ConfigView | None = None
         self.config_text: Secret[str] | None = None
         self.mesh: MeshNode | None = None
@@ -92,6 +93,7 @@ class Machine:
         self._omni_address = ""
         self.tunnel_cut = False
         self.problem = ""
+        """The exception that crashed the emulated machine, or an empty string."""
         self.events = EventLog()
         self.kernel = KernelLog()
         self.store = ResourceStore(TALOS_TYPES)
@@ -107,6 +109,7 @@ class Machine:
         self.omni_hostname = ""
         """The hostname assigned by Omni to an unconfigured machine. Cleared at boot."""
         self.images: set[tuple[int, int, str]] = set()
+        """The pulled images, as (containerd driver, containerd namespace, image name)."""
         site.machines[self.name] = self
 
     def __repr__(self) -> str:
@@ -500,6 +503,7 @@ class Machine:
         self.events.publish(pb.TaskEvent(task="stopAllServices", action="START"), request.actor_id)
         self._emit_sequence_event(sequence, "STOP", request.actor_id)
         await asyncio.sleep(pause_s)  # let the events reach subscribers
+        # An empty `wipe` means the whole system disk.
         wipe_etcd = request.kind == "reset" and (not request.wipe or "EPHEMERAL" in request.wipe)
         await self._stop_everything(wipe_etcd=wipe_etcd)
         if request.kind == "reset":

@@ -15,6 +15,8 @@ class LifecycleRequest:
 
     kind: Literal["reboot", "shutdown", "reset", "configured"]
     actor_id: str = ""
+    """The ID that correlates the events of this request."""
     graceful: bool = True
     then: Literal["reboot", "halt"] = "reboot"
     wipe: frozenset[str] = field(default_factory=frozenset)
+    """Empty means the whole system disk."""

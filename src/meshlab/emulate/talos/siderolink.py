@@ -49,6 +49,7 @@ def find_siderolink(arguments: Iterable[str], user_data: Secret[str] | str | Non
 def is_complete(text: str) -> bool:
     """Return whether a configuration can boot a machine. Without the v1alpha1 document it stays in maintenance mode."""
     documents = _parse_documents(text)
+    # Only the v1alpha1 document has no `kind`. Unparsable text counts as complete, so validation rejects it.
     return not documents or any("kind" not in document for document in documents)
 
 

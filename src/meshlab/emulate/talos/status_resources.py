@@ -202,6 +202,7 @@ def publish_disks(machine: MachineProtocol) -> None:
                 location=volume.partition,
                 mount_location=volume.partition,
                 parent_location=f"/dev/{volume.disk}",
+                # 1 is XFS, and 0 means no filesystem.
                 filesystem=int(volume.id != "META"),
                 **_build_size_fields(volume.size),
             )

@@ -67,6 +67,7 @@ def list_volumes(machine: MachineProtocol) -> list[Volume]:
         "EPHEMERAL", "/var", {"minSize": "2GiB", **read_provisioning("VolumeConfig").get("EPHEMERAL", {})}
     )
     user_volumes = read_provisioning("UserVolumeConfig")
+    # Smallest maximum size first. Volumes without one go last, because they take all the free space.
     for name in sorted(
         user_volumes, key=lambda name: (_parse_size(user_volumes[name].get("maxSize"), 0) or 2**64, name)
     ):
@@ -93,6 +94,7 @@ class _PartitionTables:
                     self._add(disk, label, (disk.size - 2 * MIB - disk.free) // len(disk.holds))
 
     def _get_free_bytes(self, disk: DiskSpec) -> int:
+        # The first and the last MiB of a disk are left for the partition table.
         return disk.size - 2 * MIB - sum(volume.size for volume in self.volumes if volume.disk == disk.name)
 
     def _add(self, disk: DiskSpec, label: str, size: int, path: str = "") -> None:

@@ -51,6 +51,7 @@ _EBS_KMS_ACTIONS = (
     "ReEncryptTo",
 )
 HiddenPredicate = Callable[[str], bool]
+"""Takes a resource ID and returns whether the resource is too new for reads to see."""
 
 
 async def list_required_permissions(
@@ -69,6 +70,7 @@ async def list_required_permissions(
             "route53": _list_route53_permissions,
             "ssm": _list_ssm_permissions,
         }.get(call.service, _list_default_permissions)(call)
+    # Calls to global services count as calls to us-east-1.
     region = "us-east-1" if call.service in ("iam", "route53") else call.region
     return [
         replace(request, context={"aws:RequestedRegion": [region], **request.context}) for request in requests

@@ -24,6 +24,7 @@ class InstanceRoles:
     def __init__(self, backend: MotoBackend, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._effective_at: dict[str, float] = {}
+        """The clock time from which each instance's role can be used, by instance ID."""
         self._call_moto = backend.call
         self._keys: dict[str, AwsCredentials] = {}
 

@@ -104,6 +104,7 @@ def _patch_launch_volume_performance() -> None:
                     settings["VolumeType"],
                     settings.get("Iops") or created_volume.iops,
                 )
+                # 125 MiB/s is the default throughput of gp3.
                 created_volume.throughput = settings.get("Throughput") or (
                     125 if created_volume.volume_type == "gp3" else None
                 )

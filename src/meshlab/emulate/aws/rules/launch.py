@@ -17,6 +17,7 @@ from meshlab.emulate.aws.settings import STANDARD_VCPU_QUOTA, USER_DATA_LIMIT
 from meshlab.emulate.aws.wire import AwsFault, AwsRequest
 
 _STANDARD_FAMILIES = "acdhimrtz"
+"""The first letters of the instance types that count towards the standard vCPU quota."""
 
 
 def get_primary_interface(params: Mapping[str, Any]) -> Mapping[str, Any]:

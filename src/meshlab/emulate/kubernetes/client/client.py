@@ -26,6 +26,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
 _MAX_IDLE_PERIODS = 3
+"""A watch is closed after this many consecutive `idle_timeout_s` periods without data."""
 
 
 class KubeError(Exception):
@@ -156,6 +157,7 @@ class KubeClient:
 
     def _fail_over(self, failed_server: str) -> None:
         """Switch to the next healthy server, or simply to the next server if none is healthy."""
+        # A concurrent request may already have switched servers.
         if failed_server != self._current_server:
             return
         index = self._servers.index(failed_server)
@@ -313,6 +315,7 @@ class KubeClient:
         finally:
             await cancel_and_wait(read_task)
             if not read_task.cancelled():
+                # Retrieve any exception, so that asyncio does not log it as unhandled.
                 read_task.exception()
 
 

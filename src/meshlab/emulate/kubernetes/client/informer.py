@@ -79,6 +79,7 @@ class Informer:
                 version = await self._watch(version)
             except KubeError as error:
                 log.debug("informer of %s: %s", self.resource.plural, error)
+                # 410 Gone: the resource version has expired, so list again.
                 if error.code == 410:
                     version = ""
                     continue
@@ -86,6 +87,7 @@ class Informer:
                 backoff_s = min(backoff_s * 2, _MAX_BACKOFF_S)
 
     async def _list(self) -> str:
+        # Version "0" lets the API server answer from its cache.
         listing = await self._client.list(self.resource, query={**self._query, "resourceVersion": "0"})
         previous_items = self.items
         self.items = {meta.get_key(i): i for i in listing["items"]}

@@ -17,6 +17,7 @@ log = logging.getLogger(__name__)
 
 LEASES = RESOURCES_BY_PATH[("coordination.k8s.io", "v1", "leases")]
 _JITTER = 1.2
+"""The largest random extra wait between attempts, as a multiple of `retry_s`."""
 
 
 @dataclass(frozen=True)
@@ -52,6 +53,7 @@ class LeaderElector:
         self._lead = lead
         self._times = times or ElectionTimes()
         self._observed_record: tuple[str, str] | None = None
+        """The last seen (holder, renew time). The lease expires relative to `_observed_at`, on the local clock."""
         self._observed_at = 0.0
 
     async def run(self) -> None:

@@ -111,6 +111,7 @@ class KubeEventRecorder:
         self._component = component
         self._host = host
         self._recorded_events: dict[tuple[str, ...], tuple[str, int]] = {}
+        """The name and count of each Event, keyed by its object, reason and message."""
 
     async def record(self, subject: Object, event_type: str, reason: str, message: str) -> None:
         """Record an event about an object. API errors are logged and ignored."""

@@ -17,6 +17,7 @@ ACCOUNTS = RESOURCES_BY_PATH[("", "v1", "serviceaccounts")]
 CONFIG_MAPS = RESOURCES_BY_PATH[("", "v1", "configmaps")]
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 _ORPHAN_AFTER_S = 40.0
+"""How long a pod's node must be missing before the pod is deleted."""
 _DEPENDENT_RESOURCES = (
     ("pods", ""),
     ("replicasets", "apps"),

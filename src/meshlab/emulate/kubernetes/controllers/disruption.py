@@ -13,6 +13,7 @@ from meshlab.emulate.kubernetes.objects.status import Object
 
 BUDGETS = RESOURCES_BY_PATH[("policy", "v1", "poddisruptionbudgets")]
 _DISRUPTED_POD_TIMEOUT_S = 120.0
+"""How long an evicted pod counts as unhealthy if its deletion has not started."""
 
 
 def _resolve_int_or_percent(value: int | str, total: int) -> int:

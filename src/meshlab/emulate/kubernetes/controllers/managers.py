@@ -35,6 +35,7 @@ class ManagerTimes:
     election: ElectionTimes = field(default_factory=ElectionTimes)
     nodes: NodeTimes = field(default_factory=NodeTimes)
     orphan_after_s: float = 40.0
+    """How long a pod's node must be missing before the pod is deleted."""
 
 
 async def _run_controllers(

@@ -34,15 +34,19 @@ class NodeTimes:
 
     monitor_s: float = 5.0
     grace_s: float = 50.0
+    """The time without a heartbeat after which a node becomes Unknown."""
     eviction_per_s: float = 0.1
     secondary_eviction_per_s: float = 0.01
+    """The rate in an unhealthy zone of a large cluster. A small cluster stops evicting there."""
     unhealthy_zone_fraction: float = 0.55
+    """A zone is unhealthy if at least this fraction of its nodes, and more than two, are not ready."""
     large_cluster_size: int = 50
 
 
 @dataclass
 class _ObservedHeartbeat:
     heartbeat: tuple[str, str]
+    """The Lease's renew time and the Ready condition's heartbeat time."""
     observed_at: float
 
 
@@ -60,7 +64,9 @@ class NodeLifecycleController(Controller):
         self._recorder = KubeEventRecorder(self.client, "node-controller")
         self._heartbeats: dict[str, _ObservedHeartbeat] = {}
         self._next_eviction: dict[str, float] = {}
+        """By zone, the earliest time at which another node may get a NoExecute taint."""
         self._tainted_since: dict[tuple[str, str], float] = {}
+        """Keyed by (pod UID, taint key)."""
         self._all_zones_down = False
 
     async def run(self) -> None:

@@ -139,6 +139,7 @@ class DeploymentController(Controller):
             new_set = await self._create_replica_set(
                 deployment, name, pod_hash, 0 if old_sets else desired_replicas
             )
+        # The Recreate strategy is approximated by a rolling update that may take down all pods.
         rolling_update = spec["strategy"].get("rollingUpdate") or {"maxSurge": 0, "maxUnavailable": "100%"}
         max_surge = _resolve_int_or_percent(
             rolling_update.get("maxSurge", "25%"), desired_replicas, round_up=True
@@ -368,6 +369,7 @@ class DaemonSetController(Controller):
                 "deletionTimestamp"
             ):
                 await self.client.delete(PODS, meta.get_namespace(pod), meta.get_name(pod))
+                # Update one pod per pass.
                 if needs_update:
                     break
         scheduled_pods = [pod for name, pod in pods_by_node.items() if name in eligible_nodes]

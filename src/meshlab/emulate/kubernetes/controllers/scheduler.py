@@ -41,6 +41,7 @@ class PodScheduler(Controller):
         self._classes = self.watch_resource("storageclasses", "storage.k8s.io")
         self._recorder = KubeEventRecorder(self.client, "default-scheduler")
         self._assumed_bindings: dict[str, tuple[str, float]] = {}
+        """The (node name, monotonic time) of each assumed binding, by pod UID."""
         self._last_failure_messages: dict[str, str] = {}
 
     async def sync(self) -> None:

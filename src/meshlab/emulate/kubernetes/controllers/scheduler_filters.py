@@ -18,13 +18,14 @@ HOSTNAME = "kubernetes.io/hostname"
 
 @dataclass
 class SchedulerSnapshot:
-    """The scheduler's view of the cluster. Pods carry their bound or assumed node."""
+    """The scheduler's view of the cluster. A pod carries its node even if the cache does not show the binding yet."""
 
     nodes: Sequence[Object]
     pods: Sequence[Object]
     volumes: Mapping[str, Object] = field(default_factory=dict)
     claims: Mapping[str, Object] = field(default_factory=dict)
     classes: Mapping[str, Object] = field(default_factory=dict)
+    """StorageClasses by name."""
     reserved_volumes: Mapping[str, str] = field(default_factory=dict)
     """The key of the claim that each volume is reserved for, by volume name."""
 
@@ -130,6 +131,7 @@ def _check_resources(pod: Object, node: Object, snapshot: SchedulerSnapshot) -> 
         for name, amount in compute_pod_requests(other_pod).items():
             used_amounts[name] += amount
     reasons = []
+    # 110 is the kubelet's default pod limit.
     if len(node_pods) + 1 > int(meta.parse_quantity(allocatable.get("pods", 110))):
         reasons.append("Too many pods")
     for name, amount in compute_pod_requests(pod).items():
@@ -147,6 +149,7 @@ def _get_required_terms(pod: Object, kind: str) -> list[Object]:
 
 def _term_selects_pod(term: Object, owner: Object, other_pod: Object) -> bool:
     namespaces = term.get("namespaces") or [meta.get_namespace(owner)]
+    # An empty selector matches all namespaces.
     if term.get("namespaceSelector") == {}:
         namespaces = [meta.get_namespace(other_pod)]
     return meta.get_namespace(other_pod) in namespaces and selectors.matches(
@@ -167,6 +170,7 @@ def _check_inter_pod_affinity(pod: Object, node: Object, snapshot: SchedulerSnap
         matching_node_labels = [
             host_labels for other_pod, host_labels in placed_pods if _term_selects_pod(term, pod, other_pod)
         ]
+        # The first pod of a group with affinity to itself has no peer to join yet.
         is_first_match = not matching_node_labels and _term_selects_pod(term, pod, pod)
         if key not in labels or not (
             is_first_match or any(peer_labels.get(key) == labels[key] for peer_labels in matching_node_labels)

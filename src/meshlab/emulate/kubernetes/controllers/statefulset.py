@@ -51,6 +51,7 @@ class StatefulSetController(Controller):
         self._recorder = KubeEventRecorder(self.client, "statefulset-controller")
         self._last_create_errors: dict[str, str] = {}
         self._known_revisions: set[tuple[str, str]] = set()
+        """The (StatefulSet UID, name) of each ControllerRevision known to exist."""
 
     async def sync(self) -> None:
         for stateful_set in list(self._sets.items.values()):

@@ -35,6 +35,7 @@ class VolumeBinder(Controller):
         self._pods = self.watch_resource("pods")
         self._recorder = KubeEventRecorder(self.client, "persistentvolume-controller")
         self._reported_claims: set[str] = set()
+        """Keys of unbound claims for which an event was already recorded."""
 
     async def sync(self) -> None:
         for volume in list(self._volumes.items.values()):
@@ -69,6 +70,7 @@ class VolumeBinder(Controller):
             if not is_bound and _VOLUME_PROTECTION in (metadata.get("finalizers") or ()):
                 await self._remove_finalizer(VOLUMES, volume, _VOLUME_PROTECTION)
             return
+        # A static volume has no provisioner that could delete it.
         if desired_phase == "Released" and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
             desired_phase = "Failed"
         if desired_phase and desired_phase != phase:

@@ -52,6 +52,7 @@ class InClusterProxy:
         self._get_server_tls = get_server_tls
         self._listener = Listener("127.0.0.1", 0, self._handle_connection)
         self._published_states: dict[str, tuple[float | None, bool]] = {}
+        """By pod key, the container's start time and whether it was the leader when last labelled."""
         self._label_task = asyncio.create_task(
             repeat_forever(self._update_leader_labels, POLL_INTERVAL_S), name=f"labels on {machine}"
         )

@@ -48,6 +48,7 @@ class NodeFacts:
     address: str
     labels: dict[str, str] = field(default_factory=dict)
     taints: tuple[tuple[str, str], ...] = ()
+    """Pairs of (``key`` or ``key=value``, effect)."""
     capacity: dict[str, str] = field(
         default_factory=lambda: {"cpu": "4", "memory": "16Gi", "ephemeral-storage": "100Gi", "pods": "110"}
     )
@@ -312,6 +313,7 @@ class Kubelet:
         if labels != current_labels:
             body = {**node, "metadata": {**node["metadata"], "labels": labels}}
             node = await self._client.update(NODES, body, timeout_s=10.0)
+        # `update_facts` may have replaced the facts during the await.
         self._labels_synced = facts is self.facts
         return node
 
@@ -381,6 +383,7 @@ class Kubelet:
         old_status = pod.get("status", {})
         statuses = old_status.get("containerStatuses") or []
         started_before = any("running" in (status.get("state") or {}) for status in statuses)
+        # A container that was running, but cannot be adopted, counts as one more restart.
         prior_restarts = sum(status.get("restartCount", 0) for status in statuses[:1]) + int(started_before)
         start_time = old_status.get("startTime") or meta.now()
         running = self._can_adopt(key, pod)

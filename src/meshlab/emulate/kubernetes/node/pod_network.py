@@ -118,6 +118,7 @@ class PodNetwork:
         return any(name.rsplit(":", 1)[0].endswith(images) for name in running_images)
 
     def _get_informers(self) -> tuple[Informer, Informer, Informer]:
+        """Return the informers for network policies, pods and namespaces, starting them on first use."""
         assert self._informers is not None
         get_informer = self._informers.get_informer
         return (

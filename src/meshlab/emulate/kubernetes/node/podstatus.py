@@ -108,6 +108,8 @@ def build_pod_status(
     ----------
     state
         The runtime's state, or None if the pod has not started.
+    host, address
+        The IP addresses of the node and of the pod.
     waiting_message
         The reason the pod has not started.
     prior_restarts

@@ -66,7 +66,11 @@ class PodNetworkStatus(Protocol):
 
 
 class PodRuntime(Protocol):
-    """A runtime that runs, probes and restarts the containers of pods."""
+    """A runtime that runs, probes and restarts the containers of pods.
+
+    A `pod_key` is ``namespace/name``. `volumes` maps volume names to host directories. `config` holds the files
+    of each ConfigMap, Secret or projected source, by file name.
+    """
 
     async def start(
         self,

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 PROTOCOL = "SPDY/3.1+portforward.k8s.io"
 _CONTROL_FRAME_PREFIX = 0x8003_0000
+"""The control bit and version 3, followed by the frame type. A data frame starts with its stream ID."""
 _SYN_STREAM = 1
 _SYN_REPLY = 2
 _RESET = 3
@@ -72,6 +73,7 @@ async def tunnel(request: web.Request, connect: Connect) -> web.StreamResponse:
 
 def _consume_frames(buffer: bytearray) -> Iterator[tuple[int, int, bytes]]:
     """Remove complete frames from the buffer and yield each as (first word, flags, payload)."""
+    # The header is two 32-bit words. The second has 8 bits of flags and a 24-bit payload length.
     while len(buffer) >= 8:
         first_word, second_word = struct.unpack_from(">II", buffer)
         end = 8 + (second_word & 0xFFFFFF)
@@ -84,6 +86,7 @@ def _consume_frames(buffer: bytearray) -> Iterator[tuple[int, int, bytes]]:
 
 def _parse_headers(block: bytes) -> dict[str, str]:
     strings = []
+    # Skip the pair count. Each name and value follows its 4-byte length.
     offset = 4
     while offset < len(block):
         (length,) = struct.unpack_from(">I", block, offset)
@@ -101,10 +104,12 @@ class _SpdySession:
         self._decompressor = zlib.decompressobj(zdict=_HEADER_COMPRESSION_DICTIONARY)
         self._compressor = zlib.compressobj(zdict=_HEADER_COMPRESSION_DICTIONARY)
         self._error_streams: dict[str, int] = {}
+        """The ID of each error stream that awaits its data stream, by request ID."""
         self._open_streams: dict[int, tuple[asyncio.StreamWriter, asyncio.Task[None]]] = {}
 
     async def handle_frame(self, first_word: int, flags: int, payload: bytes) -> None:
         if first_word == _CONTROL_FRAME_PREFIX | _SYN_STREAM:
+            # The stream ID starts the 10 fixed bytes that precede the compressed headers.
             await self._open_stream(
                 int.from_bytes(payload[:4]), _parse_headers(self._decompressor.decompress(payload[10:]))
             )

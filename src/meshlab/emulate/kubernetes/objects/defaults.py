@@ -67,6 +67,7 @@ def set_pod_spec_defaults(spec: Object) -> None:
     for volume in spec.get("volumes") or ():
         for kind in ("configMap", "secret", "projected", "downwardAPI"):
             if kind in volume:
+                # 420 is the file mode 0644.
                 volume[kind].setdefault("defaultMode", 420)
         if "hostPath" in volume:
             volume["hostPath"].setdefault("type", "")

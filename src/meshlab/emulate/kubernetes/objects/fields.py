@@ -144,6 +144,7 @@ def lookup(value: Any, schema: Object, path: FieldPath) -> Any:
                 return _ABSENT
             value = match[0]
             schema = element_schema
+            # For a keyed element only its presence counts. Its fields have their own paths.
             if position == len(path) - 1:
                 return True
     return value

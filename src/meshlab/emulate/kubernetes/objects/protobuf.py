@@ -59,6 +59,7 @@ _FIELDS_OMITTED_WHEN_EMPTY = {
 
 @cache
 def _load_message_types() -> dict[str, dict[str, list[str]]]:
+    """Return each message's fields by number, as [name, type, rule]. The rule marks a ``map`` or a ``list``."""
     compressed = (Path(__file__).parent / "protos.json.gz").read_bytes()
     message_types: dict[str, dict[str, list[str]]] = json.loads(gzip.decompress(compressed))
     return message_types
@@ -81,6 +82,7 @@ def _iter_fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
         key, offset = _read_varint(data, offset)
         number = key >> 3
         wire_type = key & 7
+        # Wire type 0 is a varint, 1 is 8 bytes and 5 is 4 bytes. Anything else has a length prefix.
         if wire_type == 0:
             value, offset = _read_varint(data, offset)
             yield number, value
@@ -108,6 +110,7 @@ def _decode_special_type(kind: str, data: bytes) -> tuple[bool, Any]:
     if kind in (_META_PACKAGE + "Time", _META_PACKAGE + "MicroTime", _META_PACKAGE + "Timestamp"):
         import datetime
 
+        # Field 1 is seconds and field 2 is nanoseconds.
         fields = dict(_iter_fields(data))
         if not fields.get(1):
             return True, None
@@ -117,6 +120,7 @@ def _decode_special_type(kind: str, data: bytes) -> tuple[bool, Any]:
             return True, moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         return True, moment.strftime("%Y-%m-%dT%H:%M:%SZ")
     if kind.endswith("intstr.IntOrString"):
+        # Field 1 selects the integer (field 2) or the string (field 3).
         fields = dict(_iter_fields(data))
         return True, _get_string(fields, 3) if fields.get(1) else _to_signed(int(fields.get(2, 0)))
     if kind == _META_PACKAGE + "FieldsV1" or kind.endswith("runtime.RawExtension"):
@@ -162,6 +166,7 @@ def _decode_message(kind: str, data: bytes) -> Object:
         if rule == "list":
             decoded.setdefault(name, []).append(value)
         elif properties is not None and name not in properties and isinstance(value, dict):
+            # An embedded Go struct: JSON inlines its fields.
             decoded |= value
         elif not _should_omit(name, value):
             decoded[name] = value
@@ -191,6 +196,7 @@ def decode(body: bytes) -> Object:
             "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]"
         )
     try:
+        # Field 1 of the envelope is the TypeMeta and field 2 is the encoded object.
         envelope = dict(_iter_fields(body[len(MAGIC) :]))
         type_meta = dict(_iter_fields(bytes(envelope.get(1, b""))))
         api_version, kind = _get_string(type_meta, 1), _get_string(type_meta, 2)

@@ -149,7 +149,7 @@ _JSON_TYPE_NAMES = {
 
 
 def find_type_error(value: Any, schema: Object, path: str = "", owner: str = "") -> str | None:
-    """Return the first type mismatch as a Go JSON decoder message, or None."""
+    """Return the first type mismatch as a Go JSON decoder message, or None. `owner` names the Go struct in it."""
     expected_type = schema.get("type")
     if value is None or "oneOf" in schema or schema.get("format") == "int-or-string":
         return None

@@ -15,6 +15,7 @@ import re
 import sys
 from pathlib import Path
 
+# API path -> package directory in k8s.io/api.
 GROUP_VERSIONS = {
     "api/v1": "core",
     "apis/apps/v1": "apps",

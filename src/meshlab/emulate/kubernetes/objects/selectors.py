@@ -17,6 +17,7 @@ _EXISTS_PATTERN = re.compile(r"^\s*(!?)\s*([^\s!=()]+)\s*$")
 
 
 def _split_requirements(text: str) -> list[str]:
+    # Split on commas, except those inside a set such as "in (a,b)".
     return [part for part in re.split(r",(?![^(]*\))", text) if part.strip()]
 
 

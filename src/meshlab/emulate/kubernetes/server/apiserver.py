@@ -97,6 +97,10 @@ class ApiServer:
         The cluster addresses of all API servers, for the endpoints of the ``kubernetes`` Service.
     dial
         Maps a cluster address and port to the host and port to connect to.
+    weather
+        The source of random API faults. None disables them.
+    issuer
+        The issuer of service account tokens.
     pod_security
         The Pod Security level enforced in namespaces that do not set one.
     """
@@ -202,6 +206,7 @@ class ApiServer:
         return web.Response(status=500, text="Internal Server Error: etcdserver: request timed out")
 
     async def _bootstrap(self) -> None:
+        # The `kubernetes` Service gets the first address of the service network.
         network = self._service_network.split("/")[0].rsplit(".", 1)[0]
         manifests = bootstrap.build_manifests(f"{network}.1", self._endpoints, 6443)
         while True:

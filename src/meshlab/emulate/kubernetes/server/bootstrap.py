@@ -107,6 +107,7 @@ _ROLES: dict[str, list[Object]] = {
         },
     ],
 }
+# ClusterRole -> the group that it is bound to.
 _BINDINGS = {
     "cluster-admin": "system:masters",
     "system:basic-user": "system:authenticated",

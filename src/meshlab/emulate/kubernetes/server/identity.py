@@ -170,6 +170,7 @@ class AccessAttributes:
     namespace: str = ""
     name: str = ""
     path: str = ""
+    """The URL path of a non-resource request. Empty for resource requests."""
     selector: str = ""
     """The field selector of a list or watch."""
 
@@ -337,5 +338,6 @@ async def _is_node_allowed(user: str, access: AccessAttributes, registry: Object
         return all(
             pod["spec"].get("nodeName") == node for pod in pods if pod["metadata"]["name"] == access.name
         )
+    # An approximation: a pod references the object if its spec contains the quoted name anywhere.
     pod_specs = (json.dumps(pod["spec"]) for pod in pods if pod["spec"].get("nodeName") == node)
     return any(json.dumps(access.name) in spec for spec in pod_specs)

@@ -30,6 +30,7 @@ def _encode_varint(value: int) -> bytes:
 
 
 def _encode_field(number: int, data: bytes | str) -> bytes:
+    """Encode a length-delimited field (wire type 2)."""
     raw = data.encode() if isinstance(data, str) else data
     return _encode_varint(number << 3 | 2) + _encode_varint(len(raw)) + raw
 
@@ -39,6 +40,11 @@ def _encode_named_schema(name: str, value: bytes) -> bytes:
 
 
 def _encode_schema(schema: Object) -> bytes:
+    """Encode a Schema message.
+
+    Its field numbers are: 1 ``$ref``, 2 format, 19 required, 21 additional properties, 22 type, 23 items, 25
+    properties and 31 vendor extensions.
+    """
     all_of = schema.get("allOf")
     reference = all_of[0].get("$ref") if all_of and len(all_of) == 1 else schema.get("$ref")
     if reference is not None:
@@ -83,4 +89,5 @@ def encode_document() -> bytes:
     body = b"".join(
         _encode_named_schema(name, _encode_schema(schema)) for name, schema in sorted(definitions.items())
     )
+    # The fields of Document: swagger version, info, paths and definitions.
     return _encode_field(1, "2.0") + _encode_field(2, info) + _encode_field(8, b"") + _encode_field(9, body)

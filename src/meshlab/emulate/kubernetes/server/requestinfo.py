@@ -76,6 +76,7 @@ def parse_request(raw_path: str, method: str, query: Mapping[str, str]) -> Reque
         raw_resource_segments = raw_resource_segments[2:]
     if segments and not segments[-1] and "proxy" not in segments:
         segments = segments[:-1]
+    # The remaining segments are resource/name/subresource, followed by any proxied path.
     resource = RESOURCES_BY_PATH.get((group, version, segments[0])) if segments else None
     if resource is None or (namespace and not resource.namespaced):
         raise status.no_such_path()

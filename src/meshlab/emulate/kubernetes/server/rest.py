@@ -84,6 +84,7 @@ class RestHandler:
         self._authorizer = Authorizer(registry)
         self._reviews = ReviewHandler(registry, self._authorizer, tokens)
         self.ready = False
+        """Set by the API server once its bootstrap objects exist. ``/readyz`` fails until then."""
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         """Handle a request and convert API and storage errors to Status responses."""
@@ -327,10 +328,12 @@ class RestHandler:
             raise ApiError(
                 405, "MethodNotAllowed", "the server does not allow this method on the requested resource"
             )
+        # Only reviews cannot be listed. They are evaluated instead of stored.
         if "list" not in info.resource.verbs:
             return build_response(
                 await self._reviews.evaluate(info.resource, info.namespace, body, user), 201
             )
+        # events.k8s.io events are stored as core events.
         if info.resource.storage is not None:
             core_resource = get_resource(info.resource.plural)
             result = await self._registry.create(
@@ -390,6 +393,7 @@ class RestHandler:
                 resource, info.namespace, info.name, replace_object, write_options, retry=False
             )
         except ApiError as error:
+            # For these resources, a PUT creates a missing object.
             if error.code == 404 and resource.plural in ("leases", "endpoints") and not info.subresource:
                 return await registry.create(resource, info.namespace, body, write_options)
             raise

@@ -121,6 +121,7 @@ async def _consume_disruption(
         healthy = budget_status.get("currentHealthy", 0)
         desired = budget_status.get("desiredHealthy", 0)
         always_allow = budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
+        # Evicting a pod that is not ready does not use up the budget.
         if not meta.is_ready(pod) and (always_allow or (desired > 0 and healthy >= desired)):
             return budget
         if budget_status.get("disruptionsAllowed", 0) <= 0:

@@ -29,7 +29,7 @@ INITIAL_EVENTS_END = "k8s.io/initial-events-end"
 
 
 class WatchStream:
-    """One client's watch of one kind."""
+    """One client's watch of one kind. `table_include` is the ``includeObject`` policy, or None for no Table output."""
 
     def __init__(
         self,
@@ -46,6 +46,7 @@ class WatchStream:
         self._predicate = predicate
         self._table_include = table_include
         self._with_columns = True
+        """Whether to send the column definitions, which only the first Table carries."""
         self._bookmark_every_s = bookmark_every_s
         prefix = info.resource.prefix
         self._prefix = info.resource.build_key(info.namespace, "") if info.namespace else prefix
@@ -129,6 +130,7 @@ class WatchStream:
                             await response.write(self._encode_bookmark(max(last_revision, cache.revision)))
                             next_bookmark_at = loop.time() + self._bookmark_every_s
                         continue
+                    # The cache has closed the subscription.
                     if event is None:
                         return
                     line = self._encode_event(event)

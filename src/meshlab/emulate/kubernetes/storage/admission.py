@@ -187,6 +187,7 @@ class AdmissionChain:
         owner = json.dumps(meta.get_key(service)).encode()
         rng = random.Random()
         while True:
+            # Random addresses skip the first 256, which leaves them for Services that request one.
             address = requested or str(self._network[rng.randrange(256, self._network.num_addresses - 1)])
             if not dry_run:
                 try:

@@ -45,6 +45,7 @@ class EtcdStorage:
         self._client = client
         self._timeout_s = timeout_s
         self._leases: dict[int, tuple[int, float]] = {}
+        """The (lease ID, monotonic grant time) to reuse, by TTL."""
 
     @contextlib.asynccontextmanager
     async def _guard_request(self) -> AsyncIterator[None]:
@@ -88,6 +89,7 @@ class EtcdStorage:
         encoded_key = key.encode()
         async with self._guard_request():
             lease = await self._get_lease(ttl_s)
+            # A key that does not exist has modification revision 0.
             response = await self._client.txn(
                 [Compare(encoded_key, "MOD", "EQUAL", 0)], [Op.put(encoded_key, value, lease=lease)]
             )

@@ -100,6 +100,7 @@ def apply(
     dropped_paths = frozenset().union(*(entry.fields for entry in manager_entries)) - applied_paths
     paths_owned_by_others = frozenset().union(*(entry.fields for entry in other_entries))
     for path in sorted(dropped_paths - paths_owned_by_others, key=lambda p: (-len(p), repr(p))):
+        # Keep an element of a keyed list ("k") while any of its fields has an owner.
         if path[-1][0] == "k" and any(p[: len(path)] == path for p in applied_paths | paths_owned_by_others):
             continue
         merged = fields.remove(merged, schema, path)

@@ -141,6 +141,7 @@ class RegistryReader:
             metadata: Object = {"resourceVersion": str(revision)}
             if not page.remaining:
                 return items, metadata
+            # The smallest key after the last one read.
             start = page.entries[-1].key + "\0"
             if len(items) >= limit:
                 metadata["continue"] = _encode_token(revision, start)

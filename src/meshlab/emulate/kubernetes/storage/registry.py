@@ -40,7 +40,9 @@ class WriteOptions:
     validation: str = "Warn"
     subresource: str = ""
     force: bool = False
+    """Whether a server-side apply takes over fields that other managers own."""
     apply: bool = False
+    """Whether the write is a server-side apply."""
     user: str = ""
 
 
@@ -341,6 +343,7 @@ class ObjectRegistry(RegistryReader):
                         raise status.conflict(resource.plural, resource.group, name)
                     result = await self.update(resource, namespace, name, merge_into, write_options)
             except ApiError as error:
+                # Retry if the object was created or deleted since it was read.
                 if error.reason in ("AlreadyExists",) or (error.reason == "NotFound" and entry is not None):
                     continue
                 raise

@@ -52,7 +52,11 @@ class StoragePage:
 
 
 class KeyValueStorage(Protocol):
-    """A revisioned key-value store with compare-and-swap and watches, like etcd."""
+    """A revisioned key-value store with compare-and-swap and watches, like etcd.
+
+    Writes return the new revision. `expected` is the revision that the key must have. A `limit` or `ttl_s` of 0
+    means unlimited, and a `revision` of 0 means the latest.
+    """
 
     async def get(self, key: str) -> StoredEntry | None: ...
 

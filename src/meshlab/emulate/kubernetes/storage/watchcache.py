@@ -68,6 +68,7 @@ class WatchCache:
         self._subscriptions: set[Subscription] = set()
         self._ready = asyncio.Event()
         self.state: dict[str, Object] = {}
+        """The current objects, by storage key."""
         self.revision = 0
 
     def load(self, entries: Iterable[StoredEntry], revision: int) -> None:

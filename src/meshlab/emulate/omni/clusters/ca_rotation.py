@@ -31,9 +31,12 @@ class CaRotationController:
         self._store = store
         self.bundle = self._previous_bundle = bundle
         self._accepted_versions: dict[str, str] = {}
+        """The resource version of each CA's last accepted rotation request, by status annotation."""
         self._component = ""
         self._phase = 0
+        """The current stage of `ROTATION_STAGES`, counted from 1. 0 means that no rotation is running."""
         self._pending_machines: list[str] = []
+        """UUIDs of the machines that still use the previous bundle, in update order."""
 
     def get_bundle(self, uuid: str) -> SecretsBundle:
         """Return the secrets to use in a machine's configuration."""

@@ -72,7 +72,9 @@ class OmniCluster:
         self._applied_configs: dict[str, str] = {}
         self._config_cache: dict[str, tuple[tuple[object, ...], str]] = {}
         self._errors: dict[str, str] = {}
+        """The last configuration error, by machine UUID."""
         self._cascaded_ids: set[str] = set()
+        """IDs of the resources whose teardown Omni started, and which it must therefore destroy."""
         self._former_machine_sets: dict[str, str] = {}
         """The former machine set of each removed machine that is waiting to be reset, by UUID."""
         self._release_deadlines: dict[str, float] = {}

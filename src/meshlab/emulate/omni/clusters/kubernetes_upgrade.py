@@ -47,6 +47,7 @@ class KubernetesUpgradeController:
         self._last_completed_version = ""
         self._phase = 0
         self._images: dict[str, dict[str, dict[str, dict[str, str]]]] = {}
+        """The config patch that sets each machine's images, by UUID."""
 
     async def reconcile(
         self, machines: Mapping[str, MachineProtocol], control_planes: frozenset[str], ready: bool

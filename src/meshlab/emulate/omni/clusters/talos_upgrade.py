@@ -51,7 +51,9 @@ class TalosUpgradeController:
         """The last upgrade error by machine UUID."""
         self._last_completed_version = ""
         self._current_uuid = ""
+        """The machine that is being upgraded, or an empty string."""
         self._previous_boot_id = ""
+        """The boot ID of the upgrading machine before its reboot. Empty until the reboot is requested."""
         self._control_plane_count = 0
         self._retry_at = 0.0
         self._task: asyncio.Task[None] | None = None

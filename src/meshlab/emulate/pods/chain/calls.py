@@ -179,6 +179,7 @@ _BEACON_GENESIS = 1_606_824_023
 
 
 def _handle_beacon(state: SyncState, call: str) -> HttpReply:
+    # A slot lasts 12 seconds.
     slot = int(state.now - _BEACON_GENESIS) // 12
     if call == "health":
         if state.healthy:

@@ -3,7 +3,7 @@
 The tip is the newest block of the network. The head is the newest block that this node has processed.
 
 The tip depends only on wall time, so a stopped node falls behind. Values that the protocols do not fix come
-from the parameter table (group H.*) and carry its provenance tags.
+from the parameter table (group H.*). In the comments, ``[S name]`` marks a documented value.
 """
 
 from __future__ import annotations
@@ -89,6 +89,7 @@ class SyncState:
     head: int
     tip: int
     following: bool
+    """Whether startup has finished and the node processes blocks, even if it is still behind."""
     peers: int
     identity: str
     has_consensus: bool = True
@@ -135,6 +136,7 @@ class HeadTracker:
         self._file = directory / "head.json"
         self._clock = clock
         self._has_consensus = has_consensus
+        # At least 20 % faster than block production, so that the node can catch up.
         self._rate = max(chain.catch_up_per_s, 1.2 / chain.block_s) * speed
         directory.mkdir(parents=True, exist_ok=True)
         now = clock()
@@ -179,6 +181,7 @@ class HeadTracker:
             int(self._height),
             int(tip),
             following,
+            # A fixed peer count, except during startup.
             25 if following or not has_consensus else 0,
             self._identity,
             has_consensus,

@@ -32,6 +32,7 @@ storage: Any = storage_pb2
 time_pb: Any = time_pb2
 
 DISK_TYPES = {"nvme": 3, "sata": 1, "virtio": 1}
+"""Transport to ``storage.Disk`` type: 3 is NVME and 1 is SSD."""
 
 
 class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):

@@ -41,6 +41,7 @@ def from_exception(error: Exception) -> TalosRpcError:
     if isinstance(error, EtcdNotRunningError):
         return TalosRpcError("UNAVAILABLE", str(error))
     if isinstance(error, EtcdError):
+        # etcd reports gRPC codes, and 5 is NOT_FOUND.
         return TalosRpcError("NOT_FOUND" if error.code == 5 else "UNKNOWN", str(error))
     return TalosRpcError("UNKNOWN", f"{type(error).__name__}: {error}")
 

@@ -79,6 +79,7 @@ class FileCalls:
     async def List(self, request: Any, caller: TalosCaller) -> AsyncIterator[Any]:
         """Stream the root entry, then its contents down to the requested depth."""
         root = "/" + request.root.strip("/")
+        # A recursion depth of 0 means unlimited.
         depth = (request.recursion_depth or 1 << 30) if request.recurse else 1
         exists = False
         for name in self._walk(root, depth, self._list_virtual_paths()):

@@ -27,6 +27,7 @@ MIN_MEMORY_MIB = (1698, 874)
 MIN_EPHEMERAL_BYTES = int(3.8 * 2**30)
 
 Check = Callable[[list["MachineProtocol"], list["MachineProtocol"]], Awaitable[str]]
+"""Takes (control-plane nodes, workers) and returns the problem, or an empty string."""
 
 
 class ClusterCalls:
@@ -77,6 +78,7 @@ class ClusterCalls:
             names = list(info.control_plane_nodes), list(info.worker_nodes)
         else:
             members = self._machine.store.specs(types.MEMBER).values()
+            # Machine type 2 is a control-plane node and 3 is a worker.
             names = (
                 [spec.hostname for spec in members if spec.machine_type == 2],
                 [spec.hostname for spec in members if spec.machine_type == 3],
@@ -137,6 +139,7 @@ class ClusterCalls:
 
     def _make_workload_check(self, plural: str, app: str) -> Check:
         async def check(control_planes: list[MachineProtocol], workers: list[MachineProtocol]) -> str:
+            # At most one workload matches. The check passes if it is not deployed.
             for workload in await self._list_objects(plural, app):
                 expected = workload["spec"].get("replicas") or workload.get("status", {}).get(
                     "desiredNumberScheduled", 0

@@ -166,6 +166,7 @@ def _iter_sockets(address: str, request: Any, cluster_addresses: list[str]) -> I
         excluding_filter = filters.LISTENING if remote else filters.CONNECTED
         if local != address or not getattr(request.l4proto, protocol) or request.filter == excluding_filter:
             continue
+        # Hide the socket with which the emulator reserves this address.
         if port == RESERVATION_PORT:
             continue
         record = pb.ConnectRecord(

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from meshlab.emulate.talos.environment import MachineProtocol
 
 FAN_OUT_PACKAGES = ("machine.MachineService", "cluster.", "inspect.", "storage.", "time.")
+"""Prefixes of the services whose calls can go to several nodes at once."""
 
 
 @dataclass(frozen=True)
@@ -84,6 +85,7 @@ class TalosApi:
         await self._server.start()
         self._maintenance = False
         machine = self._machine
+        # Without an emulated network, listen directly on the machine's address.
         if machine.site.exposure is None:
             await self._tls_terminator.start(loopback(machine.hardware.address), TALOS_PORT)
         else:
@@ -208,6 +210,7 @@ class TalosApi:
             return [], False
         nodes = [part for value in metadata.get("nodes", []) for part in value.split(",")]
         node = metadata.get("node", [])
+        # "proxyfrom" marks a call that another machine has already forwarded.
         if "proxyfrom" in metadata or not (nodes or node):
             return [], False
         if nodes:
@@ -344,5 +347,6 @@ class _WrappedService:
 def _mark_failed(metadata: Any, node: str, fault: TalosRpcError) -> None:
     metadata.hostname = node
     metadata.error = f"rpc error: code = {fault.go_code} desc = {fault.message}"
+    # A gRPC status value is (number, name).
     metadata.status.code = fault.status.value[0]
     metadata.status.message = fault.message
