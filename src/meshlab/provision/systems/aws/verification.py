@@ -33,7 +33,8 @@ def check_public_ports(
         port
         for port in (6443, 50000)
         if any(
-            protocol in ("tcp", "-1") and first_port <= port <= last_port
+            # An all-traffic rule (protocol -1) has no port range.
+            protocol == "-1" or (protocol == "tcp" and first_port <= port <= last_port)
             for protocol, first_port, last_port in public_rules
         )
     ]
