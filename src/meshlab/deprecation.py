@@ -71,7 +71,10 @@ def _link_names(cls: type, new_names: Mapping[str, str]) -> None:
         definer = next((base for base in cls.__mro__ if old in vars(base) or new in vars(base)), cls)
         members = vars(definer)
         label = f"meshlab member {cls.__name__}.{old}"
-        if old not in members:
+        is_field = new in members.get("__dataclass_fields__", ())
+        if old not in members and is_field and callable(members.get(new)):
+            setattr(cls, old, _CallbackFieldAlias(label, new, members[new]))
+        elif old not in members:
             setattr(cls, old, _build_forwarder(members.get(new), label, new))
         elif new not in members and not isinstance(members[old], _AttributeAlias):
             warn_deprecated(label, new, stacklevel=4)
@@ -118,3 +121,14 @@ class _AttributeAlias:
     def __set__(self, instance: object, value: object) -> None:
         warn_deprecated(self._label, self._new)
         setattr(instance, self._new, value)
+
+
+class _CallbackFieldAlias(_AttributeAlias):
+    """The old name of a dataclass field whose default is a function. Static inspection sees that function."""
+
+    def __init__(self, label: str, new: str, default: Callable[..., Any]) -> None:
+        super().__init__(label, new)
+        self.__wrapped__ = default
+
+    def __call__(self, *args: Any, **keywords: Any) -> Any:
+        return self.__wrapped__(*args, **keywords)

@@ -28,7 +28,8 @@ def resolve(location: str) -> Any:
     if not member:
         return value
     # A property may have become a dataclass field.
-    return getattr(value, "__dataclass_fields__", {}).get(member) or getattr(value, member)
+    field_name = getattr(value.__init__, "renamed_parameters", {}).get(member, member)
+    return getattr(value, "__dataclass_fields__", {}).get(field_name) or getattr(value, member)
 
 
 def parameters(value: Any, released_names: Container[str] = ()) -> list[str]:

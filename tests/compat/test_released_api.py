@@ -168,3 +168,10 @@ def test_renamed_field_works_under_its_old_name() -> None:
     part = resolve("meshlab.model.exchange.stated:Part")(object, "worker-1", said={"cores": 4})
     assert part.said == part.fields == {"cores": 4}
     assert replace(part, said={"cores": 8}).fields == {"cores": 8}
+
+
+def test_renamed_callback_field_calls_the_instance_value() -> None:
+    messages: list[str] = []
+    context = resolve("meshlab.provision.systems.context:Context")(Mock(), "hybrid", Mock(), Mock())
+    context.within(say=messages.append).say("waiting")
+    assert messages == ["waiting"]

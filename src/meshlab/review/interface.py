@@ -50,11 +50,11 @@ class Finding:
     evidence: str
     fix: str
 
-    def on(self, *fields: FieldReference) -> Self:
+    def on(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
         assumed_fields = dict.fromkeys(
             f"{field} of {component.name}"
-            for component, field in fields
+            for component, field in grounds
             if not is_specified(component, field)
         )
         if not assumed_fields:

@@ -57,7 +57,7 @@ def search_designs(
     load = arguments.check_number("load", load)
     samples, seed = arguments.check_sampling(samples, seed)
     arguments.check_sampling(baseline_samples, seed)
-    if budget is not None:
+    if budget not in (None, float("inf")):
         budget = arguments.check_number("budget", budget)
     months = horizon_s / 86_400 / DAYS_PER_MONTH
     constraints = parse_limits(months, budget, min_availability, max_latency, topology.service_names)

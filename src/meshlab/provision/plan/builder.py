@@ -51,11 +51,14 @@ class PlanBuilder:
         title: str,
         why: str,
         duration: StepDuration,
-        *prerequisites: str,
-        **step_fields: Any,
+        *needs: str,
+        **more: Any,
     ) -> str:
-        """Add a step and return its id. Its system defaults to the first segment of the id."""
-        system = step_fields.pop("system", None) or id.split("/")[0]
+        """Add a step and return its id. Its system defaults to the first segment of the id.
+
+        `needs` lists the ids of its prerequisites, and `more` sets further fields of `Step`.
+        """
+        system = more.pop("system", None) or id.split("/")[0]
         self.steps.append(
             Step(
                 id=id,
@@ -63,9 +66,9 @@ class PlanBuilder:
                 title=title,
                 why=why,
                 operation=operation,
-                needs=tuple(dict.fromkeys(prerequisites)),
+                needs=tuple(dict.fromkeys(needs)),
                 duration=duration.for_target(self.target),
-                **step_fields,
+                **more,
             )
         )
         return id

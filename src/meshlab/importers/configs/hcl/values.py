@@ -233,7 +233,7 @@ def _logical_operator(short_circuit: bool) -> Callable[[Any, Any], Any]:
 OPERATORS: tuple[Mapping[str, Callable[[Any, Any], Any]], ...] = (
     {"||": _logical_operator(True)},
     {"&&": _logical_operator(False)},
-    {"==": equal, "!=": lambda a, b: first_unknown((have_same_shape := equal(a, b),)) or not have_same_shape},
+    {"==": equal, "!=": lambda a, b: first_unknown((is_equal := equal(a, b),)) or not is_equal},
     {
         "<=": _numeric_operator(operator.le, is_arithmetic=False),
         ">=": _numeric_operator(operator.ge, is_arithmetic=False),
