@@ -75,6 +75,7 @@ REQUIRED_COLUMNS = {
     "growth": ("workload", "quantity", "mid"),
     "requirements": ("workload", "quantity"),
 }
+# A row can be limited to one blockchain `client`, to its data retention `mode`, and to versions `since` a release.
 _KEY_COLUMNS = ("workload", "quantity", "client", "mode", "since")
 _SIZE_UNITS = ("GB", "GiB", "TB")
 _UNITS_BY_QUANTITY: dict[str, dict[str, tuple[str, ...]]] = {

@@ -25,6 +25,7 @@ _SOLUTION_TOLERANCE = 1e-13  # relative change in the last sweep
 _ERROR_BOUND_TOLERANCE = 1e-6
 _MACHINE_EPSILON = 2.0**-52
 _RANDOM_WALK_STEPS = 20_000
+"""Length of the walk that finds a frequently visited regeneration state."""
 
 
 class ConvergenceError(MeshlabError):
