@@ -79,7 +79,10 @@ class RenewalTask:
 
     @property
     def places(self) -> NDArray[np.int64]:
-        """The location index of each component. Empty unless the order is `RepairOrder.SEARCH`."""
+        """The index of the location where each component is installed.
+
+        Empty unless the order is `RepairOrder.SEARCH`, under which crews inspect locations to find failures.
+        """
         if self.crews.order is not RepairOrder.SEARCH:
             return np.zeros(0, np.int64)
         return np.unique([self.crews.place(name) for name in self.program.events], return_inverse=True)[1]

@@ -89,7 +89,7 @@ _AUTO_UNSEAL_ERROR = re.compile(
 )
 """Errors from the external key service that auto-unseal depends on (vault/seal.go).
 
-Matching records get the field ``keeper``.
+Matching records get the field ``keeper``, which is true for errors of the auto-unseal key service.
 """
 _CONSUL_MODULE_PATTERN = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
 _AUDIT_DEVICE_ERROR = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
