@@ -68,6 +68,8 @@ def render_python_reference() -> Iterator[str]:
     """Yield mkdocstrings directives for the root exports and all result classes."""
     exports = {f"meshlab.{name}": getattr(meshlab, name) for name in meshlab.__all__ if name[0] != "_"}
     functions = [name for name, value in exports.items() if not inspect.isclass(value)]
+    # `meshlab.review` is also a package, which mkdocstrings would document instead of the function.
+    functions[functions.index("meshlab.review")] = "meshlab.review.review"
     main_classes = ["meshlab.Cluster", "meshlab.Incident"]
     result_classes = ["meshlab.Result", *OTHER_RESULTS]
     for module in pkgutil.walk_packages(meshlab.api.__path__, "meshlab.api."):
