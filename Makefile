@@ -44,7 +44,7 @@ PYTEST = $(BIN)/python -m pytest -q -n 4 --dist loadfile --no-loadscope-reorder 
 # Compile the tests' imports and the largest kernel once. Otherwise every pytest worker spends a minute on each.
 compiled: $(READY)
 	@$(BIN)/python -m pytest -q --collect-only >/dev/null || true  # the test run reports collection errors
-	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import prepare; prepare()'
+	@$(BIN)/python -c 'from meshlab.simulate.raft_groups.failovers import warm_up_kernel; warm_up_kernel()'
 
 # CI also runs the long tests: make test WHICH="not nightly and not vendor".
 WHICH ?= not long and not vendor
