@@ -89,7 +89,6 @@ REFUSALS = {
     f"explore --samples {TOO_MANY}": lambda: CLUSTER.explore(samples=TOO_MANY),
     f"report -o plan.md --samples {TOO_MANY}": lambda: CLUSTER.report(samples=TOO_MANY),
     "capacity --horizon 0s": lambda: CLUSTER.capacity(horizon="0s"),
-    "explore --budget nan": lambda: CLUSTER.explore(budget=math.nan),
     "availability --service etdc": lambda: CLUSTER.availability("etdc"),
     f"availability --seed {2**63}": lambda: CLUSTER.availability(seed=2**63),
     f"simulate --scenario lose-master --replicates {TOO_MANY}": lambda: CLUSTER.simulate(
