@@ -79,7 +79,7 @@ def commands(label: str = "meshlab", command: Any = None) -> Iterator[tuple[str,
 
 
 def _public_names(tree: Path) -> set[str]:
-    """Return what packages export and what the documentation, notebooks and docstring examples import."""
+    """Return the names that packages export or that the documentation, notebooks and docstring examples import."""
     pages = (tree / "README.md", *tree.glob("docs/**/*.md"), *tree.glob("notebooks/**/*.py"))
     texts = [page.read_text() for page in pages]
     names = set()
@@ -98,8 +98,10 @@ def _members(value: Any) -> Iterator[str]:
     if inspect.isclass(value) or inspect.ismodule(value):
         for name, member in inspect.getmembers_static(value):
             home = getattr(getattr(member, "fget", member), "__module__", None) or ""
-            own = home == value.__name__ if inspect.ismodule(value) else home.startswith("meshlab")
-            if own and not name.startswith("_"):
+            is_defined_here = (
+                home == value.__name__ if inspect.ismodule(value) else home.startswith("meshlab")
+            )
+            if is_defined_here and not name.startswith("_"):
                 yield name
 
 

@@ -1,4 +1,4 @@
-"""Pack the state that a release wrote, with what that release reads from it. See data/README.md.
+"""Pack the state that a release wrote, with that release's summary of it. See data/README.md.
 
 PYTHONPATH=TREE/src python tests/compat/record_state.py FOLDER tests/compat/data/RELEASE
 """
@@ -22,7 +22,7 @@ def _import_provision_class(package: str, name: str) -> Any:
 
 
 def summarize_state(folder: Path) -> dict[str, Any]:
-    """Summarize what the meshlab on ``sys.path`` reads from a state folder."""
+    """Read a state folder with the meshlab on ``sys.path`` and summarize it."""
     from meshlab.incident.record import Incident
     from meshlab.live.target import Target
 

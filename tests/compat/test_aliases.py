@@ -1,4 +1,4 @@
-"""A row in the alias table is all that a moved module, package or name needs."""
+"""One row in the alias table keeps an old module, name, member or keyword working."""
 
 from __future__ import annotations
 

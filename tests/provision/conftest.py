@@ -15,7 +15,7 @@ from meshlab.model.spec import reference
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> FakeCloud:
+def fake_cloud(tmp_path: Path) -> FakeCloud:
     """A fake live system that records resource creations on disk."""
     return FakeCloud(tmp_path / "world")
 

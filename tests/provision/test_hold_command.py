@@ -29,9 +29,9 @@ def target_file(target: Target, tmp_path: Path) -> str:
 
 
 def test_an_open_run_is_held_and_released(
-    world: FakeCloud, target: Target, target_file: str, capsys: pytest.CaptureFixture[str]
+    fake_cloud: FakeCloud, target: Target, target_file: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         pause(data_file("reference.yaml"), target_file, as_json=True)
@@ -53,18 +53,18 @@ def test_hold_without_open_run_is_an_error(target_file: str) -> None:
 
 
 def test_stopping_stuck_run_allows_another_plan(
-    world: FakeCloud, target: Target, target_file: str, cluster: Topology, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, target: Target, target_file: str, cluster: Topology, fake_runner: tuple[str, str]
 ) -> None:
     def begin(plan: Plan) -> RunHandle:
         with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
             approval = approve(plan, format_approval_phrase(plan), journal)
         return start_or_attach(plan, cluster, target, approval, runner=fake_runner)
 
-    waiting = begin(make_plan(make_step(world.path, "gate", "slow")))
+    waiting = begin(make_plan(make_step(fake_cloud.path, "gate", "slow")))
     until(lambda: any(row.kind is RecordKind.PROGRESS for row in waiting.records()), "it waits")
     with pytest.raises(RunStillOpen, match="--stop"):
-        begin(make_small_plan(world.path))
+        begin(make_small_plan(fake_cloud.path))
     pause(data_file("reference.yaml"), target_file, end=True)
-    other = begin(make_small_plan(world.path))
+    other = begin(make_small_plan(fake_cloud.path))
     assert other.wait() is Outcome.DONE, other.text
     assert waiting.outcome is Outcome.SUPERSEDED

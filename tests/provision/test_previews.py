@@ -103,8 +103,10 @@ def test_first_journal_write_reaches_open_readers(state: Path) -> None:
     assert (workspace.directory / f".user-process-{os.getpid()}").exists()
 
 
-def test_a_run_does_not_recreate_deleted_state(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    run = RunHandle(make_small_plan(world.path), cluster, target)
+def test_a_run_does_not_recreate_deleted_state(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target
+) -> None:
+    run = RunHandle(make_small_plan(fake_cloud.path), cluster, target)
     run.hold()
     assert not run.started
     shutil.rmtree(target.directory)

@@ -41,25 +41,25 @@ class AmbiguousOperation(NamedOperation):
         return Unclear("there are two of them")
 
 
-def test_unreachable_step_is_not_planned_as_create(world: FakeCloud, target: Target) -> None:
-    plan = compare(make_plan(make_step(world.path, "machine", "silent")), make_context(target))
+def test_unreachable_step_is_not_planned_as_create(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = compare(make_plan(make_step(fake_cloud.path, "machine", "silent")), make_context(target))
     assert plan.actions == {"machine": Action.UNREACHABLE}
     assert plan.reasons == {"machine": "not checked (no answer from 10.0.0.1)"}
     assert [s.id for s in plan.unreachable_steps] == ["machine"]
 
 
-def test_unreachable_step_needs_approval(world: FakeCloud, target: Target) -> None:
-    plan = compare(make_plan(make_step(world.path, "machine", "silent")), make_context(target))
+def test_unreachable_step_needs_approval(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = compare(make_plan(make_step(fake_cloud.path, "machine", "silent")), make_context(target))
     assert not plan.empty and plan.monthly_cost == 0
 
 
-def test_dependents_of_unreachable_step_are_probed(world: FakeCloud, target: Target) -> None:
-    world.create("there")
+def test_dependents_of_unreachable_step_are_probed(fake_cloud: FakeCloud, target: Target) -> None:
+    fake_cloud.create("there")
     steps = (
-        make_step(world.path, "machine", "silent"),
-        make_step(world.path, "there", "named", "machine"),
-        make_step(world.path, "gone", "named", "machine"),
-        make_step(world.path, "voters", "not-yet", "machine"),
+        make_step(fake_cloud.path, "machine", "silent"),
+        make_step(fake_cloud.path, "there", "named", "machine"),
+        make_step(fake_cloud.path, "gone", "named", "machine"),
+        make_step(fake_cloud.path, "voters", "not-yet", "machine"),
     )
     plan = compare(make_plan(*steps), make_context(target))
     assert plan.actions["there"] is Action.UNCHANGED
@@ -68,19 +68,19 @@ def test_dependents_of_unreachable_step_are_probed(world: FakeCloud, target: Tar
     assert "1 of 3 are there (depends on machine" in plan.reasons["voters"]
 
 
-def test_unmet_wait_without_outage_is_pending(world: FakeCloud, target: Target) -> None:
-    plan = compare(make_plan(make_step(world.path, "voters", "not-yet")), make_context(target))
+def test_unmet_wait_without_outage_is_pending(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = compare(make_plan(make_step(fake_cloud.path, "voters", "not-yet")), make_context(target))
     assert plan.actions == {"voters": Action.WAIT}
 
 
-def test_destroy_does_not_skip_unreachable_machine(world: FakeCloud, target: Target) -> None:
-    plan = make_plan(make_step(world.path, "machine", "silent", intent="remove"), purpose="destroy")
+def test_destroy_does_not_skip_unreachable_machine(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = make_plan(make_step(fake_cloud.path, "machine", "silent", intent="remove"), purpose="destroy")
     assert compare(plan, make_context(target)).actions == {"machine": Action.UNREACHABLE}
 
 
-def test_ambiguous_probe_raises(world: FakeCloud, target: Target) -> None:
+def test_ambiguous_probe_raises(fake_cloud: FakeCloud, target: Target) -> None:
     with pytest.raises(StepFailed, match="two of them"):
-        compare(make_plan(make_step(world.path, "machine", "contradiction")), make_context(target))
+        compare(make_plan(make_step(fake_cloud.path, "machine", "contradiction")), make_context(target))
 
 
 CONFIG = "version: v1alpha1\nmachine: {{type: worker, token: {token}, ca: {{crt: Y2E=, key: {key}}}}}\n"

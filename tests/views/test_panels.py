@@ -50,7 +50,7 @@ def cluster() -> Topology:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> FakeCloud:
+def fake_cloud(tmp_path: Path) -> FakeCloud:
     return FakeCloud(tmp_path / "world")
 
 
@@ -101,10 +101,12 @@ def wait_for_pause(panel: BringUpPanel, before: str) -> list[str]:
     return [name for name, state in panel.steps.items() if state != "waiting"]
 
 
-def test_buttons_pause_before_irreversible_steps(world: FakeCloud, cluster: Topology, target: Target) -> None:
+def test_buttons_pause_before_irreversible_steps(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target
+) -> None:
     kinds = {"a": "named", "b": "named", "c": "named", "d": "slow", "e": "named", "f": "once", "g": "once"}
     plan = make_plan(
-        *(make_step(world.path, name, kind, *["d"] * (name == "e")) for name, kind in kinds.items())
+        *(make_step(fake_cloud.path, name, kind, *["d"] * (name == "e")) for name, kind in kinds.items())
     )
     panel = make_panel(plan, cluster, target)
     observer = make_panel(plan, cluster, target)
@@ -129,13 +131,13 @@ def test_buttons_pause_before_irreversible_steps(world: FakeCloud, cluster: Topo
         assert get_enabled_buttons(panel) == {"Pause", "Abort"}
         panel._pause.click()
         panel._run_all.click()  # disabled, so it must not cancel the pause
-        (world.path / "gate").touch()
+        (fake_cloud.path / "gate").touch()
         assert wait_for_pause(panel, "e") == list("abcd")
 
         for irreversible in "fg":
             panel._run_all.click()
             assert irreversible not in wait_for_pause(panel, irreversible)
-            assert "caution" in panel._status.value and world.count_creations(irreversible) == 0
+            assert "caution" in panel._status.value and fake_cloud.count_creations(irreversible) == 0
         panel._next.click()
         panel._follower.join(WAIT_TIMEOUT_S)
         assert panel.result().outcome is Outcome.DONE
@@ -146,10 +148,10 @@ def test_buttons_pause_before_irreversible_steps(world: FakeCloud, cluster: Topo
 
 
 def test_approval_shows_target_account_and_mode(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plan = make_plan(
-        make_step(world.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE}
+        make_step(fake_cloud.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE}
     )
     monkeypatch.setattr(BringUpPanel, "_render_diagram", lambda *_: "")
 
@@ -170,28 +172,30 @@ def test_approval_shows_target_account_and_mode(
     assert "unknown" in emulated and "ExpiredToken" in emulated and "real" not in emulated
 
 
-def test_wrong_approval_phrase_starts_nothing(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    panel = make_panel(make_small_plan(world.path), cluster, target)
+def test_wrong_approval_phrase_starts_nothing(
+    fake_cloud: FakeCloud, cluster: Topology, target: Target
+) -> None:
+    panel = make_panel(make_small_plan(fake_cloud.path), cluster, target)
     with pytest.raises(NotApproved, match="type exactly: apply"):
         panel.apply("apply")
     assert panel.run is None
-    assert world.log() == []
+    assert fake_cloud.log() == []
 
 
-def test_wrong_approval_phrase_shows_alert(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    panel = make_panel(make_small_plan(world.path), cluster, target)
+def test_wrong_approval_phrase_shows_alert(fake_cloud: FakeCloud, cluster: Topology, target: Target) -> None:
+    panel = make_panel(make_small_plan(fake_cloud.path), cluster, target)
     panel.widget()
     panel._approval_input.value = "yes"
     panel._run_all.click()
     assert "type exactly" in panel._status.value
     assert 'role="alert"' in panel._status.value
-    assert world.log() == []
+    assert fake_cloud.log() == []
 
 
 def test_correct_approval_phrase_runs_all_steps(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     panel = make_panel(plan, cluster, target)
     panel.widget()
     panel._approval_input.value = format_approval_phrase(plan)
@@ -208,21 +212,21 @@ def test_correct_approval_phrase_runs_all_steps(
 
 
 def test_rerunning_cell_attaches_without_changes(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     run_to_completion(make_panel(plan, cluster, target), monkeypatch)
-    before = world.log()
+    before = fake_cloud.log()
     reopened = make_panel(plan, cluster, target)
     assert reopened.outcome is Outcome.DONE
     assert reopened.result().plan == plan
-    assert world.log() == before
+    assert fake_cloud.log() == before
 
 
 def test_new_panel_shows_completed_run_or_drift(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     run_to_completion(make_panel(plan, cluster, target), monkeypatch)
     empty_plan = make_plan(*plan.steps, serial=1, actions={s.id: "unchanged" for s in plan})
     reopened = make_panel(empty_plan, cluster, target)
@@ -234,37 +238,39 @@ def test_new_panel_shows_completed_run_or_drift(
 
 
 def test_interrupted_run_needs_explicit_resume(
-    world: FakeCloud, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "after-effect:gateway")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     first = make_panel(plan, cluster, target)
     first.apply(format_approval_phrase(plan))
     first.run.wait()
-    before = world.log()
+    before = fake_cloud.log()
 
     reopened = make_panel(plan, cluster, target)
     reopened.widget()
     assert "Interrupted" in reopened.status()
     with pytest.raises(NotYet, match="interrupted"):
         reopened.result()
-    assert world.log() == before
+    assert fake_cloud.log() == before
     assert not reopened._run_all.disabled
 
     reopened._run_all.click()
     run_to_completion(reopened, monkeypatch)
-    assert world.count_creations("gateway") == 1
+    assert fake_cloud.count_creations("gateway") == 1
 
 
 def test_pause_persists_across_panels(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_plan(make_step(world.path, "one", "slow"), make_step(world.path, "two", "named", "one"))
+    plan = make_plan(
+        make_step(fake_cloud.path, "one", "slow"), make_step(fake_cloud.path, "two", "named", "one")
+    )
     panel = make_panel(plan, cluster, target)
     panel.apply(format_approval_phrase(plan))
     panel.hold()
-    (world.path / "gate").touch()
+    (fake_cloud.path / "gate").touch()
     other = make_panel(plan, cluster, target)
 
     def is_paused() -> bool:
@@ -272,25 +278,27 @@ def test_pause_persists_across_panels(
         return other.outcome is Outcome.HELD
 
     until(is_paused, "the hold to be heard of")
-    assert world.count_creations("two") == 0
+    assert fake_cloud.count_creations("two") == 0
     other.resume()
     run_to_completion(other, monkeypatch)
-    assert world.count_creations("two") == 1
+    assert fake_cloud.count_creations("two") == 1
 
 
 def test_waiting_run_shows_eta_aborts_and_resumes(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_plan(make_step(world.path, "one", "slow"), make_step(world.path, "two", "named", "one"))
+    plan = make_plan(
+        make_step(fake_cloud.path, "one", "slow"), make_step(fake_cloud.path, "two", "named", "one")
+    )
     panel = make_panel(plan, cluster, target)
     panel.widget()
     panel.apply(format_approval_phrase(plan))
     until(lambda: "the gate is shut" in panel._step_log.value, "the chosen step's own log")
     assert "the gate is shut" not in panel.log_html("two") and "about 2.0 s left" in panel.status()
     panel._abort.click()
-    assert panel.run is not None and not panel.run.alive and world.count_creations("two") == 0
+    assert panel.run is not None and not panel.run.alive and fake_cloud.count_creations("two") == 0
     assert panel._abort.disabled and not panel._run_all.disabled
-    (world.path / "gate").touch()
+    (fake_cloud.path / "gate").touch()
     panel.resume()
     run_to_completion(panel, monkeypatch)
 
@@ -314,29 +322,31 @@ def test_diagram_tracks_completed_steps(cluster: Topology, target: Target) -> No
 
 
 def test_pause_command_is_shown_only_during_run(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_plan(make_step(world.path, "one", "slow"), make_step(world.path, "two", "named", "one"))
+    plan = make_plan(
+        make_step(fake_cloud.path, "one", "slow"), make_step(fake_cloud.path, "two", "named", "one")
+    )
     panel = make_panel(plan, cluster, target)
     assert panel.hold_command() == "" and "meshlab pause" not in panel.advice()
     panel.apply(format_approval_phrase(plan))
     assert panel.hold_command() == f"meshlab pause {cluster.origin}"
     assert panel.hold_command() in panel.advice()
-    (world.path / "gate").touch()
+    (fake_cloud.path / "gate").touch()
     run_to_completion(panel, monkeypatch)
     assert panel.hold_command() == ""
 
 
-def test_panels_provide_reconnect_advice(world: FakeCloud, cluster: Topology, target: Target) -> None:
+def test_panels_provide_reconnect_advice(fake_cloud: FakeCloud, cluster: Topology, target: Target) -> None:
     """A lost connection needs a reload; a restarted kernel needs the cells above to be rerun."""
-    for panel in (FailurePanel(cluster), make_panel(make_small_plan(world.path), cluster, target)):
+    for panel in (FailurePanel(cluster), make_panel(make_small_plan(fake_cloud.path), cluster, target)):
         assert "Reload the page" in panel.advice() and "Run All Above" in panel.advice()
 
 
 def test_approval_prompt_stays_until_approved(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     panel = make_panel(plan, cluster, target)
     panel.widget()
     panel._approval_input.value = "yes"
@@ -349,15 +359,15 @@ def test_approval_prompt_stays_until_approved(
     run_to_completion(panel, monkeypatch)
 
 
-def test_status_is_below_buttons(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    panel = make_panel(make_small_plan(world.path), cluster, target)
+def test_status_is_below_buttons(fake_cloud: FakeCloud, cluster: Topology, target: Target) -> None:
+    panel = make_panel(make_small_plan(fake_cloud.path), cluster, target)
     children = list(panel.widget().children[1].children[0].children)
     controls = next(k for k, child in enumerate(children) if panel._pause in getattr(child, "children", ()))
     assert controls < children.index(panel._status)
 
 
-def test_selecting_step_shows_preview(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    plan = make_small_plan(world.path)
+def test_selecting_step_shows_preview(fake_cloud: FakeCloud, cluster: Topology, target: Target) -> None:
+    plan = make_small_plan(fake_cloud.path)
     panel = make_panel(plan, cluster, target)
     panel.widget()
     for plan_step in plan:
@@ -365,17 +375,17 @@ def test_selecting_step_shows_preview(world: FakeCloud, cluster: Topology, targe
         assert plan_step.id in panel._preview.value
 
 
-def test_machine_preview_includes_inherited_settings(cluster: Topology, world: FakeCloud) -> None:
-    account = make_step(world.path, "aws/preflight", "named", settings={"talos": "1.11.0"})
+def test_machine_preview_includes_inherited_settings(cluster: Topology, fake_cloud: FakeCloud) -> None:
+    account = make_step(fake_cloud.path, "aws/preflight", "named", settings={"talos": "1.11.0"})
     template = make_step(
-        world.path,
+        fake_cloud.path,
         "aws/launch-template",
         "named",
         "aws/preflight",
         settings={"instance_type": "m6i.xlarge", "volume_gib": 50},
     )
     launch = make_step(
-        world.path,
+        fake_cloud.path,
         "aws/master-1",
         "named",
         "aws/launch-template",
@@ -388,26 +398,26 @@ def test_machine_preview_includes_inherited_settings(cluster: Topology, world: F
     assert markup.index("Cost") < markup.index("Components affected")
 
 
-def test_result_raises_before_approval(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    plan = make_small_plan(world.path)
+def test_result_raises_before_approval(fake_cloud: FakeCloud, cluster: Topology, target: Target) -> None:
+    plan = make_small_plan(fake_cloud.path)
     with pytest.raises(NotYet, match=f"type `{format_approval_phrase(plan)}`"):
         make_panel(plan, cluster, target).result()
 
 
 def test_preapproval_is_ignored_for_real_target(
-    world: FakeCloud, cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MESHLAB_APPROVE", "live")
     real = Target(name="live", directory=tmp_path / "live")
     with pytest.raises(NotYet):
-        make_panel(make_small_plan(world.path), cluster, real).result()
-    assert world.log() == []
+        make_panel(make_small_plan(fake_cloud.path), cluster, real).result()
+    assert fake_cloud.log() == []
 
 
 def test_failed_step_is_reported_without_secrets(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_plan(make_step(world.path, "vpc", "secret"))
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "secret"))
     panel = make_panel(plan, cluster, target)
     panel.widget()
     panel.apply(format_approval_phrase(plan))
@@ -421,7 +431,7 @@ def test_failed_step_is_reported_without_secrets(
 
 
 def test_failed_panel_follows_other_operator(
-    world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shown: list[str] = []
 
@@ -432,7 +442,7 @@ def test_failed_panel_follows_other_operator(
 
     monkeypatch.setattr(remote_runs, "describe_remote_run", lambda *_: "ana@laptop")
     monkeypatch.setattr(remote_runs, "follow_remote_run", following)
-    plan = make_plan(make_step(world.path, "vpc", "secret"))
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "secret"))
     panel = make_panel(plan, cluster, target)
     panel.widget()
     panel.apply(format_approval_phrase(plan))
@@ -441,9 +451,9 @@ def test_failed_panel_follows_other_operator(
     assert "(1 of 2 steps)" in shown[0] and "(2 of 2 steps)" in shown[1]
 
 
-def test_preview_shows_simulated_impact(world: FakeCloud, cluster: Topology) -> None:
+def test_preview_shows_simulated_impact(fake_cloud: FakeCloud, cluster: Topology) -> None:
     steps = [
-        make_step(world.path, name, "named", effects=(Effect(name, after=State.UP),))
+        make_step(fake_cloud.path, name, "named", effects=(Effect(name, after=State.UP),))
         for name in ("master-1", "master-2", "master-3")
     ]
     plan = make_plan(*steps)
@@ -455,8 +465,10 @@ def test_preview_shows_simulated_impact(world: FakeCloud, cluster: Topology) -> 
     assert "etcd: ✖ no-quorum" in html
 
 
-def test_reboot_preview_shows_temporary_outage(world: FakeCloud, cluster: Topology) -> None:
-    reboot = make_step(world.path, "reboot", "named", effects=(Effect("worker-3", during=State.BOOTING),))
+def test_reboot_preview_shows_temporary_outage(fake_cloud: FakeCloud, cluster: Topology) -> None:
+    reboot = make_step(
+        fake_cloud.path, "reboot", "named", effects=(Effect("worker-3", during=State.BOOTING),)
+    )
     plan = make_plan(reboot, purpose="maintenance")
     consequences = StepImpacts(plan, cluster)
     (change,) = [c for c in consequences.predict_during(reboot) if c[0] == "tron"]
@@ -464,19 +476,21 @@ def test_reboot_preview_shows_temporary_outage(world: FakeCloud, cluster: Topolo
     assert consequences.predict_after(reboot) == ()
 
 
-def test_rolling_reboot_preview_keeps_quorum(world: FakeCloud, cluster: Topology) -> None:
+def test_rolling_reboot_preview_keeps_quorum(fake_cloud: FakeCloud, cluster: Topology) -> None:
     effects = tuple(Effect(machine.name, during=State.BOOTING) for machine in cluster.control_plane)
     request_step = make_step(
-        world.path, "asked", "named", effects=effects, until="followed", caution="mind the gap"
+        fake_cloud.path, "asked", "named", effects=effects, until="followed", caution="mind the gap"
     )
-    plan = make_plan(request_step, make_step(world.path, "followed", "named", "asked"), purpose="maintenance")
+    plan = make_plan(
+        request_step, make_step(fake_cloud.path, "followed", "named", "asked"), purpose="maintenance"
+    )
     consequences = StepImpacts(plan, cluster)
     assert State.NO_QUORUM not in {new for _, _, new in consequences.predict_during(request_step)}
     assert "mind the gap" in render_step_preview(plan, request_step, consequences, cluster)
 
 
-def test_preview_escapes_step_text(world: FakeCloud, cluster: Topology) -> None:
-    plan = make_plan(make_step(world.path, "vpc", "named", why="<script>x</script>"))
+def test_preview_escapes_step_text(fake_cloud: FakeCloud, cluster: Topology) -> None:
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "named", why="<script>x</script>"))
     assert "<script>" not in render_step_preview(plan, plan["vpc"], StepImpacts(plan, cluster), cluster)
 
 
@@ -671,9 +685,9 @@ def test_fault_is_injected_after_baseline_period(
 
 
 def test_panels_have_static_html_fallback(
-    world: FakeCloud, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    run = run_to_completion(make_panel(make_small_plan(world.path), cluster, target), monkeypatch)
+    run = run_to_completion(make_panel(make_small_plan(fake_cloud.path), cluster, target), monkeypatch)
     assert run._repr_mimebundle_()["text/html"].count("● done") == 4
     write_incident(tmp_path / "incident")
     observed = Timeline.from_dict(json.loads((tmp_path / "incident" / "timeline.json").read_text()))

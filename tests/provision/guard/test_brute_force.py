@@ -50,11 +50,13 @@ def build_guard(cluster: Topology, states: dict[str, str], voters: frozenset[str
 
 
 def assert_guard_matches_oracle(
-    cluster: Topology, world: FakeCloud, case: tuple[dict[str, str], frozenset[str], frozenset[str], bool]
+    cluster: Topology,
+    fake_cloud: FakeCloud,
+    case: tuple[dict[str, str], frozenset[str], frozenset[str], bool],
 ) -> None:
     states, voters, taken, wipes = case
     guard = build_guard(cluster, states, voters)
-    refused = guard.check_step(make_disruptive_step(world, taken, wipes))
+    refused = guard.check_step(make_disruptive_step(fake_cloud, taken, wipes))
     assert (refused is None) == is_allowed(states, voters, taken, wipes), (case, refused)
 
 
@@ -63,18 +65,18 @@ def etcd(cluster: Topology) -> Topology:
     return without_vault_group(cluster)
 
 
-def test_every_state_of_three_masters(etcd: Topology, world: FakeCloud) -> None:
+def test_every_state_of_three_masters(etcd: Topology, fake_cloud: FakeCloud) -> None:
     all_cases = list(enumerate_cases(["master-1", "master-2", "master-3"]))
     assert len(all_cases) > 1500
     for case in all_cases:
-        assert_guard_matches_oracle(etcd, world, case)
+        assert_guard_matches_oracle(etcd, fake_cloud, case)
 
 
-def test_many_states_of_five_masters(etcd: Topology, world: FakeCloud) -> None:
+def test_many_states_of_five_masters(etcd: Topology, fake_cloud: FakeCloud) -> None:
     five = with_five_voters(etcd)
     all_cases = list(enumerate_cases([f"master-{n}" for n in range(1, 6)]))
     for case in random.Random(5).sample(all_cases, 3000):
-        assert_guard_matches_oracle(five, world, case)
+        assert_guard_matches_oracle(five, fake_cloud, case)
 
 
 def enumerate_orders(plan: Plan) -> Iterator[tuple[Step, ...]]:
@@ -92,7 +94,9 @@ def enumerate_orders(plan: Plan) -> Iterator[tuple[Step, ...]]:
 
 
 @pytest.mark.parametrize("masters", [3, 5])
-def test_accepted_plan_keeps_quorum_in_every_order(etcd: Topology, world: FakeCloud, masters: int) -> None:
+def test_accepted_plan_keeps_quorum_in_every_order(
+    etcd: Topology, fake_cloud: FakeCloud, masters: int
+) -> None:
     """Steps of a plan may be in flight together unless it puts one before the other."""
     rng = random.Random(masters)
     names = [f"master-{n}" for n in range(1, masters + 1)]
@@ -103,7 +107,9 @@ def test_accepted_plan_keeps_quorum_in_every_order(etcd: Topology, world: FakeCl
         for number in range(rng.randint(2, 5)):
             needs = [s.id for s in steps if rng.random() < 0.7]
             taken = frozenset({rng.choice(names)})
-            steps.append(make_disruptive_step(world, taken, rng.random() < 0.25, *needs, name=f"s{number}"))
+            steps.append(
+                make_disruptive_step(fake_cloud, taken, rng.random() < 0.25, *needs, name=f"s{number}")
+            )
         plan = make_plan(*steps, purpose="maintenance")
         dark = frozenset(name for name in names if rng.random() < 0.1)
         if Guard(cluster, lambda dark=dark: dark).refusals(plan):  # type: ignore[misc]

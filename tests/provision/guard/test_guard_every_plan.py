@@ -110,31 +110,33 @@ def execute_plan(plan: Plan, target: Target, cluster: Topology, guard: Guard) ->
         return Executor(plan, make_context(target, journal), journal, topology=cluster, guard=guard).run()
 
 
-def test_voter_lost_during_run_blocks_step(world: FakeCloud, target: Target, cluster: Topology) -> None:
+def test_voter_lost_during_run_blocks_step(fake_cloud: FakeCloud, target: Target, cluster: Topology) -> None:
     down: list[str] = []
     guard = Guard(cluster, lambda: down)
     effects = (Effect("master-2", during=State.BOOTING),)
-    plan = make_plan(make_step(world.path, "reboot", "named", effects=effects), purpose="maintenance")
+    plan = make_plan(make_step(fake_cloud.path, "reboot", "named", effects=effects), purpose="maintenance")
     guard.require_safe(plan)
     down.append("master-1")
     assert execute_plan(plan, target, cluster, guard) is Outcome.REFUSED
-    assert world.count_creations("reboot") == 0
+    assert fake_cloud.count_creations("reboot") == 0
     with open_journal(target) as journal:
         assert [r.kind for r in journal.records()] == [RecordKind.REFUSED]
     down.clear()
     assert execute_plan(plan, target, cluster, guard) is Outcome.DONE
 
 
-def test_unchanged_step_bypasses_guard(world: FakeCloud, target: Target, cluster: Topology) -> None:
-    world.create("config")
+def test_unchanged_step_bypasses_guard(fake_cloud: FakeCloud, target: Target, cluster: Topology) -> None:
+    fake_cloud.create("config")
     effects = (Effect("master-2", during=State.BOOTING),)
-    plan = make_plan(make_step(world.path, "config", "named", effects=effects), purpose="maintenance")
+    plan = make_plan(make_step(fake_cloud.path, "config", "named", effects=effects), purpose="maintenance")
     assert execute_plan(plan, target, cluster, Guard(cluster, lambda: ["master-1"])) is Outcome.DONE
 
 
-def test_conflicting_steps_are_serialized(world: FakeCloud, target: Target, cluster: Topology) -> None:
+def test_conflicting_steps_are_serialized(fake_cloud: FakeCloud, target: Target, cluster: Topology) -> None:
     names = ("master-1", "master-2", "master-3")
-    steps = [make_step(world.path, n, "named", effects=(Effect(n, during=State.BOOTING),)) for n in names]
+    steps = [
+        make_step(fake_cloud.path, n, "named", effects=(Effect(n, during=State.BOOTING),)) for n in names
+    ]
     assert execute_plan(make_plan(*steps), target, cluster, Guard(cluster)) is Outcome.DONE
     in_flight: set[str] = set()
     with open_journal(target) as journal:

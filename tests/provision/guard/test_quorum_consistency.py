@@ -105,7 +105,7 @@ def enumerate_scenarios(cluster: Topology) -> Iterator[VoterScenario]:
 
 
 @pytest.mark.parametrize("masters", [3, pytest.param(5, marks=[pytest.mark.long, pytest.mark.nightly])])
-def test_etcd_tolerance_is_consistent(cluster: Topology, world: FakeCloud, masters: int) -> None:
+def test_etcd_tolerance_is_consistent(cluster: Topology, fake_cloud: FakeCloud, masters: int) -> None:
     design = with_five_voters(without_vault_group(cluster)) if masters == 5 else without_vault_group(cluster)
     for case in enumerate_scenarios(design):
         spare = case.compute_tolerance()
@@ -122,7 +122,7 @@ def test_etcd_tolerance_is_consistent(cluster: Topology, world: FakeCloud, maste
         # With five or more voters, the guard is stricter and keeps one in reserve.
         needed = 2 if len(case.voters) >= 5 else 1
         refused = case.build_guard(design).check_step(
-            make_disruptive_step(world, frozenset({min(case.up)}), wipes=False)
+            make_disruptive_step(fake_cloud, frozenset({min(case.up)}), wipes=False)
         )
         assert (refused is None) == (spare >= needed), (details, refused)
 
@@ -137,7 +137,9 @@ PODS: dict[str, ProbeResponse] = {
 
 
 @pytest.mark.parametrize("others", list(product(PODS, repeat=2)), ids="-".join)
-def test_vault_tolerance_is_consistent(cluster: Topology, world: FakeCloud, others: tuple[str, str]) -> None:
+def test_vault_tolerance_is_consistent(
+    cluster: Topology, fake_cloud: FakeCloud, others: tuple[str, str]
+) -> None:
     etcd = cluster.raft_group("etcd")
     design = replace(cluster, components=tuple(entry for entry in cluster.components if entry != etcd))
     states = dict(zip(etcd.voters, ("serves", *others), strict=True))
@@ -163,6 +165,6 @@ def test_vault_tolerance_is_consistent(cluster: Topology, world: FakeCloud, othe
     last = max(compute_quorum_margins(design, timeline), key=lambda entry: entry.periods[-1])
     assert advice.now.margin == last.spare == case.compute_tolerance()
     refused = case.build_guard(design).check_step(
-        make_disruptive_step(world, frozenset(etcd.voters[:1]), wipes=False)
+        make_disruptive_step(fake_cloud, frozenset(etcd.voters[:1]), wipes=False)
     )
     assert (refused is None) == (case.compute_tolerance() >= 1)

@@ -71,8 +71,8 @@ def test_risk_matches_monte_carlo(cluster: Topology) -> None:
     )
 
 
-def test_verdict_reports_margins_and_risk(world: FakeCloud, cluster: Topology) -> None:
-    step = replace(make_reboot_step(world.path, "master-2"), duration=Distribution.constant(90.0))
+def test_verdict_reports_margins_and_risk(fake_cloud: FakeCloud, cluster: Topology) -> None:
+    step = replace(make_reboot_step(fake_cloud.path, "master-2"), duration=Distribution.constant(90.0))
     (verdict,) = Guard(cluster).verdicts(make_maintenance_plan(step))
     assert verdict.ruling == "safe"
     assert [(m.group, m.before, m.meanwhile) for m in verdict.margins] == [("etcd", 1, 0), ("vault", 1, 0)]

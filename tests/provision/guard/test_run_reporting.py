@@ -44,9 +44,9 @@ def target_file(target: Target, tmp_path: Path) -> str:
 
 
 @pytest.fixture
-def open_plan(world: FakeCloud, target: Target) -> Plan:
+def open_plan(fake_cloud: FakeCloud, target: Target) -> Plan:
     """A plan with an unfinished run: two steps are done and one is in flight."""
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     workspace = Workspace.ensure(target, "hybrid")
     directory = workspace.run(plan.run)
     directory.path.mkdir(parents=True)
@@ -191,8 +191,8 @@ def test_open_plan_shows_status_and_hides_done_steps(open_plan: Plan, target: Ta
     )
 
 
-def test_plan_shows_irreversible_steps_and_verdicts(world: FakeCloud) -> None:
-    plan = make_small_plan(world.path)
+def test_plan_shows_irreversible_steps_and_verdicts(fake_cloud: FakeCloud) -> None:
+    plan = make_small_plan(fake_cloud.path)
     first = plan.steps[0]
     second = plan.steps[1]
     plan = replace(plan, steps=(replace(first, irreversible=True), *plan.steps[1:]))
@@ -212,16 +212,16 @@ def test_plan_shows_irreversible_steps_and_verdicts(world: FakeCloud) -> None:
     assert f"{second.id}: etcd would lose its quorum" in short
 
 
-def test_destroy_summary_warns_of_data_loss(world: FakeCloud) -> None:
+def test_destroy_summary_warns_of_data_loss(fake_cloud: FakeCloud) -> None:
     assert "cannot be recovered" in format_approval_summary(
-        replace(make_small_plan(world.path), purpose="destroy")
+        replace(make_small_plan(fake_cloud.path), purpose="destroy")
     )
 
 
 def test_approval_prompt_follows_plan_summary(
-    world: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    fake_cloud: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
 
     class Guard:
         def __enter__(self) -> Guard:
@@ -260,8 +260,8 @@ def report_events(plan: Plan, *events: tuple[str, RecordKind, str]) -> list[str]
     return lines
 
 
-def test_progress_groups_adopted_steps(world: FakeCloud) -> None:
-    plan = make_small_plan(world.path)
+def test_progress_groups_adopted_steps(fake_cloud: FakeCloud) -> None:
+    plan = make_small_plan(fake_cloud.path)
     ids = [step.id for step in plan]
     lines = report_events(
         plan,
@@ -281,14 +281,14 @@ def test_progress_groups_adopted_steps(world: FakeCloud) -> None:
     assert len(lines) == 4
 
 
-def test_completed_dependents_of_missing_step_are_unchecked(world: FakeCloud, target: Target) -> None:
+def test_completed_dependents_of_missing_step_are_unchecked(fake_cloud: FakeCloud, target: Target) -> None:
     """One fault, such as a sealed pod, must not be counted as a change in every dependent step."""
     from support.provision.operation_context import make_context
 
     dependents = [
-        make_step(world.path, name, "inside", "vpc", reads=("vpc",)) for name in ("gateway", "instance")
+        make_step(fake_cloud.path, name, "inside", "vpc", reads=("vpc",)) for name in ("gateway", "instance")
     ]
-    plan = make_plan(make_step(world.path, "vpc", "named"), *dependents)
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "named"), *dependents)
     with Journal(Workspace.ensure(target, "hybrid").journal) as journal:
         fresh = compare(plan, make_context(target), journal)
         assert fresh.unlooked == ()
@@ -322,9 +322,12 @@ def test_drift_summarizes_unchecked_dependents(
 
 
 def test_destroy_can_be_previewed(
-    target_file: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], world: FakeCloud
+    target_file: str,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    fake_cloud: FakeCloud,
 ) -> None:
-    plan = replace(make_small_plan(world.path), purpose="destroy")
+    plan = replace(make_small_plan(fake_cloud.path), purpose="destroy")
     monkeypatch.setattr("meshlab.provision.bringup.destroy", lambda *_, **__: plan)
     monkeypatch.setattr("meshlab.provision.guard.live_membership.evaluate_plan", lambda *_: {})
     plans.plan(data_file("reference.yaml"), target_file, destroy=True)

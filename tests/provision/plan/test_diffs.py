@@ -52,9 +52,9 @@ class DriftedOperation(Operation):
 
 
 @pytest.fixture
-def plan(world: FakeCloud, target: Target) -> Plan:
+def plan(fake_cloud: FakeCloud, target: Target) -> Plan:
     return compare(
-        make_plan(make_step(world.path, "disk", "changed"), make_step(world.path, "vpc", "named")),
+        make_plan(make_step(fake_cloud.path, "disk", "changed"), make_step(fake_cloud.path, "vpc", "named")),
         make_context(target),
     )
 

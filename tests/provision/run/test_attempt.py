@@ -65,13 +65,13 @@ class ScriptedOperation(Operation):
 class ExecutorHarness:
     """Runs plans of scripted steps on one journal."""
 
-    world: FakeCloud
+    fake_cloud: FakeCloud
     target: Target
     journal: Journal
 
     def step(self, name: str, script: ResponseScript, *needs: str, **options: object) -> Step:
         SCRIPTS[name] = script
-        return make_step(self.world.path, name, "scripted", *needs, **options)
+        return make_step(self.fake_cloud.path, name, "scripted", *needs, **options)
 
     def run(self, plan: Plan, stop: threading.Event | None = None, **timeouts: float) -> Outcome:
         target = replace(self.target, patience=replace(self.target.patience, **timeouts))
@@ -99,10 +99,12 @@ class ExecutorHarness:
 
 
 @pytest.fixture
-def harness(world: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch) -> Iterator[ExecutorHarness]:
+def harness(
+    fake_cloud: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[ExecutorHarness]:
     monkeypatch.setattr(attempt, "BACKOFF_S", 0.001)
     with Lease(Workspace.ensure(target, "hybrid")) as journal:
-        yield ExecutorHarness(world, target, journal)
+        yield ExecutorHarness(fake_cloud, target, journal)
 
 
 def test_spent_token_is_never_reused(harness: ExecutorHarness) -> None:

@@ -36,7 +36,7 @@ from support.provision.crash_points import BOUNDARIES, STEPS, approve_and_start
 def test_killed_run_resumes_and_acts_exactly_once(
     boundary: str,
     killed: str,
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -45,7 +45,7 @@ def test_killed_run_resumes_and_acts_exactly_once(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:{killed}")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     run = approve_and_start(plan, cluster, target, fake_runner)
     run.wait()
     assert (tmp_path / "killed").exists()
@@ -54,15 +54,15 @@ def test_killed_run_resumes_and_acts_exactly_once(
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.DONE
-    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: fake_cloud.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
     assert set(resumed.results()) == {s.id for s in plan}
 
 
 @pytest.mark.parametrize("polls", range(6))
 def test_lease_expiry_between_polls_triggers_takeover(
-    polls: int, world: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+    polls: int, fake_cloud: FakeCloud, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     counter = itertools.count()
     restarts = []
     Workspace.ensure(target, plan.cluster)
@@ -78,7 +78,7 @@ def test_lease_expiry_between_polls_triggers_takeover(
 @pytest.mark.parametrize("boundary", ["before-intent", "after-intent", "inside-effect"])
 def test_replaced_hung_runner_creates_no_duplicate(
     boundary: str,
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -89,7 +89,7 @@ def test_replaced_hung_runner_creates_no_duplicate(
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:vpc")
     monkeypatch.setenv("MESHLAB_TEST_SIGNAL", str(int(signal.SIGSTOP)))
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "stopped"))
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     run = approve_and_start(plan, cluster, target, fake_runner)
     until((tmp_path / "stopped").exists, "the runner to stop")
     hanging = run.runner_pid
@@ -104,12 +104,12 @@ def test_replaced_hung_runner_creates_no_duplicate(
     finally:
         with suppress(ProcessLookupError):
             os.kill(hanging, signal.SIGKILL)
-    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: fake_cloud.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
     assert run.outcome is Outcome.DONE
 
 
 def test_unverifiable_irreversible_step_needs_operator(
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -118,32 +118,32 @@ def test_unverifiable_irreversible_step_needs_operator(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:init")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = make_plan(make_step(world.path, "init", "blind-once"))
+    plan = make_plan(make_step(fake_cloud.path, "init", "blind-once"))
     approve_and_start(plan, cluster, target, fake_runner).wait()
 
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.NEEDS_YOU
     assert "outcome is unknown" in resumed.text
-    assert world.count_creations("init") == 1
+    assert fake_cloud.count_creations("init") == 1
 
 
 @pytest.mark.long
 def test_concurrent_commands_share_one_run(
-    world: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     with ThreadPoolExecutor(6) as pool:
         runs = [pool.submit(approve_and_start, plan, cluster, target, fake_runner) for _ in range(6)]
         assert {run.result().wait() for run in runs} == {Outcome.DONE}
-    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: fake_cloud.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
 
 
 def test_late_runner_leaves_finished_run_unchanged(
-    world: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
     """A finished run must not return to "running", even briefly."""
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     assert approve_and_start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
     workspace = Workspace.ensure(target, plan.cluster)
     with Journal(workspace.journal) as journal:
@@ -156,20 +156,20 @@ def test_late_runner_leaves_finished_run_unchanged(
 
 
 def test_running_the_cell_again_attaches_and_applies_nothing(
-    world: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, cluster: Topology, target: Target, fake_runner: tuple[str, str]
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     assert approve_and_start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
-    before = world.log()
+    before = fake_cloud.log()
 
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.DONE
-    assert world.log() == before
+    assert fake_cloud.log() == before
 
 
 def test_next_plan_resolves_superseded_intent(
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -178,11 +178,13 @@ def test_next_plan_resolves_superseded_intent(
 ) -> None:
     monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:gateway")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    approve_and_start(make_small_plan(world.path), cluster, target, fake_runner).wait()
+    approve_and_start(make_small_plan(fake_cloud.path), cluster, target, fake_runner).wait()
 
     other = make_plan(
-        make_step(world.path, "vpc", "named"), make_step(world.path, "gateway", "lagging", "vpc"), serial=1
+        make_step(fake_cloud.path, "vpc", "named"),
+        make_step(fake_cloud.path, "gateway", "lagging", "vpc"),
+        serial=1,
     )
 
     assert approve_and_start(other, cluster, target, fake_runner).wait() is Outcome.DONE
-    assert world.count_creations("gateway") == 1
+    assert fake_cloud.count_creations("gateway") == 1

@@ -31,8 +31,8 @@ def execute_plan(plan: Plan, target: Target, **options: object) -> Outcome:
         return Executor(plan, make_context(target, journal), journal, **options).run()  # type: ignore[arg-type]
 
 
-def test_step_waits_for_durable_dependency_results(world: FakeCloud, target: Target) -> None:
-    plan = make_small_plan(world.path)
+def test_step_waits_for_durable_dependency_results(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = make_small_plan(fake_cloud.path)
     assert execute_plan(plan, target) is Outcome.DONE
     with open_journal(target) as journal:
         rows = [(record.step, record.kind) for record in journal.records()]
@@ -41,17 +41,19 @@ def test_step_waits_for_durable_dependency_results(world: FakeCloud, target: Tar
             assert rows.index((need, RecordKind.RESULT)) < rows.index((dependent.id, RecordKind.INTENT))
 
 
-def test_existing_resource_is_adopted(world: FakeCloud, target: Target) -> None:
-    world.create("vpc")
-    plan = make_plan(make_step(world.path, "vpc", "named"))
+def test_existing_resource_is_adopted(fake_cloud: FakeCloud, target: Target) -> None:
+    fake_cloud.create("vpc")
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "named"))
     assert execute_plan(plan, target) is Outcome.DONE
-    assert world.count_creations("vpc") == 1
+    assert fake_cloud.count_creations("vpc") == 1
     with open_journal(target) as journal:
         assert [record.kind for record in journal.records()] == [RecordKind.ADOPTED]
 
 
-def test_a_plan_after_apply_is_empty(world: FakeCloud, target: Target) -> None:
-    plan = make_plan(make_step(world.path, "vpc", "named"), make_step(world.path, "boot", "once", "vpc"))
+def test_a_plan_after_apply_is_empty(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = make_plan(
+        make_step(fake_cloud.path, "vpc", "named"), make_step(fake_cloud.path, "boot", "once", "vpc")
+    )
     before = compare(plan, make_context(target), None)
     assert set(before.actions.values()) == {Action.CREATE}
     execute_plan(plan, target)
@@ -59,65 +61,71 @@ def test_a_plan_after_apply_is_empty(world: FakeCloud, target: Target) -> None:
         assert compare(plan, make_context(target), journal).empty
 
 
-def test_unrecorded_resource_is_planned_as_adoption(world: FakeCloud, target: Target) -> None:
-    world.create("vpc")
-    plan = make_plan(make_step(world.path, "vpc", "named"))
+def test_unrecorded_resource_is_planned_as_adoption(fake_cloud: FakeCloud, target: Target) -> None:
+    fake_cloud.create("vpc")
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "named"))
     with open_journal(target) as journal:
         assert compare(plan, make_context(target), journal).actions == {"vpc": Action.ADOPT}
 
 
-def test_throttled_call_is_retried_with_same_token(world: FakeCloud, target: Target) -> None:
-    plan = make_plan(make_step(world.path, "vpc", "flaky"))
+def test_throttled_call_is_retried_with_same_token(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = make_plan(make_step(fake_cloud.path, "vpc", "flaky"))
     assert execute_plan(plan, target) is Outcome.DONE
     with open_journal(target) as journal:
         intents = [record for record in journal.records() if record.kind is RecordKind.INTENT]
     assert len(intents) == 3
     assert len({record.token for record in intents}) == 1
-    assert world.count_creations("vpc") == 1
+    assert fake_cloud.count_creations("vpc") == 1
 
 
-def test_completed_irreversible_step_is_not_repeated(world: FakeCloud, target: Target) -> None:
-    first = make_plan(make_step(world.path, "boot", "once"))
+def test_completed_irreversible_step_is_not_repeated(fake_cloud: FakeCloud, target: Target) -> None:
+    first = make_plan(make_step(fake_cloud.path, "boot", "once"))
     execute_plan(first, target)
-    world.delete("boot")
-    second = make_plan(make_step(world.path, "boot", "once"), serial=1)
+    fake_cloud.delete("boot")
+    second = make_plan(make_step(fake_cloud.path, "boot", "once"), serial=1)
     assert execute_plan(second, target) is Outcome.NEEDS_YOU
     with open_journal(target) as journal:
         text = journal.runs()[-1].text
     assert "cannot be repeated" in text
-    assert world.count_creations("boot") == 1
+    assert fake_cloud.count_creations("boot") == 1
 
 
-def test_destroy_starts_new_generation(world: FakeCloud, target: Target) -> None:
+def test_destroy_starts_new_generation(fake_cloud: FakeCloud, target: Target) -> None:
     execute_plan(
-        make_plan(make_step(world.path, "vpc", "named"), make_step(world.path, "boot", "once", "vpc")), target
+        make_plan(
+            make_step(fake_cloud.path, "vpc", "named"), make_step(fake_cloud.path, "boot", "once", "vpc")
+        ),
+        target,
     )
     teardown = make_plan(
-        make_step(world.path, "boot", "once", intent="remove"),
-        make_step(world.path, "vpc", "named", "boot", intent="remove"),
+        make_step(fake_cloud.path, "boot", "once", intent="remove"),
+        make_step(fake_cloud.path, "vpc", "named", "boot", intent="remove"),
         purpose="destroy",
         serial=1,
     )
     assert execute_plan(teardown, target) is Outcome.DONE
-    assert world.find("vpc") is None and world.find("boot") is None
+    assert fake_cloud.find("vpc") is None and fake_cloud.find("boot") is None
     rebuild = make_plan(
-        make_step(world.path, "vpc", "named"), make_step(world.path, "boot", "once", "vpc"), life=1, serial=2
+        make_step(fake_cloud.path, "vpc", "named"),
+        make_step(fake_cloud.path, "boot", "once", "vpc"),
+        life=1,
+        serial=2,
     )
     assert execute_plan(rebuild, target) is Outcome.DONE
-    assert world.count_creations("boot") == 2
+    assert fake_cloud.count_creations("boot") == 2
 
 
-def test_failed_verification_is_rechecked_on_resume(world: FakeCloud, target: Target) -> None:
-    plan = make_plan(make_step(world.path, "verify", "claims", intent="check"))
+def test_failed_verification_is_rechecked_on_resume(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = make_plan(make_step(fake_cloud.path, "verify", "claims", intent="check"))
     assert execute_plan(plan, target) is Outcome.CHECK_FAILED
-    (world.path / "holds").touch()
+    (fake_cloud.path / "holds").touch()
     assert execute_plan(plan, target) is Outcome.DONE
 
 
 def test_no_secret_reaches_plan_journal_log_or_exception(
-    world: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
 ) -> None:
-    plan = make_plan(make_step(world.path, "init", "secret"))
+    plan = make_plan(make_step(fake_cloud.path, "init", "secret"))
     with open_journal(target) as journal:
         approval = approve(plan, format_approval_phrase(plan), journal)
     run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
@@ -133,30 +141,30 @@ def test_no_secret_reaches_plan_journal_log_or_exception(
 
 
 def test_held_run_waits_until_resumed(
-    world: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
+    fake_cloud: FakeCloud, target: Target, cluster: Topology, fake_runner: tuple[str, str]
 ) -> None:
     plan = make_plan(
-        make_step(world.path, "first", "slow"), make_step(world.path, "second", "named", "first")
+        make_step(fake_cloud.path, "first", "slow"), make_step(fake_cloud.path, "second", "named", "first")
     )
     with open_journal(target) as journal:
         approval = approve(plan, format_approval_phrase(plan), journal)
     run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
     wait_until(lambda: any(record.kind is RecordKind.INTENT for record in run.records()))
     run.hold()
-    (world.path / "gate").touch()
+    (fake_cloud.path / "gate").touch()
     wait_until(lambda: run.outcome is Outcome.HELD)
-    assert world.count_creations("first") == 1
-    assert world.count_creations("second") == 0
+    assert fake_cloud.count_creations("first") == 1
+    assert fake_cloud.count_creations("second") == 0
     run.resume()
     assert run.wait() is Outcome.DONE
-    assert world.count_creations("second") == 1
+    assert fake_cloud.count_creations("second") == 1
 
 
 def test_approval_is_plan_bound_single_use_and_expires(
-    world: FakeCloud, target: Target, cluster: Topology
+    fake_cloud: FakeCloud, target: Target, cluster: Topology
 ) -> None:
-    plan = make_plan(make_step(world.path, "a", "named"))
-    other = make_plan(make_step(world.path, "b", "named"))
+    plan = make_plan(make_step(fake_cloud.path, "a", "named"))
+    other = make_plan(make_step(fake_cloud.path, "b", "named"))
     with open_journal(target) as journal:
         with pytest.raises(NotApproved, match=plan.short):
             approve(plan, "yes", journal)
@@ -172,21 +180,21 @@ def test_approval_is_plan_bound_single_use_and_expires(
         start_or_attach(plan, cluster, target)
 
 
-def test_independent_steps_run_concurrently(world: FakeCloud, target: Target) -> None:
-    plan = make_plan(*(make_step(world.path, f"s{n}", "slow") for n in range(3)))
-    opener = threading.Thread(target=_open_when_all_wait, args=(target, world, 3))
+def test_independent_steps_run_concurrently(fake_cloud: FakeCloud, target: Target) -> None:
+    plan = make_plan(*(make_step(fake_cloud.path, f"s{n}", "slow") for n in range(3)))
+    opener = threading.Thread(target=_open_when_all_wait, args=(target, fake_cloud, 3))
     opener.start()
     assert execute_plan(plan, target, workers=3) is Outcome.DONE
     opener.join()
 
 
-def _open_when_all_wait(target: Target, world: FakeCloud, count: int) -> None:
+def _open_when_all_wait(target: Target, fake_cloud: FakeCloud, count: int) -> None:
     def all_wait() -> bool:
         with open_journal(target) as journal:
             return sum(record.kind is RecordKind.INTENT for record in journal.records()) == count
 
     wait_until(all_wait)
-    (world.path / "gate").touch()
+    (fake_cloud.path / "gate").touch()
 
 
 def wait_until(condition: object, timeout_s: float = WAIT_TIMEOUT_S) -> None:
@@ -198,9 +206,9 @@ def wait_until(condition: object, timeout_s: float = WAIT_TIMEOUT_S) -> None:
 
 
 def test_planned_and_executed_timelines_share_components(
-    world: FakeCloud, target: Target, cluster: Topology
+    fake_cloud: FakeCloud, target: Target, cluster: Topology
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     execute_plan(plan, target)
     with open_journal(target) as journal:
         done = build_executed_timeline(plan, cluster, journal.records())
@@ -210,8 +218,8 @@ def test_planned_and_executed_timelines_share_components(
     assert done.get_intervals("us-east-1")[-1].state.serving
 
 
-def test_plan_file_round_trips_and_detects_edits(world: FakeCloud, tmp_path: Path) -> None:
-    plan = make_small_plan(world.path)
+def test_plan_file_round_trips_and_detects_edits(fake_cloud: FakeCloud, tmp_path: Path) -> None:
+    plan = make_small_plan(fake_cloud.path)
     path = tmp_path / "plan.json"
     plan.save(path)
     assert Plan.load(path) == plan

@@ -50,7 +50,7 @@ def test_power_loss_repeats_no_step_and_loses_no_key(
     boundary: str,
     killed: str,
     disk: LoopDisk,
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     fake_runner: tuple[str, str],
     tmp_path: Path,
@@ -62,10 +62,10 @@ def test_power_loss_repeats_no_step_and_loses_no_key(
     monkeypatch.setenv("MESHLAB_KEYS", str(disk.folder / "home/keys"))
     # Use a real target, which stores its key outside the state directory.
     target = replace(make_fast_target(disk.folder / "home/state"), real=True, aws_endpoint="", dial_rules=())
-    first, *rest = make_small_plan(world.path)
+    first, *rest = make_small_plan(fake_cloud.path)
     plan = replace(
-        make_small_plan(world.path),
-        steps=(make_step(world.path, "keys", "kept"), replace(first, needs=("keys",)), *rest),
+        make_small_plan(fake_cloud.path),
+        steps=(make_step(fake_cloud.path, "keys", "kept"), replace(first, needs=("keys",)), *rest),
     )
     with suppress(MeshlabError, OSError):  # this process loses the same disk
         approve_and_start(plan, cluster, target, fake_runner).wait()
@@ -75,7 +75,7 @@ def test_power_loss_repeats_no_step_and_loses_no_key(
     resumed = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert resumed.wait() is Outcome.DONE, resumed.text
-    assert {s.id: world.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
+    assert {s.id: fake_cloud.count_creations(s.id) for s in plan} == {s.id: 1 for s in plan}
     workspace = Workspace.ensure(target, plan.cluster)
     assert SecretStore.for_workspace(workspace).require("kept").reveal_text() == CANARY
     with Journal(workspace.journal) as journal:

@@ -34,13 +34,13 @@ class SlowProbe:
 
 
 def resolve_with_slow_probe(
-    world: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
+    fake_cloud: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
 ) -> Resolution:
     """Resolve a creation that becomes visible after 80% of the allowed read lag."""
     clock = ManualClock()
     lag = target.patience.read_lag
     slow_probe = SlowProbe(clock, visible_at=clock.now() + 0.8 * lag, duration_s=lag_fraction * lag)
-    operation = create_operation(make_plan(make_step(world.path, "gateway", "lagging"))["gateway"])
+    operation = create_operation(make_plan(make_step(fake_cloud.path, "gateway", "lagging"))["gateway"])
     monkeypatch.setattr(operation, "probe", slow_probe.probe)
     resolution = resolve(operation, make_context(target), intended_at=0.0, clock=clock.now)
     assert len(slow_probe.start_times) <= 20
@@ -49,12 +49,12 @@ def resolve_with_slow_probe(
 
 @pytest.mark.parametrize("lag_fraction", [0.1, 0.7, 3.0])
 def test_probe_started_within_read_lag_is_not_final(
-    world: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
+    fake_cloud: FakeCloud, target: Target, monkeypatch: pytest.MonkeyPatch, lag_fraction: float
 ) -> None:
-    assert resolve_with_slow_probe(world, target, monkeypatch, lag_fraction).verdict == "adopted"
+    assert resolve_with_slow_probe(fake_cloud, target, monkeypatch, lag_fraction).verdict == "adopted"
 
 
-def test_aws_failure_must_persist_beyond_read_lag(world: FakeCloud, target: Target) -> None:
+def test_aws_failure_must_persist_beyond_read_lag(fake_cloud: FakeCloud, target: Target) -> None:
     """Two slow, stale responses that show a deleted resource must not fail a destroy's verification."""
     clock = ManualClock()
     lag = target.patience.read_lag
@@ -70,7 +70,7 @@ def test_aws_failure_must_persist_beyond_read_lag(world: FakeCloud, target: Targ
                 self.fail_if_persistent(context, StepFailed("vpc-1", "needs-you")) if self.there else Found()
             )
 
-    check = SlowAwsCheck(make_plan(make_step(world.path, "proof", "lagging"))["proof"], clock.now)
+    check = SlowAwsCheck(make_plan(make_step(fake_cloud.path, "proof", "lagging"))["proof"], clock.now)
     for check.there, check.takes_s in ((True, 0.5 * lag), (True, 3 * lag), (False, 0.0), (True, 0.5 * lag)):
         assert check.probe(make_context(target)) == (Absent("vpc-1") if check.there else Found())
     clock.sleep(lag)

@@ -133,8 +133,8 @@ def test_tampered_journal_cannot_be_resealed(journal_path: Path) -> None:
             verify(journal, store)
 
 
-def test_tampered_journal_blocks_new_runs(world: FakeCloud, cluster: Topology, target: Target) -> None:
-    plan = make_small_plan(world.path)
+def test_tampered_journal_blocks_new_runs(fake_cloud: FakeCloud, cluster: Topology, target: Target) -> None:
+    plan = make_small_plan(fake_cloud.path)
     with Journal(Workspace.ensure(target, plan.cluster).journal) as journal:
         approval = approve(plan, format_approval_phrase(plan), journal)
         with sqlite3.connect(journal.path) as db:

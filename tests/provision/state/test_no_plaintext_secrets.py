@@ -56,8 +56,8 @@ def read_possible_leaks(*folders: Path) -> Iterator[tuple[str, bytes]]:
             continue
 
 
-def build_secret_plan(world: Path) -> Plan:
-    template = make_step(world, "secrets", "named")
+def build_secret_plan(fake_cloud: Path) -> Plan:
+    template = make_step(fake_cloud, "secrets", "named")
     return make_plan(
         replace(template, operation="strongbox.talos-secrets"),
         replace(
@@ -67,7 +67,7 @@ def build_secret_plan(world: Path) -> Plan:
             needs=("secrets",),
             settings={"endpoints": ["10.0.0.1"]},
         ),
-        make_step(world, "caller", "caller", "config"),
+        make_step(fake_cloud, "caller", "caller", "config"),
     )
 
 
@@ -81,7 +81,7 @@ def short_tmp_path() -> Iterator[Path]:
 @pytest.mark.parametrize("boundary", ["after-intent", "inside-effect", "after-effect", "after-result"])
 def test_killed_runner_leaves_no_plaintext_secret(
     boundary: str,
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
@@ -92,7 +92,7 @@ def test_killed_runner_leaves_no_plaintext_secret(
     monkeypatch.setenv("TMPDIR", str(short_tmp_path))
     monkeypatch.setenv("MESHLAB_TEST_KILL", f"{boundary}:caller")
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(tmp_path / "killed"))
-    plan = build_secret_plan(world.path)
+    plan = build_secret_plan(fake_cloud.path)
     workspace = Workspace.ensure(target, plan.cluster)
     with Journal(workspace.journal) as journal:
         approval = approve(plan, format_approval_phrase(plan), journal)

@@ -48,11 +48,11 @@ def is_allowed(states: dict[str, str], voters: frozenset[str], taken: frozenset[
 
 
 def make_disruptive_step(
-    world: FakeCloud, taken: frozenset[str], wipes: bool, *needs: str, name: str = "step"
+    fake_cloud: FakeCloud, taken: frozenset[str], wipes: bool, *needs: str, name: str = "step"
 ) -> Step:
     change = {"after": State.DOWN} if wipes else {"during": State.BOOTING}
     effects = tuple(Effect(machine, **change) for machine in sorted(taken))
-    return make_step(world.path, name, "named", *needs, effects=effects)
+    return make_step(fake_cloud.path, name, "named", *needs, effects=effects)
 
 
 def without_vault_group(cluster: Topology) -> Topology:

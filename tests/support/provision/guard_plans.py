@@ -11,9 +11,13 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
 
 
-def make_reboot_step(world: Path, *machines: str, needs: tuple[str, ...] = (), **step_fields: object) -> Step:
+def make_reboot_step(
+    fake_cloud: Path, *machines: str, needs: tuple[str, ...] = (), **step_fields: object
+) -> Step:
     effects = tuple(Effect(machine, during=State.BOOTING) for machine in machines)
-    return make_step(world, "reboot " + "+".join(machines), "named", *needs, effects=effects, **step_fields)
+    return make_step(
+        fake_cloud, "reboot " + "+".join(machines), "named", *needs, effects=effects, **step_fields
+    )
 
 
 def make_maintenance_plan(*steps: Step) -> Plan:

@@ -1,4 +1,4 @@
-"""Decide whom to page. A spec names no people, so responders are identified by role."""
+"""Select the responders to page. A spec names no people, so responders are identified by role."""
 
 from __future__ import annotations
 

@@ -88,7 +88,7 @@ class Operation(ABC):
         return ()
 
     def pending_edits(self, context: OperationContext) -> tuple[FieldDiff, ...]:
-        """Return what the step would change now, if that decides which effects the quorum guard must admit."""
+        """Return the step's pending changes, if they decide which effects the quorum guard must admit."""
         return ()
 
     def wait_until(self, context: OperationContext, check: Callable[[], Probe], deadline_s: float) -> Result:
@@ -134,7 +134,7 @@ class WaitOperation(Operation):
 
 @dataclass(frozen=True)
 class VerificationResult:
-    """One verification check: what the spec requires, what was measured, and whether it holds.
+    """One verification check: the requirement, the measurement, and whether it holds.
 
     A check that never `ran` does not hold. It fails the verification only if it is `required`.
     """

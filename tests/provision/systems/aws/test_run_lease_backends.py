@@ -262,13 +262,13 @@ def test_unreachable_backend_does_not_block(tmp_path: Path) -> None:
 def test_run_fails_while_lease_is_taken(
     servers: ApiServerGroup,
     api: KubernetesApi,
-    world: FakeCloud,
+    fake_cloud: FakeCloud,
     cluster: Topology,
     target: Target,
     fake_runner: tuple[str, str],
     tmp_path: Path,
 ) -> None:
-    plan = make_small_plan(world.path)
+    plan = make_small_plan(fake_cloud.path)
     with open_context(target, plan.cluster) as context:
         kubeconfig = Secret(json.dumps(servers.kubeconfig()), name="kubeconfig")
         context.secret_store.put(KUBECONFIG, kubeconfig)
@@ -283,5 +283,5 @@ def test_run_fails_while_lease_is_taken(
         run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
         assert run.wait() is Outcome.FAILED
         assert "is running a plan on this cluster: Upgrade Talos of hybrid" in run.text
-    assert world.log() == []
+    assert fake_cloud.log() == []
     assert start_or_attach(plan, cluster, target, runner=fake_runner).wait() is Outcome.DONE

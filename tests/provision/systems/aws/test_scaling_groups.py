@@ -106,10 +106,10 @@ def test_pending_voter_survives_faults_and_removal(instant: EmulatedAccount, clu
     plan = instant.plan(with_scaling_groups(cluster), only="aws/master-1")
     assert instant.execute(plan) is Outcome.DONE
     (voter,) = get_instances_by_group(instant)[GROUP]
-    world = instant.cloud._context
+    fake_cloud = instant.cloud._context
     now = [0.0]
-    slow = replace(world.settings.timings, pending_s=1, shutting_down_s=1)
-    world.settings, world.clock = replace(world.settings, timings=slow), lambda: now[-1]
+    slow = replace(fake_cloud.settings.timings, pending_s=1, shutting_down_s=1)
+    fake_cloud.settings, fake_cloud.clock = replace(fake_cloud.settings, timings=slow), lambda: now[-1]
     operation = AutoScalingGroup(instant.plan(with_scaling_groups(cluster))[STEP])
     with instant.acquire_runner() as (journal, context):
         context, aws = context.with_changes(results=journal.read_results(plan.run)), context.connections.aws

@@ -25,7 +25,7 @@ MAX_RETRY_GAP_S = 120.0
 MAX_LISTED_NODES = 8
 """A burst with more deletions is reported as one event, because autoscalers delete many nodes on purpose."""
 CONTROLLER_USER_PREFIXES = ("system:serviceaccount:", "system:kube-", "system:cloud-")
-"""User name prefixes of Kubernetes controllers. ``system:admin`` is a person."""
+"""User name prefixes of Kubernetes controllers. ``system:admin`` is a human user."""
 RECENT_REGISTRATION_S = 3600.0
 """A registration longer than this before a deletion is unrelated to it."""
 
@@ -87,7 +87,7 @@ def _format_seconds(seconds: float) -> str:
 
 
 def _find_deleter(rows: Sequence[EvidenceRow]) -> str:
-    """Return who deleted an object, preferring the user name that the API server recorded."""
+    """Return the actor that deleted an object, preferring the user name that the API server recorded."""
     names = [str(row.keys[key]) for row in rows for key in ("user", "actor", "who") if row.keys.get(key)]
     return next((name for name in names if ":" in name), names[0] if names else "")
 
