@@ -47,6 +47,7 @@ nav:
   - Guides:
       - python.md
       - capacity-planning.md
+      - latency.md
       - bring-up.md
       - bind.md
       - post-mortem.md
@@ -61,6 +62,7 @@ nav:
       - reference/snapshot.md
       - reference/json.md
       - reference/models.md
+      - reference/capacity.md
       - reference/emulator.md
       - faults.md
   - Evidence:

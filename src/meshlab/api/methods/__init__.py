@@ -1,0 +1,1 @@
+"""The analysis methods of `Cluster`, one mixin per subject. `api.analyses` combines them; start there."""

@@ -1,0 +1,180 @@
+"""The `Cluster` methods that analyse failures: steady states, simulations, availability and recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from meshlab.api import arguments
+from meshlab.api.arguments import Duration, Names
+from meshlab.api.methods.base import AnalysedDesign
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from meshlab.api.analysis.advice import RecoveryOptions
+    from meshlab.api.analysis.availability import Availability
+    from meshlab.api.analysis.failures import Simulation, SteadyState
+    from meshlab.parameters import Parameters
+    from meshlab.simulate import Scenario
+
+
+class FailureMethods(AnalysedDesign):
+    """Failure analyses; see `Cluster`."""
+
+    def fail(self, *components: Names) -> SteadyState:
+        """Compute the steady state of each service while components are down.
+
+        Failed members still count towards the quorum size. NotReady nodes and, on a bound cluster, anything else that
+        is already down count as failed.
+
+        Parameters
+        ----------
+        *components
+            Machines, zones, sites, links, groups or services.
+
+        Raises
+        ------
+        UnknownComponent
+            A component does not exist.
+        InputError
+            Failures of this kind of component are not modelled.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().fail("us-east-1a", "us-east-1b").to_frame().loc["etcd", "state"]
+        'no-quorum'
+        """
+        from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
+
+        design = self._prepare_design()
+        return SteadyState(
+            design,
+            resolve_failure_targets(self._with_topology(design), *components),
+            self._observe_state(design),
+        )
+
+    def scenarios(self) -> dict[str, Scenario]:
+        """Return the bundled scenarios that apply to this cluster, with their targets chosen by role.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> "lose-zone" in meshlab.reference().scenarios()
+        True
+        """
+        from meshlab.simulate.scenario.bundled import bundled_scenarios
+
+        return bundled_scenarios(self._validated_topology)
+
+    def simulate(
+        self,
+        scenario: Scenario | str | Path | None = None,
+        *,
+        fail: Names = (),
+        duration: Duration | None = None,
+        at: Duration | None = None,
+        horizon: Duration | None = None,
+        leaders: Mapping[str, str] | None = None,
+        replicates: int = 100,
+        seed: int = 0,
+        parameters: Parameters | str | Path | None = None,
+        workers: int = 1,
+    ) -> Simulation:
+        """Simulate a failure over time: elections, timeouts, reboots and recovery.
+
+        A bound cluster starts from its observed state: the current leaders, and members that are already down.
+
+        Parameters
+        ----------
+        scenario
+            A `Scenario`, a scenario file, or a name from `scenarios`. Pass this or `fail`.
+        fail
+            Components that fail together.
+        duration, at
+            How long they stay down (``"20m"``; by default permanently), and when they fail (default ``"1m"``).
+        horizon
+            Simulated time. The default is the scenario's; with `fail`, it leaves at least four hours for
+            recovery, or one hour after a permanent failure.
+        leaders
+            The initial leader of each Raft group; others are drawn at random.
+        replicates, seed
+            Number of runs, and the random seed. The same seed gives the same result.
+        parameters, workers
+            Calibrated timings or their file instead of the defaults, and the number of processes.
+
+        Raises
+        ------
+        InputError
+            The scenario does not apply, or an argument is invalid.
+        UnknownComponent
+            A component does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> outage = meshlab.reference().simulate(fail="us-east-1a", duration="20m", replicates=3)
+        >>> bool(outage.to_frame().loc["etcd", "degraded_p50_s"] > 1200)
+        True
+        """
+        from meshlab.api.analysis.failures import Simulation, build_scenario
+
+        design = self._prepare_design()
+        resolved_scenario = build_scenario(design, scenario, fail, duration, at, horizon, leaders)
+        return Simulation(
+            design, resolved_scenario, self._observe_state(design), replicates, seed, parameters, workers
+        )
+
+    def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
+        """Compute the exact long-run availability of each service from the failure and repair rates.
+
+        Parameters
+        ----------
+        service
+            One service instead of all.
+        seed
+            Random seed for the 90 % interval that uncertain rates give.
+
+        Raises
+        ------
+        UnknownComponent
+            There is no such service.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> round(meshlab.reference().availability().to_frame().loc["etcd", "downtime_min_per_year"])
+        7
+        """
+        from meshlab.api.analysis.availability import Availability
+
+        return Availability(self._prepare_design(), service and arguments.get_name(service), seed)
+
+    def advise(self, *down: Names) -> RecoveryOptions:
+        """List the recovery options of each Raft group, safest first, and the actions to avoid.
+
+        Parameters
+        ----------
+        *down
+            Components that are down. A bound cluster adds those observed to be down.
+
+        Raises
+        ------
+        UnknownComponent
+            A component does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> bool(meshlab.reference().advise("master-2").to_frame()["keeps_data"].all())
+        True
+        """
+        from meshlab.api.analysis.advice import RecoveryOptions, build_condition
+
+        state = self.fail(*down)
+        return RecoveryOptions(
+            self._validated_topology,
+            build_condition(self._validated_topology, state.down, state.stopped),
+            state.notes,
+        )

@@ -1,0 +1,263 @@
+"""The `Cluster` methods for capacity, cost and design search."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Self
+
+from meshlab.api import arguments
+from meshlab.api.arguments import Duration
+from meshlab.api.methods.base import AnalysedDesign
+
+if TYPE_CHECKING:
+    from datetime import date
+
+    from meshlab.api.analysis.capacity import Capacity, Cost
+    from meshlab.api.analysis.designs import Comparison, WorkerSizing
+    from meshlab.planning.inputs import TableSource, UsageSource
+    from meshlab.prometheus.client import Prometheus
+
+
+class PlanningMethods(AnalysedDesign):
+    """Capacity planning; see `Cluster`."""
+
+    def with_inputs(
+        self,
+        *,
+        prices: TableSource | None = None,
+        growth: TableSource | None = None,
+        requirements: TableSource | None = None,
+        usage: UsageSource | None = None,
+        prometheus: str | Prometheus | None = None,
+        selector: str = "",
+        history: Duration = "30d",
+    ) -> Self:
+        """Return the cluster with your tables and measurements, for `capacity`, `cost`, `explore` and `report`.
+
+        They override the tables in and beside the spec. Edits keep them; `save` does not write them.
+
+        Parameters
+        ----------
+        prices, growth, requirements
+            A CSV file, a DataFrame or a list of dicts.
+        usage
+            Prometheus range results (JSON), Grafana or plain CSV files, or DataFrames.
+        prometheus, history
+            A URL or a `meshlab.Prometheus`, and the period to read from it.
+        selector
+            PromQL label matchers that choose one cluster's series, such as ``cluster="prod"``.
+
+        Raises
+        ------
+        InputError
+            A cell is invalid, or no series matches the spec.
+        LiveError
+            Prometheus cannot be queried.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.reference().with_inputs(prices=[{"item": "omni", "price": "1200 USD/year"}])
+        >>> round(cluster.cost(samples=200).to_frame().loc["Omni subscription", "usd_per_month"])
+        100
+        """
+        from meshlab.planning.inputs import with_inputs
+
+        history_s = arguments.parse_duration("history", history)
+        with_tables = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
+        return with_inputs(
+            with_tables, usage=usage, prometheus=prometheus, selector=selector, history=history_s
+        )
+
+    def capacity(
+        self,
+        *,
+        horizon: Duration = "24mo",
+        growth: float | TableSource = 1.0,
+        usage: UsageSource | None = None,
+        prometheus: str | Prometheus | None = None,
+        selector: str = "",
+        requirements: TableSource | None = None,
+        on: date | str | None = None,
+        samples: int = 20_000,
+        seed: int = 0,
+    ) -> Capacity:
+        """Forecast when the cluster stops surviving the loss of a node or zone, and when each resource runs out.
+
+        Parameters
+        ----------
+        horizon
+            How long the cluster has to last.
+        growth
+            A factor applied to all growth rates, or your growth table.
+        usage, prometheus, selector, requirements
+            Measurements and minimum requirements; see `with_inputs`.
+        on
+            The date to start from; by default today.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+
+        Raises
+        ------
+        InputError
+            An argument or a table is invalid.
+        LiveError
+            Prometheus cannot be queried.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().update("worker-1", memory="64GiB").capacity(samples=200).fits
+        False
+        """
+        from numbers import Real
+
+        from meshlab.api.analysis.capacity import Capacity
+        from meshlab.planning.inputs import with_inputs
+
+        horizon_s = arguments.parse_duration("horizon", horizon)
+        day = arguments.parse_date(on)
+        growth_table: Any = None if isinstance(growth, Real) else growth
+        growth_factor = arguments.check_number("growth", growth) if growth_table is None else 1.0
+        design = with_inputs(self._prepare_design(), growth=growth_table, requirements=requirements)
+        design = with_inputs(
+            design, usage=usage, prometheus=prometheus, selector=selector, day=day if on else None
+        )
+        return Capacity(design, horizon_s, growth_factor, day, samples=samples, seed=seed)
+
+    def cost(
+        self,
+        *,
+        prices: TableSource | None = None,
+        live_prices: bool = True,
+        samples: int = 20_000,
+        seed: int = 0,
+    ) -> Cost:
+        """Estimate the monthly bill in USD. An unknown price is NaN.
+
+        Parameters
+        ----------
+        prices
+            Your prices, which override all others; see `with_inputs`.
+        live_prices
+            Whether a cluster that is bound to AWS uses the Pricing API. If that fails, a note says so and the
+            bundled prices apply.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+
+        Raises
+        ------
+        InputError
+            An argument or a table is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().cost(samples=200).total_usd_per_month > 1000
+        True
+        """
+        from meshlab.api.analysis.capacity import Cost
+        from meshlab.planning.inputs import with_inputs
+
+        design = with_inputs(self._validated_topology, prices=prices)
+        aws = None
+        if live_prices and (binding := getattr(self, "binding", None)):
+            from meshlab.live.aws.prices import create_pricing_session
+
+            aws = create_pricing_session(binding.target)
+        return Cost(design, aws=aws, required=False, samples=samples, seed=seed)
+
+    def size_workers(self, horizon: Duration = "24mo", *, on: date | str | None = None) -> WorkerSizing:
+        """Find when the cluster stops surviving the loss of a node, host or zone, and the cheapest fix.
+
+        Parameters
+        ----------
+        horizon
+            How long the fix has to last. Growth and prices come from the spec or from `with_inputs`.
+        on
+            The day to start from; by default today.
+
+        Raises
+        ------
+        InputError
+            An argument or one of your tables is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.new_cluster("lab", cores=8, memory="16GiB", monthly_cost=40)
+        >>> sizing = cluster.add_workload("shop", replicas=6, memory="6GiB").size_workers()
+        >>> sizing.status, len(sizing.fixed.workers)
+        ('lost', 4)
+        """
+        from meshlab.api.analysis.designs import WorkerSizing
+
+        return WorkerSizing(
+            self._with_topology(self._prepare_design()),
+            arguments.parse_duration("horizon", horizon),
+            arguments.parse_date(on),
+        )
+
+    def explore(
+        self,
+        *,
+        horizon: Duration = "24mo",
+        budget: float | None = None,
+        min_availability: Mapping[str, float | str] | None = None,
+        max_latency: Mapping[str, Duration] | None = None,
+        load: float = 0.0,
+        service: str = "",
+        samples: int = 4_000,
+        seed: int = 0,
+        **dimensions: Any,
+    ) -> Comparison:
+        """Compare variants of the design by downtime, latency, headroom and cost, and recommend one.
+
+        Parameters
+        ----------
+        horizon, budget, min_availability, max_latency
+            Limits: how long resources must last, USD per month, availability by service, p99 by request.
+        load
+            Requests per second at which latency is compared.
+        service
+            Compare by this service's downtime only.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+        **dimensions
+            Values to try, such as ``workers=[4, 5]``; see `dimensions`. By default, the usual ones.
+
+        Raises
+        ------
+        InputError
+            A dimension, value or limit is unknown, or does not apply to this cluster.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> list(meshlab.reference().explore(masters=[3, 5], samples=200).to_frame().index)
+        ['today', 'masters=5']
+        """
+        from meshlab.api.analysis.designs import compare
+
+        options = {"load": load, "service": service, "samples": samples, "seed": seed}
+        min_availability = arguments.check_mapping("min_availability", min_availability, "{'etcd': 0.9999}")
+        max_latency = arguments.check_mapping("max_latency", max_latency, "{'api-write': '50ms'}")
+        return compare(
+            self._prepare_design(), dimensions, horizon, budget, min_availability, max_latency, options
+        )
+
+    def dimensions(self) -> dict[str, tuple[str, ...]]:
+        """Return the dimensions that `explore` can vary in this cluster, with their possible values.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().dimensions()["masters"]
+        ('3', '5')
+        """
+        from meshlab.planning.explore.dimensions import list_applicable_dimensions
+
+        return {
+            name.replace("-", "_"): values
+            for name, values in list_applicable_dimensions(self._validated_topology).items()
+        }
