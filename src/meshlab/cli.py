@@ -16,7 +16,7 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
-from meshlab.commands import ctrl_c, design, getting_started, init, snapshot
+from meshlab.commands import ctrl_c, design, getting_started, init, simulate, snapshot
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as credential_commands
 from meshlab.commands.bringup import doctor, drift, export, journals, media, pause
@@ -49,7 +49,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "show": design.show,
         "import": design.import_,
         "snapshot": snapshot.snapshot,
-        "simulate": design.simulate,
+        "simulate": simulate.simulate,
     },
     "Capacity": {
         "availability": availability.availability,

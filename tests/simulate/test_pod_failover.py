@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from meshlab.api.analysis.availability import Availability
-from meshlab.api.analysis.failures import Simulation, SteadyState
+from meshlab.api.analysis.failures import SteadyState
+from meshlab.api.analysis.simulation import Simulation
 from meshlab.availability import availability, tolerance
 from meshlab.model import InputError, State, Topology
 from meshlab.model.components import LoadBalancer, RaftGroup, Workload

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
 
     from meshlab.api.analysis.advice import RecoveryOptions
     from meshlab.api.analysis.availability import Availability
-    from meshlab.api.analysis.failures import Simulation, SteadyState
+    from meshlab.api.analysis.failures import SteadyState
+    from meshlab.api.analysis.simulation import Simulation
     from meshlab.parameters import Parameters
     from meshlab.simulate import Scenario
 
@@ -118,7 +119,7 @@ class FailureMethods(AnalysedDesign):
         >>> bool(outage.to_frame().loc["etcd", "degraded_p50_s"] > 1200)
         True
         """
-        from meshlab.api.analysis.failures import Simulation, build_scenario
+        from meshlab.api.analysis.simulation import Simulation, build_scenario
 
         design = self._prepare_design()
         resolved_scenario = build_scenario(design, scenario, fail, duration, at, horizon, leaders)

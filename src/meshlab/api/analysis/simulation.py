@@ -1,0 +1,228 @@
+"""The course of a failure or of maintenance over time (`Cluster.simulate`)."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments
+from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME, resolve_failure_targets
+from meshlab.api.arguments import Duration, Names
+from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
+from meshlab.model import InputError, Topology, units
+from meshlab.model.scope import compute_scope
+from meshlab.parameters import Parameters
+from meshlab.parameters.overrides import with_file
+from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
+from meshlab.views.progress_bar import NotebookProgressBar
+from meshlab.views.shortlist import get_simulated_impact, most_affected
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from meshlab.api.live.binding import InitialClusterState
+    from meshlab.views.panels.scenarios import ScenarioPanel
+
+HOUR_S = 3600.0
+
+
+def build_scenario(
+    topology: Topology,
+    scenario: Scenario | str | Path | None,
+    fail: Names = (),
+    duration: Duration | None = None,
+    at: Duration | None = None,
+    horizon: Duration | None = None,
+    leaders: Mapping[str, str] | None = None,
+) -> Scenario:
+    """Build the scenario that the arguments of `Cluster.simulate` describe."""
+    names = resolve_failure_targets(topology, () if fail is None else fail)
+    if (scenario is None) == (not names):
+        raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
+    if scenario is None:
+        start_s = 60.0 if at is None else arguments.parse_duration("at", at, allow_zero=True)
+        duration_s = math.inf if duration is None else arguments.parse_duration("duration", duration)
+        end_s = start_s + (HOUR_S if duration is None else duration_s + max(4 * HOUR_S, duration_s))
+        title = f"{format_name_list(names)} down" + (
+            "" if duration is None else f" for {units.humanize_duration(duration_s)}"
+        )
+        scenario = Scenario(title, end_s, tuple(Fault.fail(name, start_s, duration_s) for name in names))
+    elif duration is not None or at is not None:
+        raise InputError.single(
+            "simulate", "duration= and at= apply to fail= only", "a scenario sets its own fault times"
+        )
+    elif not isinstance(scenario, (Scenario, str, Path)) or (
+        scenario in topology and not Path(str(scenario)).exists()
+    ):
+        hint = "to fail components, use simulate(fail=...)"
+        raise InputError.single(
+            "simulate", f"{getattr(scenario, 'name', scenario)!r} is not a scenario", hint
+        )
+    elif not isinstance(scenario, Scenario):
+        scenario = load_scenario(os.path.expanduser(scenario), topology)  # noqa: PTH111 - keeps names as text
+    end_s = scenario.horizon if horizon is None else arguments.parse_duration("horizon", horizon)
+    requested_leaders = arguments.check_mapping("leaders", leaders, "{'etcd': machine}")
+    initial_leaders = {
+        **scenario.initial,
+        **{group: arguments.get_name(leader) for group, leader in requested_leaders.items()},
+    }
+    return replace(scenario, horizon=end_s, initial=initial_leaders)
+
+
+class Simulation(Result):
+    """Downtime per service over many runs of a scenario. Returned by `Cluster.simulate`.
+
+    `observed` is the live state to start from, if any. `workers` counts processes, not nodes. `scheduler` is
+    the address of a Dask scheduler (``tcp://HOST:8786``); empty runs the replicates locally.
+
+    Attributes
+    ----------
+    scenario
+        What was simulated, including the observed state.
+    prediction
+        The timeline of every replicate.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        scenario: Scenario,
+        observed: InitialClusterState | None,
+        replicates: int,
+        seed: int,
+        parameters: Parameters | str | Path | None,
+        workers: int,
+        *,
+        scheduler: str = "",
+        progress: Callable[[int, int], None] | None = None,
+    ) -> None:
+        if isinstance(parameters, str | Path):
+            parameters = with_file(Parameters.defaults(), Path(parameters).expanduser(), topology)
+        elif not isinstance(parameters, Parameters | None):
+            raise InputError.single(
+                "parameters", "expected Parameters or the path of a CSV or calibration file"
+            )
+        self._topology = topology
+        self._observed = observed
+        self._parameters = parameters
+        self.coverage = compute_scope(topology)
+        self.scenario = self._apply_observed_state(scenario)
+        with NotebookProgressBar("Simulating") as bar:
+            self.prediction = simulate(
+                topology,
+                self.scenario,
+                replicates=arguments.check_integer("replicates", replicates, 1, 1_000_000),
+                seed=arguments.check_integer("seed", seed, 0),
+                parameters=parameters,
+                workers=arguments.check_integer("workers", workers, 1, 1024),
+                scheduler=scheduler,
+                progress=progress or bar.update,
+            )
+
+    def _apply_observed_state(self, scenario: Scenario) -> Scenario:
+        return self._observed.apply_to(scenario) if self._observed else scenario
+
+    @property
+    def title(self) -> str:
+        services = self.prediction.services
+        downtimes = [
+            f"{name} {'at least ' if forecast.truncated else ''}{units.humanize_duration(forecast.p95)}"
+            for name, forecast in sorted(services.items(), key=lambda item: -item[1].p95)
+            if forecast.p95
+        ]
+        degraded_names = [name for name, forecast in services.items() if forecast.degraded_p50]
+        if downtimes:
+            outcome = f"p95 downtime {format_name_list(downtimes, 3)}"
+        else:
+            outcome = "no downtime at p95" if services else "no services"
+        if self.coverage.missing:
+            outcome = (
+                f"{outcome}; otherwise {INCOMPLETE_IMPORT_OUTCOME}"
+                if downtimes
+                else INCOMPLETE_IMPORT_OUTCOME
+            )
+        return f"{self.scenario.name}: {outcome}" + (
+            f"; degraded: {format_name_list(degraded_names)}" if degraded_names else ""
+        )
+
+    @property
+    def notes(self) -> Sequence[str]:
+        prediction = self.prediction
+        horizon = units.humanize_duration(prediction.horizon)
+        method = f"{prediction.replicates} replicates of {horizon}, seed {prediction.seed}."
+        return (*prediction.notes, *(self._observed.notes if self._observed else ()), method)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return downtime and time degraded in seconds, by service.
+
+        ``recovered`` is False if any replicate ended during an outage; the downtime is then a lower bound.
+        """
+        rows = (
+            (
+                name,
+                forecast.p05,
+                forecast.p50,
+                forecast.p95,
+                forecast.mean,
+                forecast.degraded_p50,
+                not forecast.truncated,
+            )
+            for name, forecast in self.prediction.services.items()
+        )
+        downtime_columns = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
+        return build_frame(
+            rows, {"service": str, **downtime_columns, "degraded_p50_s": float, "recovered": bool}
+        )
+
+    def _display_frame(self) -> pd.DataFrame:
+        names = most_affected(self._topology, get_simulated_impact(self.prediction), None)
+        return self.to_frame().loc[names].drop(columns=["downtime_p05_s", "downtime_mean_s"])
+
+    def intervals(self) -> pd.DataFrame:
+        """Return every state interval: ``replicate``, ``component``, ``state``, ``start_s``, ``end_s``, ``cause``."""
+        import pandas as pd
+
+        return pd.DataFrame(self.to_dict()["intervals"])
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab simulate --json``."""
+        return self.prediction.to_dict()
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw the timeline of the replicate nearest to the median, on `ax` or on a new figure."""
+        from meshlab.views.plots.timeline import plot_timeline
+
+        title = f"{self.scenario.name}: a typical run"
+        typical_run = self.prediction.typical()
+        return finish_plot(
+            plot_timeline(typical_run, topology=self._topology, title=title, zoom=True, ax=ax), ax, self.title
+        )
+
+    def widget(self, folder: str | Path | None = None) -> ScenarioPanel:
+        """Return a panel to choose among this scenario, the bundled ones and the YAML files in `folder`."""
+        from meshlab.views.panels.scenarios import ScenarioPanel
+
+        arguments.require_widgets()
+        files = sorted(Path(folder).expanduser().glob("*.y*ml")) if folder else []
+        choices: dict[str, Scenario | Path] = {
+            **bundled_scenarios(self._topology),
+            **{f.name: f for f in files},
+        }
+        return ScenarioPanel(
+            self._topology,
+            choices | {self.scenario.name: self.scenario},
+            self.scenario.name,
+            replicates=self.prediction.replicates,
+            seed=self.prediction.seed,
+            parameters=self._parameters,
+            prepare=lambda scenario: (
+                scenario if scenario is self.scenario else self._apply_observed_state(scenario)
+            ),
+        )

@@ -1,0 +1,92 @@
+"""The `simulate` command."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from meshlab.commands.output import (
+    Json,
+    Seed,
+    Spec,
+    errors_as_options,
+    load_topology,
+    parse_duration_option,
+    print_result,
+    progress_bar,
+    table,
+)
+
+if TYPE_CHECKING:
+    from meshlab.simulate.layers.objectives import ServiceOutlook
+
+
+def simulate(
+    spec: Spec,
+    scenario: Annotated[
+        Path, typer.Option("--scenario", help="a scenario file, or a bundled name such as lose-master")
+    ],
+    replicates: Annotated[int, typer.Option(min=1, help="number of simulation runs")] = 100,
+    seed: Seed = 0,
+    workers: Annotated[int, typer.Option(min=1, help="number of processes; does not affect the result")] = 1,
+    scheduler: Annotated[str, typer.Option(help="run on this Dask scheduler: tcp://HOST:8786")] = "",
+    measured: Annotated[
+        Path | None,
+        typer.Option("--parameters", help="parameters from `calibrate` (.calibration.json) or a CSV"),
+    ] = None,
+    as_json: Json = False,
+    horizon: Annotated[
+        str | None, typer.Option(help="time to simulate instead of the scenario's horizon, for example 4h")
+    ] = None,
+) -> None:
+    """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
+    from meshlab.api.analysis.simulation import Simulation, build_scenario
+    from meshlab.model.scope import PARTIAL_RESULT
+    from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
+
+    topology = load_topology(spec)
+    experiment = build_scenario(topology, scenario)
+    if horizon is not None:
+        experiment = replace(
+            experiment, horizon=parse_duration_option("--horizon", horizon, "for example 30m, 4h")
+        )
+    with errors_as_options(), progress_bar("replicates") as progress:
+        result = Simulation(
+            topology,
+            experiment,
+            observed=None,
+            replicates=replicates,
+            seed=seed,
+            parameters=measured,
+            workers=workers,
+            scheduler=scheduler,
+            progress=lambda done, _: progress(done, replicates, ""),
+        )
+    prediction = result.prediction
+    displayed_services = most_affected(topology, get_simulated_impact(prediction))
+    rows = [[name, *_format_downtime_cells(prediction.services[name])] for name in displayed_services]
+    title = (
+        f"{experiment.name}: seconds down in {experiment.horizon:g} s, {replicates} replicates, seed {seed}"
+    )
+    columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
+    lines = [table(title, columns, rows)] if rows else []
+    if result.coverage.missing:
+        lines.insert(0, PARTIAL_RESULT)
+    lines += describe_omitted(len(prediction.services) - len(displayed_services), "--json")
+    print_result(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
+
+
+def _format_downtime_cells(forecast: ServiceOutlook) -> list[str]:
+    """Format one service's downtime. Values are marked as lower bounds if the simulation ended before recovery."""
+    bound_prefix = "≥" if forecast.truncated else ""
+    return [
+        *(
+            f"{bound_prefix}{seconds:.1f}"
+            for seconds in (forecast.mean, forecast.p05, forecast.p50, forecast.p95)
+        ),
+        f"{forecast.availability:.6f}",
+        f"{'≥' if forecast.still_degraded else ''}{forecast.degraded_p50:.1f}",
+    ]
