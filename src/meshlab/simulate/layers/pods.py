@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from itertools import count, groupby
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model.components import Workload
 from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
@@ -35,6 +35,18 @@ if TYPE_CHECKING:
     from meshlab.simulate.layers.control_plane import ControlPlaneHistory
     from meshlab.simulate.scenario.kinds.interface import Window
     from meshlab.simulate.streams import RandomStreams
+
+
+class ReadyPeriod(NamedTuple):
+    """A period in which one pod is ready on `machine`. `end` is infinite if the pod stays ready."""
+
+    start: float
+    end: float
+    machine: str
+    cause: str
+    """Why the period ends."""
+    is_graceful: bool
+    """Whether the pod got SIGTERM at the end, as in a drain or a clean reboot, and could hand over its work."""
 
 
 @dataclass
@@ -71,6 +83,7 @@ class PodSimulation:
         self._controllers = subtract_track(control.controller, union_tracks(Track(False), *failed))
         """Whether a working controller-manager is leader, over time."""
         self._bindings: dict[Pod, list[_Binding]] = {}
+        self._ready_periods: dict[str, list[list[ReadyPeriod]]] = {}
         self._pending: set[Pod] = set()
         self._reported_pending: set[Pod] = set()
         self._volume_detach_times: dict[Pod, float] = {}
@@ -242,11 +255,10 @@ class PodSimulation:
             return IntervalBuilder(workload.name).build(self._horizon)
         # Each change is (time, +1 or -1 ready pods, replica, cause).
         changes = [(0.0, 0, 0, "")]
-        for replica in range(len(initial_nodes)):
-            for binding in self._get_bindings((workload_id, replica)):
-                for start, end, cause in self._iter_ready_periods(workload, binding):
-                    ready_cause = f"a pod is ready on {binding.machine}" if start else ""
-                    changes += [(start, 1, replica, ready_cause), (end, -1, replica, cause)]
+        for replica, periods in enumerate(self.list_ready_periods(workload)):
+            for period in periods:
+                ready_cause = f"a pod is ready on {period.machine}" if period.start else ""
+                changes += [(period.start, 1, replica, ready_cause), (period.end, -1, replica, period.cause)]
         builder = IntervalBuilder(workload.name)
         required_count = required_pods(workload, len(initial_nodes))
         ready_by_replica: Counter[int] = Counter()
@@ -266,6 +278,26 @@ class PodSimulation:
                 f"{ready_count} of {len(initial_nodes)} pods ready: {first_cause or 'pods are Pending'}",
             )
         return builder.build(self._horizon)
+
+    def list_ready_periods(self, workload: Workload) -> list[list[ReadyPeriod]]:
+        """Return the ready periods of each replica, by start time. Every call gives the same result.
+
+        Two periods of one replica overlap while a pod on a partitioned node still runs beside its replacement.
+        """
+        if workload.name not in self._ready_periods:
+            workload_id = self._cluster.workload_index[workload.name]
+            clean_stops = self._faults.clean_stops
+            self._ready_periods[workload.name] = [
+                sorted(
+                    ReadyPeriod(
+                        start, end, binding.machine, cause, end in clean_stops.get(binding.machine, ())
+                    )
+                    for binding in self._get_bindings((workload_id, replica))
+                    for start, end, cause in self._iter_ready_periods(workload, binding)
+                )
+                for replica in range(len(self._initial_placement.nodes[workload.name]))
+            ]
+        return self._ready_periods[workload.name]
 
     def _iter_ready_periods(self, workload: Workload, binding: _Binding) -> Iterator[Window]:
         """Yield the periods in which a pod is ready, each with the cause of its end."""
