@@ -9,12 +9,12 @@ from meshlab.model import Topology
 from meshlab.model.spec import dump, parse
 
 
-def import_diagram(tmp_path: Path, *lines: str, words: str = "", **said_as: str) -> Imported:
+def import_diagram(tmp_path: Path, *lines: str, words: str = "", **element_kinds: str) -> Imported:
     """Import a flowchart preceded by the prose in `words`, and check that its spec round-trips."""
     file = tmp_path / "design.md"
     drawing = "\n".join(("```mermaid", "flowchart LR", *lines, "```", ""))
     file.write_text(f"{words}\n\n{drawing}", encoding="utf-8")
-    design = import_design(file, said_as=said_as)
+    design = import_design(file, element_kinds=element_kinds)
     assert parse(dump(design.topology)).components == design.topology.components
     return design
 

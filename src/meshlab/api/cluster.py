@@ -55,7 +55,7 @@ class Cluster(Analyses):
     captured: CapturedState | None = field(default=None, kw_only=True)
     """The snapshot that is used instead of live systems, after `Snapshot.cluster`."""
     questions: tuple[UnclassifiedItem, ...] = field(default=(), kw_only=True)
-    """Parts of an imported design that were not recognised. Classify them with ``import_design(said_as=...)``."""
+    """Parts of an imported design that were not recognised. Classify them with ``import_design(element_kinds=...)``."""
 
     def bind(
         self,

@@ -134,7 +134,7 @@ def reference() -> Cluster:
 
 def import_design(
     *files: str | Path,
-    said_as: Mapping[str, str] | None = None,
+    element_kinds: Mapping[str, str] | None = None,
     beside: Sequence[PartialSpec] = (),
     path: str | Path | None = None,
 ) -> Cluster:
@@ -145,7 +145,7 @@ def import_design(
     *files
         Omni templates, talconfig, Talos machine configs, Terraform, kubectl output, or documents with Mermaid
         or PlantUML diagrams. Where two disagree, the first one wins.
-    said_as
+    element_kinds
         The kinds of diagram elements that are not recognised: ``{"lb": "load-balancer"}``.
     beside
         Facts from another source, such as a running cluster. They take precedence over the files.
@@ -171,7 +171,7 @@ def import_design(
     files = files if path is None else (path, *files)
     if not files and not beside:
         raise InputError.single("import_design", "pass at least one file")
-    imported = importers.import_design(*map(_expand_home, files), said_as=said_as, beside=beside)
+    imported = importers.import_design(*map(_expand_home, files), element_kinds=element_kinds, beside=beside)
     return Cluster(**get_topology_fields(imported.topology), questions=imported.questions)
 
 

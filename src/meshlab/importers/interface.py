@@ -53,10 +53,10 @@ class Importer(Protocol):
     def recognises(self, file: str, text: str) -> bool:
         """Return whether the file's name or text matches this format."""
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return only what the text specifies. Defaults are applied later, for all formats.
 
-        `said_as` maps names in the document to the kinds that the user assigned to them.
+        `element_kinds` maps names in the document to the kinds that the user assigned to them.
 
         Raises
         ------

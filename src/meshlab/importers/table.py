@@ -90,7 +90,7 @@ DIAGRAM_LIMITS = Limits(size=2.0**18)
 
 def import_design(
     *files: str | Path,
-    said_as: Mapping[str, str] | None = None,
+    element_kinds: Mapping[str, str] | None = None,
     beside: Sequence[PartialSpec] = (),
     path: str | Path | None = None,
     base: Topology | None = None,
@@ -101,7 +101,7 @@ def import_design(
     ----------
     files
         The documents. On a conflict the earlier one wins, and a gap records it.
-    said_as
+    element_kinds
         The kinds of ambiguous elements, by their names in the documents: ``{"lb": "load-balancer"}``.
     beside
         Partial specs from other sources, such as a running cluster. They take precedence over the files.
@@ -117,7 +117,7 @@ def import_design(
     """
     if path is not None:
         files = (path, *files)
-    reader = _SourceReader(said_as or {}, base)
+    reader = _SourceReader(element_kinds or {}, base)
     specs_by_file = reader.read(files)
     _require_single_cluster(specs_by_file)
     for file, partial in specs_by_file.items():
@@ -195,8 +195,8 @@ def _select_importer(file: str, text: str) -> Importer:
 class _SourceReader:
     """Reads the inputs of one import. The files of a Terraform module belong together, as do all Kubernetes objects."""
 
-    def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
-        self.said_as = said_as
+    def __init__(self, element_kinds: Mapping[str, str], base: Topology | None) -> None:
+        self.element_kinds = element_kinds
         self.base = base
         self.specs_by_file: dict[str, PartialSpec] = {}
         self.releases: list[Record] = []
@@ -286,7 +286,7 @@ class _SourceReader:
         elif isinstance(_select_importer(file, text), Kubectl):
             self._add(parse_intact_export(text, file))
         else:
-            self.specs_by_file[file] = import_text(text, file, self.said_as)
+            self.specs_by_file[file] = import_text(text, file, self.element_kinds)
 
     def _read_folder(self, folder: str) -> None:
         skipped_by_reason: dict[str, list[str]] = {}
@@ -370,7 +370,7 @@ def _read_normalized_text(file: str) -> str:
     return read_text(file, JSON_LIMITS).removeprefix("\ufeff").replace("\r\n", "\n")
 
 
-def import_text(text: str, file: str, said_as: Mapping[str, str] | None = None) -> PartialSpec:
+def import_text(text: str, file: str, element_kinds: Mapping[str, str] | None = None) -> PartialSpec:
     """Import a text in any supported format, or raise `InputError`. `file` is the name used in messages."""
     if is_helm_values(file, text):
         raise InputError.single(
@@ -389,7 +389,7 @@ def import_text(text: str, file: str, said_as: Mapping[str, str] | None = None) 
             raise InputError.single(file, message, hint, 1)
         if len(text) > DIAGRAM_LIMITS.with_env_overrides().size:
             raise make_limit_error(file, "is too large to import as a diagram", "size")
-    return matching_importer.read(text, file, said_as or {})
+    return matching_importer.read(text, file, element_kinds or {})
 
 
 def _derive_cluster_name(stem: str) -> str:

@@ -65,7 +65,7 @@ class ClusterApi:
         """Return whether the text uses a Cluster API group."""
         return bool(_CLUSTER_API_VERSION_PATTERN.search(text))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the template's machines. Raise `InputError` if it has neither a control plane nor workers."""
         text = _substitute_variables(text, file)
         undefined_variables = tuple(dict.fromkeys(variable[1] for variable in _VARIABLE.finditer(text)))

@@ -97,7 +97,7 @@ class Inventory:
         cells = re.split(r"[,;\t]", text[:1000].partition("\n")[0].lower())
         return file.lower().endswith(SUFFIXES) or sum(re.sub(r"[\W_]", "", c) in _HEADERS for c in cells) > 1
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machines. An empty cell is unknown; unused rows and columns are listed.
 
         Raises

@@ -46,7 +46,7 @@ class Kubectl:
         """Return whether the text contains Kubernetes objects."""
         return has_objects(text)
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Import one file; see `import_snapshot`."""
         snapshot = snapshot_from_exports([parse_intact_export(text, file)])
         partial_spec = import_snapshot(snapshot)

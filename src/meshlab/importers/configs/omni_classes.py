@@ -28,7 +28,7 @@ class OmniClasses:
         """Return whether the text has a resource of the machine class type."""
         return bool(_RESOURCE.search(text))
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machine fields of each class. Other provider data, which may hold secrets, is ignored."""
         if text.lstrip().startswith("{"):
             resources = [(as_mapping(data), file, 0) for data in parse_json_documents(text, file)]

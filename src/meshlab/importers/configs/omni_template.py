@@ -45,7 +45,7 @@ class OmniTemplate:
             for entry in text.split("\n---")
         )
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the cluster and its machines, with patches applied.
 
         Raises

@@ -55,7 +55,7 @@ class Talconfig:
         """Return whether the text has the keys ``clusterName``, ``nodes`` and ``hostname``."""
         return all(key.search(text) for key in _REQUIRED_KEY_PATTERNS)
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings, with patches applied.
 
         Raises

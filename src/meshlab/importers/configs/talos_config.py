@@ -34,7 +34,7 @@ class TalosConfig:
             or _MACHINE_CONFIG_RESOURCE_PATTERN.search(text)
         )
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings. Keys and tokens are not read."""
         documents = parse_documents(text, file)
         resources_by_node = {

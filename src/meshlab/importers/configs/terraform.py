@@ -41,7 +41,7 @@ class Terraform:
         is_object = text.lstrip()[:1] == "{"
         return is_object and (file.endswith(".tf.json") or '"terraform_version"' in text[:4_000])
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machines and their networking. Raise `InputError` if the file is invalid or has no resources."""
         data = parse_json(text, file, _HINT)
         resources = _TerraformJsonReader(data).resources()

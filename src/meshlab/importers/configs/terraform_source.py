@@ -59,7 +59,7 @@ class TerraformSource:
             _TERRAFORM_BLOCK_PATTERN.search(text)
         )
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Import one text without its local modules. Raise `InputError` for invalid HCL or no supported machines."""
         return self._build_spec(None, parse(text, file), file)
 

@@ -48,7 +48,7 @@ class Topf:
         """Return whether the text has the keys ``clusterEndpoint``, ``nodes`` and ``host``."""
         return all(key.search(text) for key in _REQUIRED_KEY_PATTERNS)
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Return the machines and cluster settings, with patches applied.
 
         Raises

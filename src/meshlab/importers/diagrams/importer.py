@@ -38,10 +38,10 @@ class DiagramImporter:
         """Accept any text, as the fallback importer. `read` reports a missing diagram."""
         return True
 
-    def read(self, text: str, file: str, said_as: Mapping[str, str]) -> PartialSpec:
+    def read(self, text: str, file: str, element_kinds: Mapping[str, str]) -> PartialSpec:
         """Import the diagrams and prose. Raise `InputError` if they contain no machines.
 
-        `said_as` maps the ids or labels of diagram elements to the kinds that the user assigned with ``--as``.
+        `element_kinds` maps the ids or labels of diagram elements to the kinds that the user assigned with ``--as``.
         """
         document = extract_diagrams(text, file)
         rows = parse_host_tables(document.prose, Path(file).name)
@@ -59,7 +59,7 @@ class DiagramImporter:
         prose = DesignProse(document.prose, name)
         diagram_specs: list[PartialSpec] = []
         for diagram in document.diagrams:
-            diagram_specs.append(self._import_diagram(diagram, prose, file, said_as))
+            diagram_specs.append(self._import_diagram(diagram, prose, file, element_kinds))
             if diagram_specs[-1].parts:
                 check_machine_limit((len(spec.find_all(Machine)) for spec in diagram_specs), file)
         diagram_specs = list(flag_possible_duplicates(_keep_single_cluster(diagram_specs)))
@@ -84,7 +84,7 @@ class DiagramImporter:
         )
 
     def _import_diagram(
-        self, diagram: Diagram, prose: DesignProse, file: str, said_as: Mapping[str, str]
+        self, diagram: Diagram, prose: DesignProse, file: str, element_kinds: Mapping[str, str]
     ) -> PartialSpec:
         """Import one diagram, listing any unreadable or unsupported content as skipped."""
         name = Path(file).name
@@ -93,7 +93,7 @@ class DiagramImporter:
             chart = reader(diagram.text, name, diagram.line)
         except InputError as error:
             return PartialSpec(left_out=tuple(f"{p.file}:{p.line}: {p.message}" for p in error.problems))
-        partial_spec = interpret_diagram(chart, prose, name, said_as)
+        partial_spec = interpret_diagram(chart, prose, name, element_kinds)
         syntax_notes = tuple(f"{name}:{problem.line}: {problem.message}" for problem in chart.unread)
         empty_notes = (
             () if partial_spec.parts else (f"{name}:{diagram.line}: the diagram contains no machines",)
