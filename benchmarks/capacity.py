@@ -1,21 +1,37 @@
-"""Benchmark the capacity forecast of the reference design against a per-sample Python loop.
+"""Benchmark capacity planning: the forecast's sampling, and the planning commands on a large cluster.
 
 `forecast` computes quantiles for all limited resources, vectorised over Monte Carlo samples ("worlds" in the
 output). The baseline draws from the same table with numpy, one sample at a time. The medians of both must
-agree.
+agree. Target: 200,000 samples per second.
 
-Target: 200,000 samples per second. Reports the best CPU and wall time of several runs; on a busy machine only
-CPU time is meaningful. `--small` uses 2,000 samples, and 500 for the baseline.
+`capacity --usage`, `explore` and `report` each run in a new process, on a cluster with ten pods per worker and a month
+of memory use for every node and workload. Their CPU time includes start-up and reading the files. It is compared with
+that of the N+1 table alone, on the loaded cluster. Targets at 600 workers: 3, 8 and 8 times the table, within 1 GiB.
+
+Reports CPU time, which is also meaningful on a busy machine. `--small` uses 2,000 samples and 6 workers.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import argparse
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from datetime import date, timedelta
+from pathlib import Path
+from random import Random
 
 import numpy as np
+import yaml
 from common import Document, Row, parse_options, print_results, time_best_of
 
+import meshlab
 from meshlab.model import Topology
+from meshlab.model.scheduling import n_plus_one, place
 from meshlab.model.spec import reference
 from meshlab.planning.capacity import forecast
 from meshlab.planning.capacity.fits import get_data_disk_bytes
@@ -30,6 +46,9 @@ SMALL_SAMPLES = 2_000
 SMALL_BASELINE_SAMPLES = 500
 MEDIAN_TOLERANCE = {False: 0.06, True: 0.25}
 """Keyed by `--small`. The largest standard error of a median is 1.5 % with 5,000 samples and 5 % with 500."""
+LAST_SAMPLE = date(2026, 12, 30)
+HISTORY_DAYS = 30
+TARGET_RATIOS = {"capacity": 3, "explore": 8, "report": 8}
 
 
 def forecast_one_sample(
@@ -147,5 +166,144 @@ def measure(small: bool) -> list[Document]:
     ]
 
 
+def build_spec(workers: int) -> Document:
+    """Return a cluster in three AWS zones. A third of the workloads each has anti-affinity or zone spread."""
+    rng = Random(0)
+    zones = [f"us-east-1{letter}" for letter in "abc"]
+    control_plane = [f"cp-{n}" for n in range(3)]
+    machines = [
+        {
+            "name": name,
+            "role": "control-plane" if name in control_plane else "worker",
+            "zone": zones[n % 3],
+            "address": f"10.{n % 3}.{1 + n // 600}.{10 + n // 3 % 200}",
+            "instance-type": "m6i.4xlarge",
+            "cores": 16,
+            "memory": "64GiB",
+            "reserved-cores": 0.5,
+            "reserved-memory": "1GiB",
+            "disks": [{"name": "xvda", "size": "100GiB", "medium": "gp3", "system": True}],
+            "fails": "0.5/y",
+            "repair": "10m",
+        }
+        for n, name in enumerate([*control_plane, *(f"worker-{n}" for n in range(workers))])
+    ]
+    rules: list[Document] = [
+        {},
+        {"anti-affinity": [{"topology": "node"}]},
+        {"spread": [{"topology": "zone"}]},
+    ]
+    applications = [
+        {
+            "name": f"app-{n}",
+            "replicas": 5,
+            "cores": rng.choice((0.25, 0.5, 1, 1.5)),
+            "memory": f"{rng.choice((1, 2, 4, 6))}GiB",
+            **rules[n % 3],
+        }
+        for n in range(2 * workers)
+    ]
+    return {
+        "meshlab": "v1",
+        "name": "benchmark",
+        "sites": [
+            {
+                "name": "us-east-1",
+                "place": "aws-region",
+                "region": "us-east-1",
+                "network": "10.0.0.0/14",
+                "zones": [{"name": zone, "subnet": f"10.{n}.0.0/16"} for n, zone in enumerate(zones)],
+            }
+        ],
+        "networks": {"pods": "10.128.0.0/10"},
+        "machines": machines,
+        "links": [{"between": ["us-east-1", "us-east-1"], "latency": "0.4ms", "bandwidth": "5Gbps"}],
+        "raft-groups": [{"name": "etcd", "engine": "etcd", "voters": control_plane}],
+        "services": [{"name": "kubernetes-api", "members": control_plane, "needs": ["etcd"]}],
+        "applications": applications,
+    }
+
+
+def write_cluster(folder: Path, workers: int) -> None:
+    """Write cluster.yaml, with every pod on a node as after an import, and usage.csv.
+
+    Pods use 60 to 100 % of their memory request and grow by 20 to 60 % a year, so N+1 ends within two years.
+    """
+    spec = build_spec(workers)
+    cluster = meshlab.load(spec)
+    nodes = place(cluster).nodes
+    rng = np.random.default_rng(0)
+    days = np.arange(1 - HISTORY_DAYS, 1)
+    columns = {machine.name: np.full(len(days), 0.5) for machine in cluster.workers}
+    for application, workload in zip(spec["applications"], cluster.applications, strict=True):
+        application["machines"] = list(nodes[workload.name])
+        growth = 1 + rng.uniform(0.2, 0.6) * days / 365 + rng.normal(0, 0.002, len(days))
+        pod_gib = workload.memory / 2**30 * rng.uniform(0.6, 1.0) * growth
+        columns[workload.name] = workload.replicas * pod_gib
+        for node in nodes[workload.name]:
+            columns[node] += pod_gib
+    lines = [",".join(["time", *(f"{name} memory (GiB)" for name in columns)])]
+    for row, day in enumerate(days.tolist()):
+        cells = (f"{values[row]:.4f}" for values in columns.values())
+        lines.append(",".join([str(LAST_SAMPLE + timedelta(day)), *cells]))
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "usage.csv").write_text("\n".join(lines) + "\n")
+    (folder / "cluster.yaml").write_text(yaml.safe_dump(json.loads(json.dumps(spec)), sort_keys=False))
+
+
+def run_command(command: str, folder: Path) -> tuple[float, float]:
+    """Run a planning command in a new process, and return its CPU seconds and its peak memory in MiB."""
+    options = ["--usage", str(folder / "usage.csv"), "--on", str(LAST_SAMPLE), "--json"]
+    options += ["-o", str(folder / "report.html")] if command == "report" else []
+    arguments = [sys.executable, "-m", "meshlab", command, str(folder / "cluster.yaml"), *options]
+    with (folder / f"{command}.json").open("w") as output:
+        process = subprocess.Popen(arguments, stdout=output)
+        _, status, usage = os.wait4(process.pid, 0)
+    process.returncode = os.waitstatus_to_exitcode(status)
+    # Exit code 1 is also an answer, such as "no design meets the limits".
+    if process.returncode not in (0, 1) or not (folder / f"{command}.json").stat().st_size:
+        raise SystemExit(f"{command} ended with exit code {process.returncode}")
+    return usage.ru_utime + usage.ru_stime, usage.ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
+
+
+def measure_commands(workers: int, commands: Sequence[str], runs: int) -> Document:
+    """Time the N+1 table and each command. The best of two runs leaves out the compilation of kernels."""
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        write_cluster(folder, workers)
+        cluster = meshlab.load(folder / "cluster.yaml")
+        # `replace` makes a new topology, so no run finds a cached placement.
+        table_s, _, _ = time_best_of(lambda: n_plus_one(replace(cluster)), runs)
+        results = {command: min(run_command(command, folder) for _ in range(runs)) for command in commands}
+    rows = [Row(f"N+1 table, {workers} workers in AWS", table_s, None, "s", note="the unit of the targets")]
+    for command, (cpu_s, peak_mib) in results.items():
+        note = f"{cpu_s / table_s:.1f} tables (target {TARGET_RATIOS[command]}), {peak_mib:.0f} MiB"
+        rows.append(Row(f"{command} --usage, {workers} workers", cpu_s, None, "s", note=note))
+    return {
+        "benchmark": f"planning-{workers}",
+        "times_the_table": {command: round(cpu_s / table_s, 2) for command, (cpu_s, _) in results.items()},
+        "peak_mib": {command: round(peak_mib) for command, (_, peak_mib) in results.items()},
+        "rows": rows,
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--workers", type=int, help="time only the commands, at this size (default: 600)")
+    parser.add_argument("--commands", nargs="+", choices=list(TARGET_RATIOS), default=list(TARGET_RATIOS))
+    parser.add_argument("--runs", type=int, default=2, help="runs of each command, of which the best counts")
+    parser.add_argument("--write", type=Path, metavar="FOLDER", help="only write the spec and its usage")
+    args = parse_options(parser)
+    workers = args.workers or (6 if args.small else 600)
+    if args.write:
+        write_cluster(args.write, workers)
+        return
+    if not args.workers:
+        print_results(measure(args.small), "numpy")
+    print_results(
+        [measure_commands(workers, args.commands, 1 if args.small else args.runs)], "numpy", "numba"
+    )
+
+
 if __name__ == "__main__":
-    print_results(measure(parse_options().small), "numpy")
+    main()
