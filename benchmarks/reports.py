@@ -126,7 +126,9 @@ def measure(workers: int) -> Document:
         }
     rows = [Row(f"N+1 table, {workers} imported workers", table_s, None, "s")]
     for command, (seconds, mebibytes) in results.items():
-        note = f"{seconds / table_s:.1f} times the N+1 table, {mebibytes:.0f} MiB; target at 600: 8 times, 1 GiB"
+        note = (
+            f"{seconds / table_s:.1f} times the N+1 table, {mebibytes:.0f} MiB; target at 600: 8 times, 1 GiB"
+        )
         rows.append(Row(f"{command}, {workers} workers", seconds, None, "s", note=note))
     return {"benchmark": f"reports-{workers}", "rows": rows}
 

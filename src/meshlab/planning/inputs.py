@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, date, datetime
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from meshlab.model import Topology
 from meshlab.model.errors import InputError
+from meshlab.model.instances import instance_type
 from meshlab.model.parsing.table import CsvTable, parse_table, read_table, table_from_rows
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.suggestions import suggest_names
 from meshlab.planning import tables
 from meshlab.planning.clients import RowSelector, build_row_selector
@@ -31,6 +34,9 @@ UsageSource: TypeAlias = (
 )
 T = TypeVar("T", bound=Topology)
 DEFAULT_HISTORY_S = 30 * 86_400.0
+_MAX_LISTED = 3
+"""Notes of one kind are listed up to this number, and counted beyond it."""
+_MAX_SPELL_CHECKED = 200
 
 
 def with_inputs(
@@ -155,24 +161,48 @@ def _load_usage_sources(source: Any) -> Iterator[Usage]:
 
 
 def describe_unused_entries(topology: Topology, kind: str, used_origins: set[str]) -> Iterator[str]:
-    """Yield a note for each unknown column and each unused row of the user's tables."""
-    names = [
-        *(component.name for component in topology),
-        *(machine.instance_type for machine in topology.machines),
-    ]
+    """Yield notes on the unknown columns and unused rows of the user's tables; a few per table at most."""
     for table in tables.load_user_tables(topology, kind):
-        for column in table.columns:
-            if column not in COLUMNS[kind]:
-                yield f"{table.file}:{table.header_line}: unused column {column!r}"
-        for (name, *_), row in tables.get_validated_rows(table, kind).items():
-            if row.origin not in used_origins and not is_exchange_rate(name):
-                suggestions = suggest_names(name, names) if name not in names else []
-                hint = (
-                    f"did you mean {suggestions[0]!r}?"
-                    if suggestions
-                    else "it is overridden or applies to nothing in the spec"
-                )
-                yield f"{row.origin}: unused row {name!r}; {hint}"
+        if columns := [repr(column) for column in table.columns if column not in COLUMNS[kind]]:
+            noun = "column" if len(columns) == 1 else "columns"
+            yield f"{table.file}:{table.header_line}: unused {noun} {join_truncated(columns, _MAX_LISTED)}"
+        yield from _describe_unused_rows(topology, table, kind, used_origins)
+
+
+def _describe_unused_rows(
+    topology: Topology, table: CsvTable, kind: str, used_origins: set[str]
+) -> Iterator[str]:
+    """Yield the first few probable misspellings, then the other unused rows or, if there are many, their count."""
+    rows = tables.get_validated_rows(table, kind)
+    unused_rows = {
+        row.origin: name
+        for (name, *_), row in rows.items()
+        if row.origin not in used_origins and not is_exchange_rate(name)
+    }
+    if not unused_rows:
+        return
+    spec_names = {component.name for component in topology}
+    spec_names |= {machine.instance_type for machine in topology.machines}
+    names_without_row = sorted(spec_names - {name for name, *_ in rows})
+    # A price list has many similar names, such as m6i.large and m6i.xlarge, which are not misspellings.
+    valid_names = spec_names | {key.split()[0] for key in tables.load_prices()}
+    misspellings = (
+        (origin, suggestion)
+        for origin, name in islice(unused_rows.items(), _MAX_SPELL_CHECKED)
+        if name not in valid_names and instance_type(name) is None
+        for suggestion in suggest_names(name, names_without_row)
+    )
+    for origin, suggestion in dict(islice(misspellings, _MAX_LISTED)).items():
+        yield f"{origin}: unused row {unused_rows.pop(origin)!r}; did you mean {suggestion!r}?"
+    if len(unused_rows) <= _MAX_LISTED:
+        for origin, name in unused_rows.items():
+            yield f"{origin}: unused row {name!r}; it is overridden or applies to nothing in the spec"
+        return
+    examples = (f"{name!r} (line {origin.rpartition(':')[2]})" for origin, name in unused_rows.items())
+    yield (
+        f"{table.file}: {len(unused_rows):,} of {len(rows):,} rows are overridden or apply to nothing in the spec: "
+        f"{join_truncated(examples, _MAX_LISTED)}"
+    )
 
 
 def describe_unused_inputs(topology: Topology) -> tuple[str, ...]:
@@ -205,18 +235,27 @@ def describe_unused_inputs(topology: Topology) -> tuple[str, ...]:
             for _, row in selector.select_rows(table, quantity)
         }
         notes += describe_unused_entries(topology, name, used_origins)
+    return (*notes, *_limit_notes(_describe_unpaired_rows(topology)), *topology.inputs.notes)
+
+
+def _describe_unpaired_rows(topology: Topology) -> Iterator[str]:
+    """Yield a note for each application that has a size but no growth row, or the reverse."""
     table = tables.load_growth_table(topology)
     measured_components = {measurement.subject for measurement in topology.inputs.measurements}
-    for selector in (
-        build_row_selector(workload, topology)
-        for workload in topology.applications
-        if workload.name not in measured_components
-    ):
+    for workload in topology.applications:
+        if workload.name in measured_components:
+            continue
+        selector = build_row_selector(workload, topology)
         for quantity, paired_quantity in (("growth", "size"), ("size", "growth")):
-            if (rows := selector.select_rows(table, quantity)) and not selector.select_rows(
-                table, paired_quantity
-            ):
-                notes.append(
-                    f"{rows[0][1].origin}: {selector.name} needs a `{paired_quantity}` row too for a forecast"
-                )
-    return (*notes, *topology.inputs.notes)
+            rows = selector.select_rows(table, quantity)
+            if rows and not selector.select_rows(table, paired_quantity):
+                yield f"{rows[0][1].origin}: {selector.name} needs a `{paired_quantity}` row too for a forecast"
+
+
+def _limit_notes(similar_notes: Iterable[str]) -> list[str]:
+    """Return the first few notes. The last one counts the rest."""
+    notes = list(similar_notes)
+    if len(notes) <= _MAX_LISTED:
+        return notes
+    *first_notes, last_note = notes[:_MAX_LISTED]
+    return [*first_notes, f"{last_note} (and {len(notes) - _MAX_LISTED:,} more like this)"]

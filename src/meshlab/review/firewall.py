@@ -106,6 +106,9 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
     """Flag workers without a firewall, which expose the kubelet and NodePorts to their whole network."""
     unprotected_workers = tuple(m.name for m in topology.workers if not find_firewalls(topology, m))
     if unprotected_workers:
+        has_chain_nodes = any(not workload.group for workload in topology.workloads)
+        ports = ["UDP 51820"] if topology.overlay else ["the ports that nodes use to reach each other"]
+        ports.append("blockchain peer ports" if has_chain_nodes else "those of your exposed Services")
         yield Finding(
             "no-worker-firewall",
             "warning",
@@ -115,7 +118,7 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
             "the whole data centre network.",
             "no `firewalls` entry lists these machines",
             "Enable the Talos ingress firewall: NetworkDefaultActionConfig ingress: block, plus NetworkRuleConfig for "
-            "UDP 51820 and blockchain peer ports. The kubespan and siderolink interfaces stay open.",
+            f"{join_names(ports)}. The kubespan and siderolink interfaces stay open.",
         )
 
 

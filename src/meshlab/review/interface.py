@@ -11,12 +11,14 @@ from typing import Any, Literal, Protocol, Self
 
 from meshlab.model.components import Component, Machine
 from meshlab.model.components import is_specified as is_specified
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.topology import Topology
 
 Severity = Literal["error", "warning", "info"]
 FieldReference = tuple[Component, str]
 """A component and the name of a field that a finding depends on."""
 SEVERITY_ORDER: tuple[Severity, ...] = ("error", "warning", "info")
+_MAX_JOINED_NAMES = 10
 
 
 class Rule(Protocol):
@@ -111,5 +113,7 @@ def list_location_fields(topology: Topology, machine: Machine) -> tuple[FieldRef
 
 
 def join_names(given: tuple[str, ...] | list[str]) -> str:
-    """Join names as ``a, b and c``."""
+    """Join names as ``a, b and c``. A long list ends with a count; `Finding.components` has every name."""
+    if len(given) > _MAX_JOINED_NAMES:
+        return join_truncated(given, _MAX_JOINED_NAMES - 2)
     return " and ".join(filter(None, [", ".join(given[:-1]), *given[-1:]]))

@@ -11,6 +11,7 @@ from meshlab.model import Topology
 from meshlab.model.scope import compute_scope
 from meshlab.review import Finding, review
 from meshlab.review.interface import SEVERITY_ORDER
+from meshlab.review.summary import summarise_findings
 from meshlab.review.upgrade import rehearse
 
 if TYPE_CHECKING:
@@ -50,6 +51,10 @@ class Review(Result):
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per finding, indexed by rule."""
+        return self._tabulate(self.findings)
+
+    @staticmethod
+    def _tabulate(findings: Sequence[Finding]) -> pd.DataFrame:
         rows = (
             (
                 finding.rule,
@@ -61,7 +66,7 @@ class Review(Result):
                 ", ".join(finding.components),
                 len(finding.components),
             )
-            for finding in self.findings
+            for finding in findings
         )
         text_columns = dict.fromkeys(
             ("rule", "severity", "message", "fix", "why", "evidence", "components"), str
@@ -75,4 +80,4 @@ class Review(Result):
         return {"findings": [finding.as_json() for finding in self.findings], **self.coverage.json_entry()}
 
     def _display_frame(self) -> pd.DataFrame:
-        return self.to_frame()[["severity", "message", "fix"]]
+        return self._tabulate(summarise_findings(self.findings))[["severity", "message", "fix"]]
