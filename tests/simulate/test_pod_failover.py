@@ -68,11 +68,11 @@ def test_a_pod_that_cannot_move_waits_for_its_node(fields: dict, expected: str) 
     assert "w0" in availability(topology)["db"].single_points_of_failure
 
 
-@pytest.mark.parametrize(("volume", "detach"), [("network", 0), ("zonal", 360)])
-def test_deleting_the_node_releases_a_statefulset(volume: str, detach: float) -> None:
+@pytest.mark.parametrize(("volume", "handover_s"), [("network", (0, 0)), ("zonal", (364, 420))])
+def test_deleting_the_node_releases_a_statefulset(volume: str, handover_s: tuple[float, float]) -> None:
     topology = make_rack(make_app("db", "w0", controller="statefulset", volume=volume, startup=10))
     outlooks = run(topology, NODE_FAILURE, Fault("delete-node", 700, ("w0",)))
-    assert 650 <= outlooks["db"].mean - detach <= 690
+    assert 650 + handover_s[0] <= outlooks["db"].mean <= 690 + handover_s[1]
 
 
 def test_pods_do_not_move_until_the_control_plane_is_back() -> None:

@@ -36,8 +36,8 @@ PROCESSES = (
     *(("solana", "worker-1"), ("ethereum", "worker-2"), ("kubelet", "worker-1"), ("kubelet", "master-1")),
 )
 COMPONENT_TARGETS = {
-    "stall-disk": MACHINES, "delete-node": MACHINES, "fill": ("etcd",), "halt": ("solana",), "seal": ("vault",),
-    "block-audit": ("vault",), "refuse-pods": ("kubernetes-api",), "add-voter": ("etcd",),
+    "stall-disk": MACHINES, "delete-node": MACHINES, "drain": MACHINES, "fill": ("etcd",), "halt": ("solana",),
+    "seal": ("vault",), "block-audit": ("vault",), "refuse-pods": ("kubernetes-api",), "add-voter": ("etcd",),
 }  # fmt: skip
 PROCESS_TARGETS = {"fail": PROCESSES, "pause": PROCESSES, "remove": PROCESSES[:6], "seal": PROCESSES[3:6]}
 
@@ -63,6 +63,11 @@ faults = st.one_of(
     ),
     st.builds(Fault.fail, st.sampled_from(FAILING), times, spans),
     st.builds(Fault.restart, st.sampled_from(MACHINES), times),
+    st.builds(
+        lambda roll, target, at, timeout: roll(target, at=at, timeout=timeout, on_timeout="reboot"),
+        st.sampled_from([Fault.rolling_reboot, Fault.rolling_upgrade]), st.sampled_from(LOCATIONS), times,
+        st.floats(1, 1e5),
+    ),
     st.builds(Fault.pause, st.sampled_from(MACHINES), times, spans),
     st.builds(Fault.lose_disk, st.sampled_from(MACHINES), times, spans),
     st.builds(
@@ -77,7 +82,16 @@ faults = st.one_of(
 
 
 def test_strategy_covers_every_fault_kind() -> None:
-    others = {"restart", "rewind", "lose-disk", "partition", "degrade", "narrow"}
+    others = {
+        "restart",
+        "rewind",
+        "lose-disk",
+        "partition",
+        "degrade",
+        "narrow",
+        "rolling-reboot",
+        "rolling-upgrade",
+    }
     assert {*COMPONENT_TARGETS, *PROCESS_TARGETS, *others} == set(KINDS)
 
 

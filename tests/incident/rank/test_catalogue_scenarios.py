@@ -9,6 +9,7 @@ from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.watched import kind_of, word_of
 from meshlab.model import State, Topology
 from meshlab.simulate import Scenario, parse_scenario, simulate
+from meshlab.simulate.scenario.kinds.maintenance import MaintenanceKind
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 
@@ -30,7 +31,8 @@ def test_fault_ids_and_scenario_kinds_correspond(
     cluster: Topology,
 ) -> None:
     faults = {fault_id: build_scenario(steps, cluster).faults for fault_id, steps in SIMULATED.items()}
-    assert {fault.kind for group in faults.values() for fault in group} == KINDS.keys()
+    unplanned_kinds = {name for name, kind in KINDS.items() if not isinstance(kind, MaintenanceKind)}
+    assert {fault.kind for group in faults.values() for fault in group} == unplanned_kinds
     assert {
         word_of(candidate, cluster) for candidate in candidates(cluster) if candidate.fault
     } <= SIMULATED.keys()

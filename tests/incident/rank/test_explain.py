@@ -59,7 +59,8 @@ def test_candidates_are_unique_and_have_sources(cluster):
         candidate.rate > 0 and candidate.source for candidate in all_candidates if candidate.fault is not None
     )
     kinds = {candidate.fault.kind for candidate in all_candidates if candidate.fault is not None}
-    assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # invisible to probes
+    invisible_to_probes = {"block-audit", "refuse-pods", "rewind"}
+    assert KINDS.keys() - kinds == {*invisible_to_probes, "drain", "rolling-reboot", "rolling-upgrade"}
 
 
 def test_lost_machine_and_failure_time_are_identified(explanation):

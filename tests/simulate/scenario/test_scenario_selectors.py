@@ -32,6 +32,7 @@ def build_rack(nodes: int) -> Topology:
 
 def test_targets_and_leaders_on_the_reference_cluster() -> None:
     first = {"etcd": "master-1", "vault": "master-1"}
+    all_nodes = "master-1 master-2 master-3 worker-1 worker-2 worker-3"
     assert {
         name: (" ".join(target for fault in scenario.faults for target in fault.names), scenario.initial)
         for name, scenario in bundled_scenarios(reference()).items()
@@ -40,6 +41,7 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
         "cut-datacentre": ("us-east-1 dc-1", {}),
         "cut-datacentre-one-way": ("us-east-1 dc-1", {}),
         "discovery-down-reboot": ("discovery worker-2", {}),
+        "drain-worker": ("worker-1", {}),
         "etcd-full": ("etcd", first),
         "kubelet-hangs": ("master-2 worker-3", first),
         "lose-master": ("master-1", first),
@@ -50,6 +52,8 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
         "lose-zone": ("us-east-1a", {"etcd": "master-2", "vault": "master-3"}),
         "omni-down": ("omni", {}),
         "rolling-reboot-masters": ("master-1 master-2 master-3", first),
+        "rolling-upgrade": (all_nodes, {}),
+        "rolling-upgrade-forced": (all_nodes, {}),
         "slow-link": ("us-east-1 dc-1", {}),
         "solana-halt": ("solana worker-1", {}),
         "stall-disk-of-leader": ("master-1", first),

@@ -6,6 +6,7 @@ A track is a value over time. A window is a (start, end, cause) tuple in seconds
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -65,6 +66,8 @@ class FaultTracks:
     no_disk: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
     """Whether the API rejects pod creation."""
+    evicted: dict[Process, list[Window]] = field(default_factory=dict)
+    """When a pod of Vault or of a blockchain node is absent because a drain evicted it."""
     events: list[Event] = field(default_factory=list)
 
     def get_power(self, machine: str) -> Track[State]:
@@ -82,6 +85,9 @@ class FaultTracks:
     def get_crashes(self, component: str, machine: str) -> list[Window]:
         """Return the windows in which a process cannot run. A single crash is a window of zero length."""
         return self.crashed.get((component, machine), [])
+
+    def get_evictions(self, component: str, machine: str) -> list[Window]:
+        return self.evicted.get((component, machine), [])
 
     def get_paused(self, component: str, machine: str) -> Track[bool]:
         return self.paused.get((component, machine)) or _NEVER
@@ -105,11 +111,21 @@ _NEVER: Track[bool] = Track(False)
 
 
 def apply_faults(
-    topology: Topology, scenario: Scenario, parameters: Parameters, streams: RandomStreams
+    topology: Topology,
+    scenario: Scenario,
+    parameters: Parameters,
+    streams: RandomStreams,
+    reboots: Mapping[str, list[Window]] | None = None,
 ) -> FaultTracks:
-    """Build the fault tracks. Each boot draws its duration from ``machine.<name>.boot``."""
+    """Build the fault tracks. Each boot draws its duration from ``machine.<name>.boot``.
+
+    `reboots` has the graceful reboots of rolling operations by machine, as windows of zero length.
+    """
     sorted_faults = sorted(scenario.faults, key=lambda f: f.at)
     fault_effects = collect_effects(sorted_faults, topology)
+    for name, reboot_windows in (reboots or {}).items():
+        fault_effects.off.setdefault(name, []).extend(reboot_windows)
+        fault_effects.clean_stops.setdefault(name, set()).update(time for time, _, _ in reboot_windows)
     faults = FaultTracks(
         disk_losses=fault_effects.disks,
         clean_stops=fault_effects.clean_stops,

@@ -1,115 +1,171 @@
-"""Simulate the pods of application workloads over time: eviction, rescheduling and restarts.
+"""Simulate the controllers that delete, recreate and schedule the pods of application workloads.
 
 `model.failover` decides which pods are replaced while their node is unreachable. The others are recreated when
 the node returns or its Node object is deleted. A pod on a node that is only cut off keeps serving until its
 kubelet learns of the eviction. A graceful reboot terminates pods first, so they are replaced without the
-eviction delay. Pods never move back.
+eviction delay. A pod with an attached volume starts once the old node has released it. Pods never move back.
 
 A `Pod` is a (workload index, replica index) pair. A replicate is one random run.
 """
 
 from __future__ import annotations
 
-import heapq
-from collections import Counter
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator
 from functools import partial
-from itertools import count, groupby
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from meshlab.model.components import Workload
-from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
+from meshlab.model.constraints import tolerates
+from meshlab.model.failover import find_failover_blocker
+from meshlab.model.profiles import PROFILES
 from meshlab.model.states import State
-from meshlab.model.timeline import Event, Interval, IntervalBuilder
-from meshlab.simulate.layers.faults import FaultTracks, merge_windows
+from meshlab.model.timeline import Event
+from meshlab.simulate.layers.admission import PodAdmission
 from meshlab.simulate.layers.nodes import NodeOutage, find_all_true_time
-from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart
+from meshlab.simulate.layers.pod_history import Binding, PodHistory
 from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, subtract_track, union_tracks
 
 if TYPE_CHECKING:
     from meshlab.model.scheduling.scheduler import Pod
-    from meshlab.model.topology import Topology
-    from meshlab.parameters import Parameters
-    from meshlab.simulate.layers.control_plane import ControlPlaneHistory
-    from meshlab.simulate.scenario.kinds.interface import Window
-    from meshlab.simulate.streams import RandomStreams
+    from meshlab.simulate.layers.event_loop import Action, EventLoop
+    from meshlab.simulate.layers.infrastructure import Infrastructure
+
+_CORDON_TAINT = "node.kubernetes.io/unschedulable:NoSchedule"
 
 
-class ReadyPeriod(NamedTuple):
-    """A period in which one pod is ready on `machine`. `end` is infinite if the pod stays ready."""
+class PodSimulation(PodHistory):
+    """The controllers of one replicate. Run the loop and call `finish` before reading the history."""
 
-    start: float
-    end: float
-    machine: str
-    cause: str
-    """Why the period ends."""
-    is_graceful: bool
-    """Whether the pod got SIGTERM at the end, as in a drain or a clean reboot, and could hand over its work."""
-
-
-@dataclass
-class _Binding:
-    """One pod on one node: when it is first ready, and when and why it is stopped for good."""
-
-    machine: str
-    ready_at: float = 0.0
-    stopped_at: float = FOREVER
-    cause: str = ""
-
-
-class PodSimulation:
-    """The history of every ordinary pod in one replicate, computed on construction."""
-
-    def __init__(
-        self,
-        topology: Topology,
-        parameters: Parameters,
-        faults: FaultTracks,
-        control: ControlPlaneHistory,
-        streams: RandomStreams,
-        horizon: float,
-    ) -> None:
-        self._parameters = parameters
-        self._faults = faults
-        self._control = control
-        self._streams = streams
-        self._horizon = horizon
-        self._initial_placement = initial_placement(topology)
-        self._state = self._initial_placement.scheduler()
-        self._cluster, self._initially_schedulable = self._state.cluster, self._state.open.copy()
-        failed = (faults.get_broken(s.name) for s in topology.services if s.role == "controller")
-        self._controllers = subtract_track(control.controller, union_tracks(Track(False), *failed))
-        """Whether a working controller-manager is leader, over time."""
-        self._bindings: dict[Pod, list[_Binding]] = {}
-        self._ready_periods: dict[str, list[list[ReadyPeriod]]] = {}
+    def __init__(self, infrastructure: Infrastructure, loop: EventLoop) -> None:
+        super().__init__(infrastructure)
+        self._topology = infrastructure.topology
+        self._loop = loop
+        self._initially_schedulable = self._state.open.copy()
+        self._admission = PodAdmission(loop, self._parameters, self._find_creation_time, self._admit)
         self._pending: set[Pod] = set()
         self._reported_pending: set[Pod] = set()
-        self._volume_detach_times: dict[Pod, float] = {}
+        self._volume_release_times: dict[Pod, float] = {}
+        self._cordoned: set[str] = set()
         self._unschedulable: list[tuple[float, float, str]] = []
-        """The (start, end, machine) of each period in which a node accepts no new pods."""
-        self._queue: list[tuple[float, int, Callable[[float], None]]] = []
+        """The (start, end, machine) of each period in which a fault keeps new pods off a node."""
         self._scheduling_times: set[float] = set()
-        self._sequence = count()
-        self._faulted_machines = {*faults.power, *faults.frozen, *faults.disk_stalled, *faults.no_disk}
-        self._faulted_machines |= {machine for _, machine in (*faults.crashed, *faults.paused)}
+        self._revision = 0
+        """How often the infrastructure has changed. Reactions to an earlier revision are dropped."""
+        self._controllers = Track(True)
+        """Whether a working controller-manager is leader, over time."""
+        self._rejections: dict[str, str] = {}
+        self._pending_reasons: dict[str, str] = {}
+        self.terminating: dict[str, list[tuple[Workload, float]]] = {}
+        """By machine, the workload of each deleted pod and the time at which the pod is gone."""
         self.events: list[Event] = []
         self._enqueue_faults()
-        while self._queue:
-            now, _, action = heapq.heappop(self._queue)
-            action(now)
-        self._rescheduled_workloads = {workload_id for workload_id, _ in self._bindings}
 
-    def _enqueue(self, time: float, action: Callable[[float], None]) -> None:
-        if time < self._horizon:
-            heapq.heappush(self._queue, (time, next(self._sequence), action))
+    def finish(self) -> None:
+        """Complete the infrastructure's history, on which the ready periods depend."""
+        self._infrastructure.complete()
+        self._update_faulted_machines()
+
+    def cordon(self, machine: str) -> None:
+        self._cordoned.add(machine)
+
+    def uncordon(self, machine: str) -> None:
+        self._cordoned.discard(machine)
+        self._schedule_from(self._loop.now)
+        self._loop.announce_change()
+
+    def is_cordoned(self, machine: str) -> bool:
+        return machine in self._cordoned
+
+    def reboot(self, machine: str, cause: str) -> None:
+        """Reboot a machine gracefully now, as a ``restart`` fault does."""
+        self._faulted_machines.add(machine)
+        if self._infrastructure.add_reboot(machine, self._loop.now, cause):
+            self._enqueue_faults()
+        else:
+            self._enqueue_shutdown(machine, self._loop.now)
+        self._loop.announce_change()
+
+    def evict(self, pod: Pod, stop_by: float) -> float:
+        """Evict a pod now and return when it is gone. A reboot at `stop_by` would cut its grace period short."""
+        now = self._loop.now
+        workload = self._cluster.workloads[pod[0]]
+        binding = self.get_bindings(pod)[-1]
+        machine = binding.machine
+        stopped_at = self._control.find_pod_sync_time(machine, now)
+        exited_at = (
+            self.draw_exit_time(workload, machine, stop_by) if binding.started_at <= now else stopped_at
+        )
+        self._remove(pod, stopped_at, exited_at, f"evicted by the drain of {machine}")
+        binding.is_stopped_gracefully = True
+        gone_at = min(exited_at, self._find_orphan_deletion(machine, now))
+        if workload.controller == "statefulset":
+            self._loop.enqueue(gone_at, partial(self._recreate, pod))
+        else:
+            self._recreate(pod, now)
+            if gone_at > now:
+                self._admission.resync(workload.name, gone_at)
+        return gone_at
+
+    def get_grace_period(self, workload: Workload) -> float:
+        """Return a workload's termination grace period in seconds."""
+        default_s = (
+            PROFILES[workload.role].shutdown if workload.is_managed else self._parameters.value("pod.grace")
+        )
+        return workload.grace_period or default_s
+
+    def draw_exit_time(self, workload: Workload, machine: str, stop_by: float) -> float:
+        """Return when the kubelet confirms the exit of a pod that is deleted now.
+
+        The grace period is only an upper bound, so by default every order of magnitude from 1 s up to it is equally
+        likely.
+        """
+        grace_s = self.get_grace_period(workload)
+        exponent = self._parameters.distribution("pod.stop-exponent").sample(
+            self._streams.get(f"{workload.name}/stop")
+        )
+        signalled_at = self._control.find_pod_sync_time(machine, self._loop.now)
+        exited_at = signalled_at + min(grace_s, grace_s ** min(1.0, float(exponent)))
+        return self._control.find_pod_sync_time(machine, max(signalled_at, min(exited_at, stop_by)))
+
+    def create_pod(self, workload: Workload, on_created: Action) -> None:
+        """Call `on_created` once a new pod of a workload has passed its admission webhooks."""
+        if self._list_webhook_servers(workload):
+            self._admission.request_pod(workload.name, on_created)
+        else:
+            on_created(self._loop.now)
+
+    def explain_missing_pods(self, workload: Workload) -> str:
+        """Return why a replacement pod is rejected or Pending now, or an empty string."""
+        if not self._pending.isdisjoint(self.list_pods(workload)):
+            return self._pending_reasons.get(workload.name, "")
+        return self._rejections.get(workload.name, "")
+
+    def iter_node_pods(self, machine: str) -> Iterator[tuple[Pod, Workload]]:
+        """Yield the ordinary pods on a machine, except for static pods and those that have been deleted."""
+        for pod in self._state.pods[self._cluster.node_index[machine]]:
+            workload = self._cluster.workloads[pod[0]]
+            if not workload.is_managed and workload.controller != "static":
+                yield pod, workload
+
+    def _enqueue_reaction(self, time: float, action: Action) -> None:
+        if time >= self._loop.now:
+            self._loop.enqueue(time, partial(self._react, self._revision, action))
+
+    def _react(self, revision: int, action: Action, now: float) -> None:
+        if revision == self._revision:
+            action(now)
 
     def _enqueue_faults(self) -> None:
-        control = self._control
+        """Enqueue the reactions to all faults from now on, in place of any that are queued."""
+        control, faults = self._control, self._faults
+        self._revision += 1
+        failed = (faults.get_broken(s.name) for s in self._topology.services if s.role == "controller")
+        self._controllers = subtract_track(control.controller, union_tracks(Track(False), *failed))
+        unschedulable = []
         delays = sorted({workload.eviction_delay for workload in self._cluster.workloads})
         for outage in control.node_outages:
-            self._unschedulable.append((outage.unknown_at, outage.end, outage.machine))
+            unschedulable.append((outage.unknown_at, outage.end, outage.machine))
             for delay in delays:
                 toleration_s = (
                     self._parameters.value("node.toleration") if delay == Workload.eviction_delay else delay
@@ -118,231 +174,184 @@ class PodSimulation:
                     outage.tainted_at + toleration_s, self._controllers, control.responding
                 )
                 if due < outage.end:
-                    self._enqueue(due, partial(self._evict, outage, delay))
+                    self._enqueue_reaction(due, partial(self._evict_unreachable, outage, delay))
         for machine, missing in control.no_node.items():
-            self._unschedulable += [
+            unschedulable += [
                 (start, end, machine) for start, end, is_missing, _ in missing.spans(FOREVER) if is_missing
             ]
         for time, machine in control.orphaned:
-            self._enqueue(time, partial(self._collect_orphans, machine))
-        for machine, times in self._faults.clean_stops.items():
+            self._enqueue_reaction(time, partial(self._collect_orphans, machine))
+        for machine, times in faults.clean_stops.items():
             for time in sorted(times):
-                self._unschedulable.append(
-                    (time, self._faults.get_power(machine).next_at(time, State.UP), machine)
-                )
-                # Pods are replaced early only if the kubelet could reach the API just before the shutdown.
-                just_before = max(0.0, time - 1e-6)
-                if not time or control.find_pod_sync_time(machine, just_before) == just_before:
-                    self._enqueue(time, partial(self._shut_down, machine))
+                unschedulable.append((time, faults.get_power(machine).next_at(time, State.UP), machine))
+                self._enqueue_shutdown(machine, time)
+        self._unschedulable = [period for period in unschedulable if period[1] >= self._loop.now]
         for end in sorted({end for _, end, _ in self._unschedulable}):
             self._schedule_from(end)
 
-    def _iter_node_pods(self, machine: str) -> Iterator[tuple[Pod, Workload]]:
-        for pod in self._state.pods[self._cluster.node_index[machine]]:
-            workload = self._cluster.workloads[pod[0]]
-            if not workload.is_managed and workload.controller != "static":
-                yield pod, workload
+    def _enqueue_shutdown(self, machine: str, time: float) -> None:
+        # Pods are replaced early only if the kubelet could reach the API just before the shutdown.
+        just_before = max(0.0, time - 1e-6)
+        if not time or self._control.find_pod_sync_time(machine, just_before) == just_before:
+            self._enqueue_reaction(time, partial(self._shut_down, machine))
 
-    def _evict(self, outage: NodeOutage, delay: float, now: float) -> None:
+    def _evict_unreachable(self, outage: NodeOutage, delay: float, now: float) -> None:
         machine = outage.machine
         kubelet_synced_at = self._control.find_pod_sync_time(machine, outage.end)
-        for pod, workload in self._iter_node_pods(machine):
+        for pod, workload in self.iter_node_pods(machine):
             if workload.eviction_delay == delay and workload.evictable and workload.controller != "daemonset":
                 delete = partial(self._delete, pod, machine, kubelet_synced_at, f"evicted from {machine}")
-                self._enqueue(kubelet_synced_at if find_failover_blocker(workload) else now, delete)
+                # A ReplicaSet replaces a pod with an attached volume at once, but the new pod waits for the volume.
+                is_replaced = find_failover_blocker(workload) in ("", "attached-volume")
+                self._loop.enqueue(now if is_replaced else kubelet_synced_at, delete)
 
     def _collect_orphans(self, machine: str, now: float) -> None:
         stopped_at = self._control.find_pod_sync_time(machine, now)
-        for pod, workload in self._iter_node_pods(machine):
-            if workload.mobility == "zone":
-                self._volume_detach_times[pod] = min(
-                    stopped_at, now + self._parameters.value("volume.force-detach")
-                )
+        for pod, _ in self.iter_node_pods(machine):
             self._delete(pod, machine, stopped_at, f"deleted with the Node {machine}", now)
 
     def _shut_down(self, machine: str, now: float) -> None:
-        for pod, workload in self._iter_node_pods(machine):
+        for pod, workload in self.iter_node_pods(machine):
             if workload.mobility != "none":
                 self._delete(pod, machine, now, f"terminated for the reboot of {machine}", now)
 
     def _delete(self, pod: Pod, machine: str, stopped_at: float, cause: str, now: float) -> None:
         if pod in self._state.pods[self._cluster.node_index[machine]]:
-            self._state.remove(pod)
-            self._stop(pod, stopped_at, cause)
-            if self._cluster.workloads[pod[0]].controller != "none":
-                self._pending.add(pod)
-                self._schedule_from(now)
+            self._remove(pod, stopped_at, stopped_at, cause)
+            self._recreate(pod, now)
+
+    def _remove(self, pod: Pod, stopped_at: float, exited_at: float, cause: str) -> None:
+        """Take a pod off its node. It serves until `stopped_at`, and keeps its volume until `exited_at`."""
+        workload = self._cluster.workloads[pod[0]]
+        machine = self.get_bindings(pod)[-1].machine
+        orphaned_at = self._find_orphan_deletion(machine, self._loop.now)
+        self._state.remove(pod)
+        self._stop(pod, stopped_at, cause)
+        self.terminating.setdefault(machine, []).append((workload, min(exited_at, orphaned_at)))
+        if workload.mobility == "zone":
+            released_at = min(exited_at, orphaned_at + self._parameters.value("volume.force-detach"))
+            # A pod that never got the volume cannot release it.
+            self._volume_release_times[pod] = max(released_at, self._volume_release_times.get(pod, 0.0))
+
+    def _find_orphan_deletion(self, machine: str, now: float) -> float:
+        """Return when the pod garbage collector next deletes a machine's pods, or infinity."""
+        times = (time for time, name in self._control.orphaned if name == machine and time >= now)
+        return min(times, default=FOREVER)
 
     def _stop(self, pod: Pod, time: float, cause: str) -> None:
-        last_binding = self._bindings.setdefault(pod, self._get_bindings(pod))[-1]
-        last_binding.stopped_at = time
-        last_binding.cause = f"a pod was {cause}"
+        self._rescheduled_workloads.add(pod[0])
+        binding = self.get_bindings(pod)[-1]
+        binding.deleted_at = self._loop.now
+        binding.stopped_at = time
+        binding.cause = f"a pod was {cause}"
+
+    def _recreate(self, pod: Pod, now: float) -> None:
+        workload = self._cluster.workloads[pod[0]]
+        if workload.controller != "none":
+            self.create_pod(workload, partial(self._add_pending, pod))
+
+    def _add_pending(self, pod: Pod, now: float) -> None:
+        self._pending.add(pod)
+        self._schedule_from(now)
+
+    def _list_webhook_servers(self, workload: Workload) -> tuple[str, ...]:
+        return ()
+
+    def _admit(self, name: str, now: float) -> bool:
+        """Return whether the webhooks admit a pod of a workload. The first of a series of rejections is an event."""
+        servers = self._list_webhook_servers(self._topology.workload(name))
+        blocker = next((server for server in servers if not self._has_reachable_pod(server, now)), "")
+        if not blocker:
+            self._rejections.pop(name, None)
+        elif name not in self._rejections:
+            self._rejections[name] = f"the admission webhook {blocker} has no ready pod, so no pod is created"
+            self.events.append(Event(now, name, self._rejections[name], "admission"))
+            self._loop.announce_change()
+        return not blocker
+
+    def _has_reachable_pod(self, name: str, now: float) -> bool:
+        for pod in self.list_pods(self._topology.workload(name)):
+            if self.build_ready_track(pod).at(now):
+                contact = self._control.contact.get(self.get_bindings(pod)[-1].machine)
+                if contact is None or contact.at(now):
+                    return True
+        return False
+
+    def _find_creation_time(self, time: float) -> float:
+        can_create_pods = subtract_track(self._control.responding, self._control.no_pods)
+        return find_all_true_time(time, self._controllers, can_create_pods)
 
     def _schedule_from(self, time: float) -> None:
-        can_create_pods = subtract_track(self._control.responding, self._control.no_pods)
-        due = find_all_true_time(time, self._controllers, can_create_pods)
+        due = self._find_creation_time(time)
         if due not in self._scheduling_times:
             self._scheduling_times.add(due)
-            self._enqueue(due, self._schedule)
+            self._loop.enqueue(due, self._schedule)
 
     def _schedule(self, now: float) -> None:
-        from meshlab.model.scheduling import Placement
-
         self._scheduling_times.remove(now)
         if not self._pending:
             return
+        if self._find_creation_time(now) > now:  # a rolling operation has since rebooted the control plane
+            self._schedule_from(now)
+            return
         state = self._state
-        cluster = self._cluster
-        state.open[:] = self._initially_schedulable
-        state.open[[cluster.node_index[m] for start, end, m in self._unschedulable if start <= now < end]] = (
-            False
-        )
-        attempts = state.run(sorted(self._pending))
+        attempts = self._run_scheduler(now)
         for pod in attempts:
             if pod not in self._pending:
                 self._stop(pod, now, "preempted by a pod of higher priority")
             # `homes` lists the pods that are not bound to a node.
             if pod not in state.homes:
-                workload = cluster.workloads[pod[0]]
-                machine = cluster.names[state.where[pod[0]][pod[1]]]
-                starts_at = self._control.find_pod_sync_time(
-                    machine, max(now, self._volume_detach_times.pop(pod, now))
-                )
-                self._bindings[pod].append(_Binding(machine, starts_at + self._draw_startup(workload)))
+                self._start(pod, now)
         self._pending = attempts.keys() & state.homes.keys()
-        newly_pending = {pod: attempts[pod] for pod in self._pending - self._reported_pending}
-        self.events += [
-            Event(now, p.workload, f"Pending: {p}", "pending")
-            for p in Placement(state, newly_pending, {}).pending
-        ]
+        self._report_pending({pod: attempts[pod] for pod in self._pending - self._reported_pending}, now)
         self._reported_pending = set(self._pending)
+        self._loop.announce_change()
 
-    def _draw_startup(self, workload: Workload) -> float:
-        default = self._parameters.distribution("pod.start")
-        return workload.startup or float(default.sample(self._streams.get(f"{workload.name}/start")))
-
-    def _get_bindings(self, pod: Pod) -> list[_Binding]:
-        initial_node = self._initial_placement.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
-        return self._bindings.get(pod) or ([_Binding(initial_node)] if initial_node else [])
-
-    def build_node_track(self, workload: Workload) -> Track[tuple[str, ...]]:
-        """Return the machines on which a workload's pods were last ready."""
-        workload_id = self._cluster.workload_index[workload.name]
-        nodes = list(self._initial_placement.nodes[workload.name])
-        track = Track(tuple(nodes))
-        moves = (
-            (binding.ready_at, i, binding.machine)
-            for i in range(len(nodes))
-            for binding in self._bindings.get((workload_id, i), ())
-        )
-        for time, replica, machine in sorted(moves):
-            nodes[replica] = machine
-            track.set(time, tuple(nodes))
-        return track
-
-    def build_intervals(self, workload: Workload) -> list[Interval]:
-        """Return a workload's states, without regard to its dependencies."""
-        workload_id = self._cluster.workload_index[workload.name]
-        initial_nodes = self._initial_placement.nodes[workload.name]
-        has_failed = workload.name in self._faults.broken
-        is_fully_placed = all(initial_nodes) and len(initial_nodes) >= workload.min_ready
-        if (
-            is_fully_placed
-            and not has_failed
-            and workload_id not in self._rescheduled_workloads
-            and self._faulted_machines.isdisjoint(initial_nodes)
-        ):
-            return IntervalBuilder(workload.name).build(self._horizon)
-        # Each change is (time, +1 or -1 ready pods, replica, cause).
-        changes = [(0.0, 0, 0, "")]
-        for replica, periods in enumerate(self.list_ready_periods(workload)):
-            for period in periods:
-                ready_cause = f"a pod is ready on {period.machine}" if period.start else ""
-                changes += [(period.start, 1, replica, ready_cause), (period.end, -1, replica, period.cause)]
-        builder = IntervalBuilder(workload.name)
-        required_count = required_pods(workload, len(initial_nodes))
-        ready_by_replica: Counter[int] = Counter()
-        for now, group in groupby(sorted(changes), key=lambda change: change[0]):
-            first_cause = ""
-            for _, step, replica, cause in group:
-                ready_by_replica[replica] += step
-                first_cause = first_cause or cause
-            ready_count = sum(map(bool, ready_by_replica.values()))
-            if ready_count < required_count:
-                state = State.DOWN
-            else:
-                state = State.DEGRADED if ready_count < len(initial_nodes) else State.UP
-            builder.set_state(
-                now,
-                state,
-                f"{ready_count} of {len(initial_nodes)} pods ready: {first_cause or 'pods are Pending'}",
-            )
-        return builder.build(self._horizon)
-
-    def list_ready_periods(self, workload: Workload) -> list[list[ReadyPeriod]]:
-        """Return the ready periods of each replica, by start time. Every call gives the same result.
-
-        Two periods of one replica overlap while a pod on a partitioned node still runs beside its replacement.
-        """
-        if workload.name not in self._ready_periods:
-            workload_id = self._cluster.workload_index[workload.name]
-            clean_stops = self._faults.clean_stops
-            self._ready_periods[workload.name] = [
-                sorted(
-                    ReadyPeriod(
-                        start, end, binding.machine, cause, end in clean_stops.get(binding.machine, ())
-                    )
-                    for binding in self._get_bindings((workload_id, replica))
-                    for start, end, cause in self._iter_ready_periods(workload, binding)
-                )
-                for replica in range(len(self._initial_placement.nodes[workload.name]))
-            ]
-        return self._ready_periods[workload.name]
-
-    def _iter_ready_periods(self, workload: Workload, binding: _Binding) -> Iterator[Window]:
-        """Yield the periods in which a pod is ready, each with the cause of its end."""
-        since = binding.ready_at
-        outages = [
-            *self._iter_outages(workload, binding.machine),
-            (binding.stopped_at, FOREVER, binding.cause),
+    def _run_scheduler(self, now: float) -> dict[Pod, int]:
+        """Schedule the Pending pods. Return the previous node of each, and of each pod that they preempt."""
+        state, cluster = self._state, self._cluster
+        failed_nodes = [cluster.node_index[m] for start, end, m in self._unschedulable if start <= now < end]
+        cordoned_nodes = [cluster.node_index[machine] for machine in self._cordoned]
+        state.open[:] = self._initially_schedulable
+        state.open[failed_nodes + cordoned_nodes] = False
+        attempts = state.run(sorted(self._pending))
+        tolerant_pods = [
+            pod
+            for pod in (attempts if cordoned_nodes else ())
+            if pod in state.homes and tolerates(cluster.workloads[pod[0]].tolerations, _CORDON_TAINT)
         ]
-        for start, end, cause in merge_windows(outages):
-            if since <= start and since < FOREVER:
-                yield since, start, cause
-            since = max(since, end)
+        if tolerant_pods:
+            state.open[:] = self._initially_schedulable
+            state.open[failed_nodes] = False
+            attempts = state.run(tolerant_pods) | attempts
+            state.open[cordoned_nodes] = False
+        return attempts
 
-    def _iter_outages(self, workload: Workload, machine: str) -> Iterator[Window]:
-        faults = self._faults
-        name = workload.name
-        crashes = [(s, e, cause) for s, e, broken, cause in faults.get_broken(name).spans(FOREVER) if broken]
-        for start, end, cause in (*crashes, *faults.get_crashes(name, machine)):
-            attempt = faults.find_kubelet_up_time(
-                machine, compute_container_restart(start, end, self._parameters)
+    def _start(self, pod: Pod, now: float) -> None:
+        workload = self._cluster.workloads[pod[0]]
+        machine = self._cluster.names[self._state.where[pod[0]][pod[1]]]
+        mounted_at = now
+        if pod in self._volume_release_times:
+            rng = self._streams.get(f"{workload.name}/volume")
+            detach_s, attach_s = (
+                float(self._parameters.distribution(f"volume.{step}").sample(rng))
+                for step in ("detach", "attach")
             )
-            yield start, attempt + self._draw_startup(workload), cause
-        if machine not in self._faulted_machines:
-            return
-        power = faults.get_power(machine)
-        blocker = find_failover_blocker(workload)
-        for start, end, state, cause in power.spans(FOREVER):
-            if state is not State.UP:
-                if power.at(end) is State.UP:
-                    synced_at = (
-                        end
-                        if workload.controller == "static"
-                        else self._control.find_pod_sync_time(machine, end)
-                    )
-                    end = synced_at + self._draw_startup(workload)
-                yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
-        stalled = build_pause_track(name, machine, faults)
-        if any(claim.type == "local" for claim in workload.claims):
-            stalled = union_tracks(stalled, faults.get_disk_stalled(machine))
-            for start, end, cause in faults.no_disk.get(machine, ()):
-                yield (
-                    start,
-                    end + self._draw_startup(workload),
-                    f"{cause}; restoring the data is not simulated",
-                )
-        yield from (
-            (start, end, cause) for start, end, is_stalled, cause in stalled.spans(FOREVER) if is_stalled
-        )
+            mounted_at = max(now, self._volume_release_times[pod] + detach_s) + attach_s
+        started_at = self._control.find_pod_sync_time(machine, mounted_at)
+        self.get_bindings(pod).append(Binding(machine, started_at, started_at + self._draw_startup(workload)))
+
+    def _report_pending(self, previous_nodes: dict[Pod, int], now: float) -> None:
+        from meshlab.model.scheduling import Placement
+
+        for pending in Placement(self._state, previous_nodes, {}).pending:
+            text = self._describe_cordons(f"Pending: {pending}", dict(pending.causes).get("node-down", 0))
+            self._pending_reasons[pending.workload] = text
+            self.events.append(Event(now, pending.workload, text, "pending"))
+
+    def _describe_cordons(self, text: str, closed_nodes: int) -> str:
+        """Correct the scheduler's description, which calls every node that accepts no pods down."""
+        if not self._cordoned:
+            return text
+        state = "cordoned" if closed_nodes == len(self._cordoned) else "cordoned or down"
+        return text.replace(f" {closed_nodes} down)", f" {closed_nodes} {state})")

@@ -119,7 +119,10 @@ def run_group(
         delay=DelaySampler(topology, parameters, underlay, streams, group.name),
         fsync=_make_fsync_sampler(group, parameters, streams),
         voting=dict(voting or {}),
-        leaving=faults.clean_stops,
+        leaving={
+            m: {*faults.clean_stops.get(m, ()), *(at for at, _, _ in faults.get_evictions(group.name, m))}
+            for m in group.voters
+        },
         stalled=stalled,
     )
     environment = add_dead_voters(environment, group.name, faults)

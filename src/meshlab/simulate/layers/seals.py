@@ -190,6 +190,7 @@ def _list_pod_outages(
         if name:
             failures = faults.get_broken(name).spans(FOREVER)
             spans += [(start, end, cause) for start, end, is_broken, cause in failures if is_broken]
+    spans += faults.get_evictions(group.name, member)
     outages = []
     for start, end, _ in merge_windows(spans):
         first_cause = next(cause for span_start, _, cause in spans if span_start == start)

@@ -98,11 +98,9 @@ def _simulate_chain(
 ) -> list[Interval]:
     """Combine the replicas' states. A workload is degraded if some are down but `min_ready` are serving."""
     replica_builders = [
-        IntervalBuilder(
-            workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods"
+        simulate_chain_replica(
+            workload, machine, topology, parameters, faults, control_plane, streams, horizon
         )
-        if cannot_join_cluster(topology, topology.machine(machine))
-        else _simulate_replica(workload, machine, parameters, faults, control_plane, streams, horizon)
         for machine in workload.machines[: workload.replicas]
     ]
     if len(replica_builders) == 1:
@@ -127,15 +125,20 @@ def _simulate_chain(
     return workload_builder.build(horizon) if workload_builder else []
 
 
-def _simulate_replica(
+def simulate_chain_replica(
     workload: Workload,
     machine: str,
+    topology: Topology,
     parameters: Parameters,
     faults: FaultTracks,
     control_plane: ControlPlaneHistory,
     streams: RandomStreams,
     horizon: float,
 ) -> IntervalBuilder:
+    """Return the states of a blockchain workload's pod on one machine."""
+    if cannot_join_cluster(topology, topology.machine(machine)):
+        cause = f"{machine} cannot reach the control plane, so it runs no pods"
+        return IntervalBuilder(workload.name, State.DOWN, cause)
     # The role names the chain, such as "solana".
     role = workload.role
     builder = IntervalBuilder(workload.name)
@@ -216,6 +219,7 @@ def _list_outages(
     for start, end, cause in faults.get_crashes(workload.name, machine):
         restarted_at = faults.find_kubelet_up_time(machine, compute_container_restart(start, end, parameters))
         spans.append((start, restarted_at, cause, "warm"))
+    spans += [(*window, "warm") for window in faults.get_evictions(workload.name, machine)]
     stream = f"{workload.name}/disk"
     if workload.volume == "local":
         spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]

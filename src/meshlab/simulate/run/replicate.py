@@ -9,34 +9,29 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import LoadBalancer
 from meshlab.model.serving import find_datastore
-from meshlab.model.states import State
-from meshlab.model.timeline import Event, Interval, Timeline
+from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import outages_to_series, simulate_clients
 from meshlab.simulate.layers.control_plane import (
-    ControlPlaneHistory,
-    run_control_plane,
     simulate_secondary_api,
 )
 from meshlab.simulate.layers.dependencies import apply_dependencies
 from meshlab.simulate.layers.endpoints import simulate_endpoint
-from meshlab.simulate.layers.faults import FaultTracks, apply_faults, merge_windows
-from meshlab.simulate.layers.members import exclude_removals, get_removal_outages
-from meshlab.simulate.layers.overlay import build_overlay
+from meshlab.simulate.layers.event_loop import EventLoop
+from meshlab.simulate.layers.infrastructure import Infrastructure
+from meshlab.simulate.layers.maintenance import MaintenanceSimulation, list_operations
+from meshlab.simulate.layers.maintenance_records import MaintenanceTimeline
 from meshlab.simulate.layers.pods import PodSimulation
-from meshlab.simulate.layers.processes import build_etcd_outages
-from meshlab.simulate.layers.quorums import RaftHistory, run_group
 from meshlab.simulate.layers.seals import simulate_vault_pods
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.layers.workloads import simulate_blockchain_nodes
 from meshlab.simulate.run.parts import LayerResults, build_part_intervals
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process
-from meshlab.simulate.scenario.scenario import FOREVER, Scenario
+from meshlab.simulate.scenario.scenario import Scenario
 from meshlab.simulate.streams import RandomStreams
 from meshlab.simulate.tracks import Track, subtract_track
 
 if TYPE_CHECKING:
-    from meshlab.model.components import RaftGroup
     from meshlab.model.topology import Topology
     from meshlab.parameters import Parameters
 
@@ -54,36 +49,29 @@ def simulate_replicate(
 
     If `parts` is true, also fill in `Timeline.parts`, the histories of single members, kubelets and tunnels.
     """
+    return simulate_layers(topology, scenario, parameters, underlay, seed, number, parts)[0]
+
+
+def simulate_layers(
+    topology: Topology,
+    scenario: Scenario,
+    parameters: Parameters,
+    underlay: Underlay,
+    seed: int,
+    number: int,
+    parts: bool = False,
+) -> tuple[Timeline, LayerResults]:
+    """Return the timeline of `simulate_replicate` and the output of the layers behind it."""
     horizon = scenario.horizon
-    streams = RandomStreams(seed, number)
-    faults = apply_faults(topology, scenario, parameters, streams)
-    overlay = build_overlay(topology, parameters, underlay, faults, streams)
-    intervals: list[Interval] = []
-    events: list[Event] = list(faults.events)
-    raft_histories: list[RaftHistory] = []
-
-    def simulate_group(spec: RaftGroup, running: dict[str, Track[bool]], **options: object) -> RaftHistory:
-        history = run_group(
-            spec, topology, parameters, underlay, overlay, faults, streams, horizon,
-            running=running, leader=scenario.initial.get(spec.name, ""), **options,  # type: ignore[arg-type]
-        )  # fmt: skip
-        intervals.extend(history.intervals)
-        events.extend(history.events)
-        raft_histories.append(history)
-        return history
-
-    running: dict[Process, Track[bool]] = {}
+    infrastructure = Infrastructure(topology, scenario, parameters, underlay, RandomStreams(seed, number))
+    app_pods, maintenance = simulate_pods(infrastructure)
+    streams, faults, overlay = infrastructure.streams, infrastructure.faults, infrastructure.overlay
+    control_plane, etcd_groups = infrastructure.control, infrastructure.etcd_groups
+    raft_histories = list(etcd_groups.values())
+    intervals = [interval for history in raft_histories for interval in history.intervals]
+    events = [*faults.events, *(event for history in raft_histories for event in history.events)]
+    running = dict(infrastructure.etcd_running)
     sealed: dict[Process, Track[bool]] = {}
-    etcd_groups: dict[str, RaftHistory] = {}
-    for spec in topology.raft_groups:
-        if spec.engine == "etcd":
-            members = _build_etcd_tracks(spec, faults, parameters, streams)
-            voting = {m: exclude_removals(Track(True), spec.name, m, faults) for m in spec.voters}
-            etcd_groups[spec.name] = simulate_group(spec, members, voting=voting)
-            running |= {(spec.name, machine): track for machine, track in members.items()}
-    control_plane: ControlPlaneHistory = run_control_plane(
-        topology, parameters, faults, overlay, next(iter(etcd_groups.values()), None), streams, horizon
-    )
     intervals += control_plane.intervals
     vault = None
     for spec in topology.raft_groups:
@@ -91,7 +79,10 @@ def simulate_replicate(
             pods = simulate_vault_pods(spec, topology, parameters, faults, control_plane, streams, horizon)
             events += pods.events
             vault = vault or (spec.name, pods)
-            simulate_group(spec, pods.unsealed, sealed=pods.sealed, voting=pods.voting)
+            history = infrastructure.simulate_group(spec, pods.unsealed, pods.voting, pods.sealed)
+            raft_histories.append(history)
+            intervals += history.intervals
+            events += history.events
             running |= {(spec.name, machine): track for machine, track in pods.unsealed.items()}
             sealed |= {(spec.name, machine): track for machine, track in pods.sealed.items()}
     api = next((service.name for service in topology.services if service.role == "api"), "")
@@ -125,11 +116,6 @@ def simulate_replicate(
             intervals += simulate_endpoint(
                 endpoint, topology, parameters, faults, control_plane, etcd, rng, horizon
             )
-    app_pods = (
-        PodSimulation(topology, parameters, faults, control_plane, streams, horizon)
-        if topology.applications
-        else None
-    )
     if app_pods:
         services = set(topology.service_names)
         for workload in topology.applications:
@@ -139,52 +125,30 @@ def simulate_replicate(
     intervals = apply_dependencies(
         intervals, topology, overlay, app_pods.build_node_track if app_pods else None, horizon
     )
-    events += control_plane.events + overlay.events
+    events += control_plane.events + overlay.events + (maintenance.events if maintenance else [])
     outages = simulate_clients(topology, parameters, faults, control_plane, raft_histories, streams, horizon)
     visible_events = tuple(e for e in events if e.time < horizon)
-    layers = LayerResults(topology, faults, overlay, control_plane, etcd, vault, horizon)
-    part_intervals = tuple(build_part_intervals(layers)) if parts else ()
-    return Timeline(
-        "predicted",
-        horizon,
-        tuple(intervals),
-        visible_events,
-        outages_to_series(outages),
-        parts=part_intervals,
+    layers = LayerResults(
+        topology, faults, overlay, control_plane, etcd, vault, horizon, tuple(raft_histories), app_pods
     )
+    part_intervals = tuple(build_part_intervals(layers)) if parts else ()
+    series = outages_to_series(outages)
+    timeline = Timeline("predicted", horizon, tuple(intervals), visible_events, series, parts=part_intervals)
+    if maintenance:
+        timeline = MaintenanceTimeline.extend(timeline, maintenance.nodes, maintenance.blocks)
+    return timeline, layers
 
 
-def _build_etcd_tracks(
-    spec: RaftGroup, faults: FaultTracks, parameters: Parameters, streams: RandomStreams
-) -> dict[str, Track[bool]]:
-    """Return when each etcd member is running: its machine is up, its data is intact and it is not stopped."""
-    tracks: dict[str, Track[bool]] = {}
-    for member in spec.voters:
-        windows = [
-            (start, end, cause)
-            for start, end, state, cause in faults.get_power(member).spans(FOREVER)
-            if state is not State.UP
-        ]
-        windows += [
-            (start, end, cause)
-            for start, end, broken, cause in faults.get_broken(spec.name).spans(FOREVER)
-            if broken
-        ]
-        for machine, at, duration_s in faults.disk_losses:
-            if machine == member:
-                replacement = parameters.distribution("etcd.member-replace")
-                outage_s = (
-                    duration_s
-                    if duration_s < FOREVER
-                    else float(replacement.sample(streams.get(f"{member}/etcd-member")))
-                )
-                windows.append((at, at + outage_s, f"{member} lost its disk"))
-        windows += build_etcd_outages(spec.name, member, faults, parameters, streams)
-        windows += get_removal_outages(spec.name, member, faults, parameters)
-        track: Track[bool] = Track(True)
-        for start, end, cause in merge_windows(windows):
-            track.set(start, False, cause)
-            if end < FOREVER:
-                track.set(end, True, f"{member} is running again")
-        tracks[member] = track
-    return tracks
+def simulate_pods(
+    infrastructure: Infrastructure,
+) -> tuple[PodSimulation | None, MaintenanceSimulation | None]:
+    """Simulate the pods and the maintenance, if there are any. Reboots and evictions are added to `infrastructure`."""
+    has_maintenance = bool(list_operations(infrastructure.scenario))
+    if not (has_maintenance or infrastructure.topology.applications):
+        return None, None
+    loop = EventLoop(infrastructure.scenario.horizon)
+    pods = PodSimulation(infrastructure, loop)
+    maintenance = MaintenanceSimulation(infrastructure, pods, loop) if has_maintenance else None
+    loop.run()
+    pods.finish()
+    return pods, maintenance

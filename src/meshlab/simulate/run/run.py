@@ -15,7 +15,7 @@ from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.run.dask_jobs import map_on_dask
 from meshlab.simulate.run.prediction import Prediction
-from meshlab.simulate.run.replicate import simulate_replicate
+from meshlab.simulate.run.replicate import simulate_layers, simulate_replicate
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.not_ready import with_not_ready_nodes
 from meshlab.simulate.scenario.scenario import Scenario
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
     from meshlab.model.timeline import Timeline
     from meshlab.model.topology import Topology
+    from meshlab.simulate.run.parts import LayerResults
 
 ReplicateJob = tuple["Topology", Scenario, Parameters, int, tuple[int, ...]]
 """(topology, scenario, parameters, seed, replicate numbers)."""
@@ -101,6 +102,18 @@ def simulate(
         assumptions,
         scope,
     )
+
+
+def iter_replicate_layers(
+    topology: Topology, scenario: Scenario, *, replicates: int, seed: int
+) -> Iterator[tuple[Timeline, LayerResults]]:
+    """Yield the replicates that `simulate` gives with the default parameters, each with the output of its layers."""
+    check_scenario(scenario, topology)
+    scenario = with_not_ready_nodes(scenario, topology)
+    parameters = Parameters.defaults().joined(topology)
+    underlay = build_underlay(topology, scenario)
+    for number in range(replicates):
+        yield simulate_layers(topology, scenario, parameters, underlay, seed, number)
 
 
 def simulate_with_parts(

@@ -22,6 +22,7 @@ def dump_scenario(scenario: Scenario) -> str:
 
 def _dump_fault(fault: Fault) -> dict[str, Any]:
     target: Any = [list(group) for group in fault.groups] if fault.groups else fault.targets[0]
+    target = list(fault.targets) if len(fault.targets) > 1 else target
     options = {
         "machine": fault.machine,
         "for": fault.lasts not in (0.0, FOREVER) and _format_seconds(fault.lasts),
@@ -29,6 +30,10 @@ def _dump_fault(fault: Fault) -> dict[str, Any]:
         "latency": fault.latency and _format_seconds(fault.latency),
         "loss": fault.loss,
         "by": fault.back and _format_seconds(fault.back),
+        "timeout": fault.timeout != FOREVER and _format_seconds(fault.timeout),
+        "on-timeout": fault.on_timeout != "stop" and fault.on_timeout,
+        "parallel": fault.parallel != 1 and fault.parallel,
+        "delay": fault.delay and _format_seconds(fault.delay),
     }
     # These kinds take two endpoints instead of two groups. "narrow" reduces a path's MTU.
     target = [group[0] for group in target] if fault.kind in ("degrade", "narrow") else target

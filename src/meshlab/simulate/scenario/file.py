@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from meshlab.model.topology import Topology
 
 _TOP_LEVEL_KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
-_FAULT_KEYS = {name: ("at", name, *kind.keys, "stagger") for name, kind in KINDS.items()}
+_FAULT_KEYS = {
+    name: ("at", name, *kind.keys, *(() if kind.takes_all_targets else ("stagger",)))
+    for name, kind in KINDS.items()
+}
 _ALL_FAULT_KEYS = sorted({key for keys in _FAULT_KEYS.values() for key in keys})
 
 
@@ -194,7 +197,9 @@ class _ScenarioParser:
             self.add_problem((*path, "for"), "the fault's duration is zero", "increase `for` or omit it")
         stagger = self.parse_duration(item, "stagger", path) if "stagger" in item else 0.0
         keys = [key for key in (kind, "machine") if key in item]
-        if "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
+        if KINDS[kind].takes_all_targets:
+            item = {**item, kind: item[kind] if isinstance(item[kind], list) else [item[kind]]}
+        elif "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
             self.add_problem(
                 (*path, "stagger"),
                 "'stagger' is the delay between machines, but this fault has only one target",

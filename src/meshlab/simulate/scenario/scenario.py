@@ -1,4 +1,4 @@
-"""The `Scenario` and `Fault` types, which describe the failures to simulate."""
+"""The `Scenario` and `Fault` types, which describe the failures and the maintenance to simulate."""
 
 from __future__ import annotations
 
@@ -38,6 +38,12 @@ class Fault:
         Affect only the target's process on this machine; the machine stays up.
     back
         For ``"rewind"``: how many seconds of blocks the blockchain node loses.
+    timeout
+        For a drain or a rolling operation: the seconds after which a drain gives up. By default it never does.
+    on_timeout
+        What a rolling operation does then: ``"stop"``, or ``"reboot"`` the node regardless and go on.
+    parallel, delay
+        For a rolling operation: the number of workers at once, and the seconds to wait after each node.
 
     Examples
     --------
@@ -55,6 +61,10 @@ class Fault:
     loss: float = 0.0
     machine: str = ""
     back: float = 0.0
+    timeout: float = FOREVER
+    on_timeout: Literal["stop", "reboot"] = "stop"
+    parallel: int = 1
+    delay: float = 0.0
 
     @classmethod
     def fail(cls, component: str, at: float, lasts: float = FOREVER, machine: str = "") -> Fault:
@@ -117,6 +127,55 @@ class Fault:
     def halt(cls, chain: str, at: float, lasts: float = FOREVER) -> Fault:
         """Stop block production across a blockchain. The cluster's own nodes stay healthy."""
         return cls("halt", at, (chain,), lasts)
+
+    @classmethod
+    def drain(cls, machine: str, at: float, lasts: float = FOREVER, timeout: float = FOREVER) -> Fault:
+        """Cordon a node and evict its pods within their disruption budgets. It is uncordoned after `lasts`."""
+        return cls("drain", at, (machine,), lasts, timeout=timeout)
+
+    @classmethod
+    def rolling_reboot(
+        cls,
+        *targets: str,
+        at: float,
+        parallel: int = 1,
+        timeout: float = FOREVER,
+        on_timeout: Literal["stop", "reboot"] = "stop",
+        delay: float = 0.0,
+    ) -> Fault:
+        """Drain, reboot and uncordon machines in turn. A target is a machine, group, host, zone or site."""
+        return cls(
+            "rolling-reboot",
+            at,
+            targets,
+            0.0,
+            timeout=timeout,
+            on_timeout=on_timeout,
+            parallel=parallel,
+            delay=delay,
+        )
+
+    @classmethod
+    def rolling_upgrade(
+        cls,
+        *targets: str,
+        at: float,
+        parallel: int = 1,
+        timeout: float = FOREVER,
+        on_timeout: Literal["stop", "reboot"] = "stop",
+        delay: float = 0.0,
+    ) -> Fault:
+        """Like `rolling_reboot`, but each machine first installs a Talos image."""
+        return cls(
+            "rolling-upgrade",
+            at,
+            targets,
+            0.0,
+            timeout=timeout,
+            on_timeout=on_timeout,
+            parallel=parallel,
+            delay=delay,
+        )
 
     @property
     def until(self) -> float:

@@ -73,6 +73,7 @@ def _make_workload_role(role: str) -> _SelectorRole:
 ROLES = {
     "control-plane": _SelectorRole("control-plane node", lambda topology: topology.control_plane),
     "worker": _SelectorRole("worker", lambda topology: topology.workers),
+    "node": _SelectorRole("node", lambda topology: (*topology.control_plane, *topology.workers)),
     "etcd": _make_raft_role("etcd group", "etcd"),
     "vault": _make_raft_role("Vault group", "hashicorp"),
     "api": _SelectorRole(

@@ -25,7 +25,7 @@ class FaultArguments(Protocol):
     """The fields of `scenario.Fault` that a fault kind may read.
 
     `at`, `lasts` and `until` are its start, duration and end in seconds. `groups` are the sides of a network
-    fault. `back` is the seconds of blocks that a blockchain node loses.
+    fault. `back` is the seconds of blocks that a blockchain node loses. The last four fields apply to maintenance.
     """
 
     @property
@@ -48,6 +48,14 @@ class FaultArguments(Protocol):
     def loss(self) -> float: ...
     @property
     def back(self) -> float: ...
+    @property
+    def timeout(self) -> float: ...
+    @property
+    def on_timeout(self) -> str: ...
+    @property
+    def parallel(self) -> int: ...
+    @property
+    def delay(self) -> float: ...
 
 
 class FaultEntry(Protocol):
@@ -138,6 +146,8 @@ class FaultKind(ABC):
     keys: ClassVar[tuple[str, ...]] = ("for",)
     stops: ClassVar[bool] = False
     """Whether the fault stops its target, as a failure or restart does."""
+    takes_all_targets: ClassVar[bool] = False
+    """Whether a selector with ``.all`` gives one fault with all its targets, instead of one fault for each."""
 
     def read(self, item: FaultEntry) -> dict[str, Any] | None:
         """Parse an entry into the kind-specific fields of `scenario.Fault`, or return None if it is invalid."""

@@ -6,6 +6,7 @@ from meshlab.simulate.scenario.kinds.chains import Halt, Rewind
 from meshlab.simulate.scenario.kinds.interface import FaultKind
 from meshlab.simulate.scenario.kinds.kubernetes import DeleteNode, RefusePods
 from meshlab.simulate.scenario.kinds.machines import Fail, LoseDisk, Pause, Restart, StallDisk
+from meshlab.simulate.scenario.kinds.maintenance import Drain, RollingReboot, RollingUpgrade
 from meshlab.simulate.scenario.kinds.network import Degrade, MtuBlackHole, Partition
 from meshlab.simulate.scenario.kinds.raft_members import AddVoter, BlockAudit, Fill, Remove, Seal
 
@@ -14,5 +15,6 @@ KINDS: dict[str, FaultKind] = {
     for kind in (
         *(Fail(), Partition(), Degrade(), Restart(), LoseDisk(), StallDisk(), Fill(), Pause(), Halt()),
         *(Remove(), AddVoter(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind(), MtuBlackHole()),
+        *(Drain(), RollingReboot(), RollingUpgrade()),
     )
 }

@@ -1,0 +1,172 @@
+"""Run the layers below the pods: faults, overlay, etcd and the control plane.
+
+Each layer is computed for the whole horizon at once, but the time of a reboot during maintenance is known only
+when the drain before it ends. The layers are therefore computed again after such a reboot. That leaves the
+history before the reboot unchanged, because no layer looks ahead and every random stream starts afresh.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from meshlab.model.states import State
+from meshlab.simulate.layers.control_plane import ControlPlaneHistory, build_contact_track, run_control_plane
+from meshlab.simulate.layers.faults import FaultTracks, apply_faults, merge_windows
+from meshlab.simulate.layers.members import exclude_removals, get_removal_outages
+from meshlab.simulate.layers.overlay import OverlayHistory, build_overlay
+from meshlab.simulate.layers.processes import build_etcd_outages
+from meshlab.simulate.layers.quorums import RaftHistory, run_group
+from meshlab.simulate.scenario.kinds.interface import Process, Window
+from meshlab.simulate.scenario.scenario import FOREVER, Scenario
+from meshlab.simulate.streams import RandomStreams
+from meshlab.simulate.tracks import Track, subtract_track
+
+if TYPE_CHECKING:
+    from meshlab.model.components import RaftGroup
+    from meshlab.model.topology import Topology
+    from meshlab.parameters import Parameters
+    from meshlab.simulate.layers.underlay import Underlay
+
+
+@dataclass
+class Infrastructure:
+    """The history of the machines, the mesh, etcd and the control plane in one replicate (random run)."""
+
+    topology: Topology
+    scenario: Scenario
+    parameters: Parameters
+    underlay: Underlay
+    streams: RandomStreams
+    faults: FaultTracks = field(init=False)
+    overlay: OverlayHistory = field(init=False)
+    etcd_groups: dict[str, RaftHistory] = field(init=False)
+    etcd_running: dict[Process, Track[bool]] = field(init=False)
+    control: ControlPlaneHistory = field(init=False)
+    evicted: dict[Process, list[Window]] = field(init=False, default_factory=dict)
+    """When drains have evicted the pods of Vault and of blockchain nodes. `faults` shares this dictionary."""
+    _reboots: dict[str, list[Window]] = field(init=False, default_factory=dict)
+    _is_complete: bool = field(init=False, default=True)
+
+    def __post_init__(self) -> None:
+        self._run_layers()
+
+    def create_streams(self) -> RandomStreams:
+        """Return unused random streams, which repeat the draws of `streams`."""
+        return RandomStreams(self.streams.seed, self.streams.replicate)
+
+    def add_reboot(self, machine: str, time: float, cause: str) -> bool:
+        """Reboot a machine gracefully. Return whether the history of other machines may have changed.
+
+        For a worker that runs only ordinary pods, just its own power and contact are updated, which keeps a rolling
+        operation linear in the number of nodes. Call `complete` before using anything else.
+        """
+        self._reboots.setdefault(machine, []).append((time, time, cause))
+        self._is_complete = False
+        topology = self.topology
+        is_shared = (
+            machine in self.control.servers
+            or machine in self.faults.no_node
+            or any(machine in group.voters for group in topology.raft_groups)
+            or any(machine in workload.machines for workload in topology.workloads)
+        )
+        if is_shared:
+            self.complete()
+        else:
+            self._update_worker(machine)
+        return is_shared
+
+    def complete(self) -> None:
+        """Bring all layers up to date with the reboots."""
+        if not self._is_complete:
+            self.streams = self.create_streams()
+            self._run_layers()
+            self._is_complete = True
+
+    def _update_worker(self, machine: str) -> None:
+        servers = tuple(self.control.servers)
+        streams = self.create_streams()
+        reboots = {name: self._reboots[name] for name in (machine, *servers) if name in self._reboots}
+        faults = apply_faults(self.topology, self.scenario, self.parameters, streams, reboots)
+        overlay = build_overlay(self.topology, self.parameters, self.underlay, faults, streams)
+        self.faults.power[machine] = faults.power[machine]
+        self.faults.clean_stops[machine] = faults.clean_stops[machine]
+        self.control.contact[machine] = subtract_track(
+            build_contact_track(machine, servers, faults, overlay), faults.get_kubelet_down(machine)
+        )
+
+    def _run_layers(self) -> None:
+        topology, parameters, streams = self.topology, self.parameters, self.streams
+        self.faults = faults = apply_faults(topology, self.scenario, parameters, streams, self._reboots)
+        faults.evicted = self.evicted
+        self.overlay = build_overlay(topology, parameters, self.underlay, faults, streams)
+        self.etcd_groups, self.etcd_running = {}, {}
+        for spec in topology.raft_groups:
+            if spec.engine == "etcd":
+                members = _build_etcd_tracks(spec, faults, parameters, streams)
+                voting = {m: exclude_removals(Track(True), spec.name, m, faults) for m in spec.voters}
+                self.etcd_groups[spec.name] = self.simulate_group(spec, members, voting)
+                self.etcd_running |= {(spec.name, machine): track for machine, track in members.items()}
+        etcd = next(iter(self.etcd_groups.values()), None)
+        self.control = run_control_plane(
+            topology, parameters, faults, self.overlay, etcd, streams, self.scenario.horizon
+        )
+
+    def simulate_group(
+        self,
+        spec: RaftGroup,
+        running: dict[str, Track[bool]],
+        voting: dict[str, Track[bool]],
+        sealed: dict[str, Track[bool]] | None = None,
+    ) -> RaftHistory:
+        """Simulate a Raft group whose members run, vote and are sealed as the tracks say."""
+        return run_group(
+            spec,
+            self.topology,
+            self.parameters,
+            self.underlay,
+            self.overlay,
+            self.faults,
+            self.streams,
+            self.scenario.horizon,
+            running=running,
+            voting=voting,
+            sealed=sealed,
+            leader=self.scenario.initial.get(spec.name, ""),
+        )
+
+
+def _build_etcd_tracks(
+    spec: RaftGroup, faults: FaultTracks, parameters: Parameters, streams: RandomStreams
+) -> dict[str, Track[bool]]:
+    """Return when each etcd member is running: its machine is up, its data is intact and it is not stopped."""
+    tracks: dict[str, Track[bool]] = {}
+    for member in spec.voters:
+        windows = [
+            (start, end, cause)
+            for start, end, state, cause in faults.get_power(member).spans(FOREVER)
+            if state is not State.UP
+        ]
+        windows += [
+            (start, end, cause)
+            for start, end, broken, cause in faults.get_broken(spec.name).spans(FOREVER)
+            if broken
+        ]
+        for machine, at, duration_s in faults.disk_losses:
+            if machine == member:
+                replacement = parameters.distribution("etcd.member-replace")
+                outage_s = (
+                    duration_s
+                    if duration_s < FOREVER
+                    else float(replacement.sample(streams.get(f"{member}/etcd-member")))
+                )
+                windows.append((at, at + outage_s, f"{member} lost its disk"))
+        windows += build_etcd_outages(spec.name, member, faults, parameters, streams)
+        windows += get_removal_outages(spec.name, member, faults, parameters)
+        track: Track[bool] = Track(True)
+        for start, end, cause in merge_windows(windows):
+            track.set(start, False, cause)
+            if end < FOREVER:
+                track.set(end, True, f"{member} is running again")
+        tracks[member] = track
+    return tracks

@@ -1,0 +1,257 @@
+"""The history of ordinary pods: where each ran, when it was ready, and what that means for its workload.
+
+A `Pod` is a (workload index, replica index) pair. A replicate is one random run.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from itertools import groupby
+from typing import TYPE_CHECKING, NamedTuple
+
+from meshlab.model.components import Workload
+from meshlab.model.failover import REASONS, find_failover_blocker, initial_placement, required_pods
+from meshlab.model.states import State
+from meshlab.model.timeline import Interval, IntervalBuilder
+from meshlab.simulate.layers.faults import FaultTracks, merge_windows, windows_to_track
+from meshlab.simulate.layers.processes import build_pause_track, compute_container_restart
+from meshlab.simulate.scenario.scenario import FOREVER
+from meshlab.simulate.tracks import Track, subtract_track, union_tracks
+
+if TYPE_CHECKING:
+    from meshlab.model.scheduling.scheduler import Pod
+    from meshlab.simulate.layers.control_plane import ControlPlaneHistory
+    from meshlab.simulate.layers.infrastructure import Infrastructure
+    from meshlab.simulate.scenario.kinds.interface import Window
+
+
+class ReadyPeriod(NamedTuple):
+    """A period in which one pod is ready on `machine`. `end` is infinite if the pod stays ready."""
+
+    start: float
+    end: float
+    machine: str
+    cause: str
+    """Why the period ends."""
+    is_graceful: bool
+    """Whether the pod got SIGTERM at the end, as in a drain or a clean reboot, and could hand over its work."""
+
+
+@dataclass(eq=False)
+class Binding:
+    """One pod on one node: when its containers start, when it is first ready, and when and why it is stopped."""
+
+    machine: str
+    started_at: float = 0.0
+    ready_at: float = 0.0
+    deleted_at: float = FOREVER
+    """When the API server accepts its deletion. The kubelet of an unreachable node learns of it later."""
+    stopped_at: float = FOREVER
+    cause: str = ""
+    is_stopped_gracefully: bool = False
+    restart_durations: dict[tuple[float, str], float] = field(default_factory=dict)
+    """The time to become ready again, by the start and the cause of the outage. Each is drawn once."""
+
+
+class PodHistory:
+    """The bindings of every ordinary pod in one replicate. `pods.PodSimulation` makes them."""
+
+    def __init__(self, infrastructure: Infrastructure) -> None:
+        self._infrastructure = infrastructure
+        self._parameters = infrastructure.parameters
+        self._streams = infrastructure.create_streams()
+        self._horizon = infrastructure.scenario.horizon
+        self._initial_placement = initial_placement(infrastructure.topology)
+        self._state = self._initial_placement.scheduler()
+        self._cluster = self._state.cluster
+        self._bindings: dict[Pod, list[Binding]] = {}
+        self._rescheduled_workloads: set[int] = set()
+        self._ready_periods: dict[str, list[list[ReadyPeriod]]] = {}
+        self._faulted_machines: set[str] = set()
+        self._update_faulted_machines()
+
+    @property
+    def _faults(self) -> FaultTracks:
+        return self._infrastructure.faults
+
+    @property
+    def _control(self) -> ControlPlaneHistory:
+        return self._infrastructure.control
+
+    def _update_faulted_machines(self) -> None:
+        faults = self._faults
+        self._faulted_machines = {*faults.power, *faults.frozen, *faults.disk_stalled, *faults.no_disk}
+        self._faulted_machines |= {machine for _, machine in (*faults.crashed, *faults.paused)}
+
+    def _draw_startup(self, workload: Workload) -> float:
+        default = self._parameters.distribution("pod.start")
+        return workload.startup or float(default.sample(self._streams.get(f"{workload.name}/start")))
+
+    def _draw_restart(self, workload: Workload, binding: Binding, start: float, cause: str) -> float:
+        if (start, cause) not in binding.restart_durations:
+            binding.restart_durations[start, cause] = self._draw_startup(workload)
+        return binding.restart_durations[start, cause]
+
+    def get_bindings(self, pod: Pod) -> list[Binding]:
+        """Return a replica's bindings so far, the current one last."""
+        if pod not in self._bindings:
+            initial_node = self._initial_placement.nodes[self._cluster.workloads[pod[0]].name][pod[1]]
+            self._bindings[pod] = [Binding(initial_node)] if initial_node else []
+        return self._bindings[pod]
+
+    def list_pods(self, workload: Workload) -> list[Pod]:
+        """Return one pod for each replica of a workload."""
+        workload_id = self._cluster.workload_index[workload.name]
+        return [(workload_id, replica) for replica in range(len(self._state.where[workload_id]))]
+
+    def build_ready_track(self, pod: Pod) -> Track[bool]:
+        """Return when a replica's current pod is ready and has not been deleted."""
+        bindings = self.get_bindings(pod)
+        if not bindings or bindings[-1].deleted_at < FOREVER:
+            return Track(False)
+        periods = self._iter_ready_periods(self._cluster.workloads[pod[0]], bindings[-1])
+        return windows_to_track(list(periods))
+
+    def build_reported_track(self, machine: str, is_ready: Track[bool]) -> Track[bool]:
+        """Return a pod's Ready condition in the API, given when it really is ready.
+
+        A pod on a node that fails stays Ready until the node becomes Unknown.
+        """
+        contact = self._control.contact.get(machine)
+        if contact is None:
+            return is_ready
+        clean_stops = self._faults.clean_stops.get(machine, ())
+        stale = [
+            (start, end, cause)
+            for start, end, has_contact, cause in contact.spans(FOREVER)
+            if not has_contact and start not in clean_stops and start and is_ready.at(max(0.0, start - 1e-6))
+        ]
+        unknown = [(o.unknown_at, o.end, "") for o in self._control.node_outages if o.machine == machine]
+        return subtract_track(union_tracks(is_ready, windows_to_track(stale)), windows_to_track(unknown))
+
+    def build_node_track(self, workload: Workload) -> Track[tuple[str, ...]]:
+        """Return the machines on which a workload's pods were last ready."""
+        workload_id = self._cluster.workload_index[workload.name]
+        nodes = list(self._initial_placement.nodes[workload.name])
+        track = Track(tuple(nodes))
+        moves = (
+            (binding.ready_at, i, binding.machine)
+            for i in range(len(nodes))
+            for binding in self._bindings.get((workload_id, i), ())
+        )
+        for time, replica, machine in sorted(moves):
+            nodes[replica] = machine
+            track.set(time, tuple(nodes))
+        return track
+
+    def build_intervals(self, workload: Workload) -> list[Interval]:
+        """Return a workload's states, without regard to its dependencies."""
+        workload_id = self._cluster.workload_index[workload.name]
+        initial_nodes = self._initial_placement.nodes[workload.name]
+        has_failed = workload.name in self._faults.broken
+        is_fully_placed = all(initial_nodes) and len(initial_nodes) >= workload.min_ready
+        if (
+            is_fully_placed
+            and not has_failed
+            and workload_id not in self._rescheduled_workloads
+            and self._faulted_machines.isdisjoint(initial_nodes)
+        ):
+            return IntervalBuilder(workload.name).build(self._horizon)
+        # Each change is (time, +1 or -1 ready pods, replica, cause).
+        changes = [(0.0, 0, 0, "")]
+        for replica, periods in enumerate(self.list_ready_periods(workload)):
+            for period in periods:
+                ready_cause = f"a pod is ready on {period.machine}" if period.start else ""
+                changes += [(period.start, 1, replica, ready_cause), (period.end, -1, replica, period.cause)]
+        builder = IntervalBuilder(workload.name)
+        required_count = required_pods(workload, len(initial_nodes))
+        ready_by_replica: Counter[int] = Counter()
+        for now, group in groupby(sorted(changes), key=lambda change: change[0]):
+            first_cause = ""
+            for _, step, replica, cause in group:
+                ready_by_replica[replica] += step
+                first_cause = first_cause or cause
+            ready_count = sum(map(bool, ready_by_replica.values()))
+            if ready_count < required_count:
+                state = State.DOWN
+            else:
+                state = State.DEGRADED if ready_count < len(initial_nodes) else State.UP
+            builder.set_state(
+                now,
+                state,
+                f"{ready_count} of {len(initial_nodes)} pods ready: {first_cause or 'pods are Pending'}",
+            )
+        return builder.build(self._horizon)
+
+    def list_ready_periods(self, workload: Workload) -> list[list[ReadyPeriod]]:
+        """Return the ready periods of each replica, by start time. Every call gives the same result.
+
+        Two periods of one replica overlap while a pod on a partitioned node still runs beside its replacement.
+        """
+        if workload.name not in self._ready_periods:
+            self._ready_periods[workload.name] = [
+                sorted(
+                    ReadyPeriod(start, end, binding.machine, cause, self._ends_gracefully(binding, end))
+                    for binding in self.get_bindings(pod)
+                    for start, end, cause in self._iter_ready_periods(workload, binding)
+                )
+                for pod in self.list_pods(workload)
+            ]
+        return self._ready_periods[workload.name]
+
+    def _ends_gracefully(self, binding: Binding, end: float) -> bool:
+        is_evicted = binding.is_stopped_gracefully and end == binding.stopped_at
+        return is_evicted or end in self._faults.clean_stops.get(binding.machine, ())
+
+    def _iter_ready_periods(self, workload: Workload, binding: Binding) -> Iterator[Window]:
+        """Yield the periods in which a pod is ready, each with the cause of its end."""
+        since = binding.ready_at
+        outages = [
+            *self._iter_outages(workload, binding),
+            (binding.stopped_at, FOREVER, binding.cause),
+        ]
+        for start, end, cause in merge_windows(outages):
+            if since <= start and since < FOREVER:
+                yield since, start, cause
+            since = max(since, end)
+
+    def _iter_outages(self, workload: Workload, binding: Binding) -> Iterator[Window]:
+        faults = self._faults
+        machine = binding.machine
+        draw_restart: Callable[[float, str], float] = partial(self._draw_restart, workload, binding)
+        name = workload.name
+        crashes = [(s, e, cause) for s, e, broken, cause in faults.get_broken(name).spans(FOREVER) if broken]
+        for start, end, cause in (*crashes, *faults.get_crashes(name, machine)):
+            attempt = faults.find_kubelet_up_time(
+                machine, compute_container_restart(start, end, self._parameters)
+            )
+            yield start, attempt + draw_restart(start, cause), cause
+        if machine not in self._faulted_machines:
+            return
+        power = faults.get_power(machine)
+        blocker = find_failover_blocker(workload)
+        for start, end, state, cause in power.spans(FOREVER):
+            if state is not State.UP:
+                if power.at(end) is State.UP:
+                    synced_at = (
+                        end
+                        if workload.controller == "static"
+                        else self._control.find_pod_sync_time(machine, end)
+                    )
+                    end = synced_at + draw_restart(start, cause)
+                yield start, end, f"{cause}; {REASONS[blocker]}" if blocker else cause
+        stalled = build_pause_track(name, machine, faults)
+        if any(claim.type == "local" for claim in workload.claims):
+            stalled = union_tracks(stalled, faults.get_disk_stalled(machine))
+            for start, end, cause in faults.no_disk.get(machine, ()):
+                yield (
+                    start,
+                    end + draw_restart(start, cause),
+                    f"{cause}; restoring the data is not simulated",
+                )
+        yield from (
+            (start, end, cause) for start, end, is_stalled, cause in stalled.spans(FOREVER) if is_stalled
+        )
