@@ -51,7 +51,7 @@ def with_only_machine_failures(topology: Topology, rate: float, repair: float) -
 
 
 def compute_unavailability(topology: Topology, service: str) -> float:
-    return DesignMeasurer(200, 0)._measure_downtime(topology)[service].point
+    return DesignMeasurer(200, 0).measure_downtime(topology)[service].point
 
 
 def test_result_is_independent_of_option_order(exploration: Exploration) -> None:

@@ -23,6 +23,16 @@ def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) 
     return report
 
 
+def report_as_preparation(progress: Progress | None) -> Progress:
+    """Return a callback for work that precedes the counted steps. It reports each of its steps as 0 of 1."""
+
+    def report(_completed_steps: int, _step_count: int, next_step: str) -> None:
+        if progress is not None and next_step:
+            progress(0, 1, next_step)
+
+    return report
+
+
 class StepCounter:
     """Counts the steps of a computation and reports each one as it begins."""
 
@@ -36,6 +46,11 @@ class StepCounter:
         if self._progress is not None:
             self._progress(self.done, self.count, description)
         self.done += 1
+
+    def report_substep(self, _completed_steps: int, _step_count: int, description: str) -> None:
+        """Describe a part of the current step. Pass this method as the `Progress` of that step's work."""
+        if self._progress is not None and description:
+            self._progress(self.done - 1, self.count, description)
 
     def end(self) -> None:
         """Report completion."""

@@ -144,6 +144,30 @@ def availability(
     return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
 
 
+@dataclass(frozen=True)
+class Downtime:
+    """A service's unavailability: exact at the spec's failure rates (`point`), and for sampled rates."""
+
+    point: float
+    samples: NDArray[np.float64]
+
+
+class DowntimeSampler:
+    """Computes the unavailability of every service in variants of one design, as `availability` does.
+
+    All variants get the same sampled failure rates, and share the results of the services that do not differ.
+    """
+
+    def __init__(self, seed: int = SEED) -> None:
+        self._seed = seed
+        self._results: dict[tuple[Formula, tuple[object, ...]], Downtime] = {}
+
+    def __call__(self, topology: Topology) -> dict[str, Downtime]:
+        solver = _ServiceSolver(topology, 0, None, SAMPLES, self._seed)
+        formulas = structure(topology, only=topology.service_names)
+        return {name: solver.sample(name, formula, self._results) for name, formula in formulas.items()}
+
+
 def require_services(topology: Topology) -> None:
     """Refuse a spec that has nothing to compute the availability of.
 
@@ -219,14 +243,16 @@ class _ServiceSolver:
         self._applications = {workload.name for workload in topology.applications}
         self._unrated = {component.name for component in topology if component.reliability is None}
         classes: dict[object, int] = {}
-        rate_parameters: dict[str, object] = {
+        self._rate_parameters: dict[str, object] = {
             **self._rates,
             **{c.name: (c.reliability, c.source) for c in topology if c.reliability},
         }
         # Components with identical rate parameters get the same number.
         self._rate_class = {
-            name: classes.setdefault(parameters, len(classes)) for name, parameters in rate_parameters.items()
+            name: classes.setdefault(parameters, len(classes))
+            for name, parameters in self._rate_parameters.items()
         }
+        self._downtimes: dict[tuple[Formula, tuple[int | None, ...]], Downtime] = {}
         self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
         """For each shape: its cut sets, their count and its single points of failure."""
         self._solutions: dict[
@@ -249,8 +275,34 @@ class _ServiceSolver:
             [delay_event("", d).strip() for d in delays],
         )
 
+    def _find_shape(self, service: str, formula: Formula) -> tuple[Formula, dict[str, str]]:
+        return self._shapes.canonicalize(formula) if service in self._applications else (formula, {})
+
+    def sample(
+        self, service: str, formula: Formula, shared: dict[tuple[Formula, tuple[object, ...]], Downtime]
+    ) -> Downtime:
+        """Return only the unavailability. `shared` holds results by shape and rates, across topologies."""
+        shape, names = self._find_shape(service, formula)
+        key = shape, tuple(map(self._rate_class.get, names.values()))
+        if key not in self._downtimes:
+            rates = tuple(self._rate_parameters.get(names.get(event, event)) for event in list_events(shape))
+            if (shape, rates) not in shared:
+                shared[shape, rates] = self._evaluate_downtime(self._compile(service, shape), names)
+            self._downtimes[key] = shared[shape, rates]
+        return self._downtimes[key]
+
+    def _evaluate_downtime(self, diagrams: CompiledCircuit, names: Mapping[str, str]) -> Downtime:
+        # One row per failure event. Column 0 holds the point estimate and the others the samples.
+        unavailabilities = np.zeros((len(diagrams.events), 1 + self._zero_draws.size))
+        for row, event in zip(unavailabilities, diagrams.events, strict=True):
+            name = names.get(event, event)
+            row[0] = self._unavailabilities.get(name, 0.0)
+            row[1:] = self._draws.get(name, self._zero_draws)
+        results = evaluate_probabilities(diagrams, unavailabilities)
+        return Downtime(float(results[0]), results[1:])
+
     def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
-        shape, names = self._shapes.canonicalize(formula) if service in self._applications else (formula, {})
+        shape, names = self._find_shape(service, formula)
         key = shape, tuple(map(self._rate_class.get, names.values()))
         if (solved := self._solutions.get(key)) is None:
             solved = self._solutions[key] = self._evaluate(service, shape, names), list_events(shape)

@@ -96,6 +96,7 @@ def _format_exploration(title: str, exploration: Exploration) -> str:
             f"p99 latency at {exploration.load:g} requests per second, for each request type separately"
         )
     lines += [
+        *formatting.format_scope_notes(exploration),
         *formatting.format_baseline_notes(exploration),
         *formatting.format_rejections(exploration),
         *formatting.format_price_notes(exploration),

@@ -74,14 +74,15 @@ def run_search(
     from meshlab.api.analysis.designs import search_designs
     from meshlab.planning.reference_date import parse_date_option
 
-    last_printed = -1.0
+    last_printed = time.perf_counter()
 
     def progress(done: int, count: int, name: str) -> None:
         nonlocal last_printed
         now = time.perf_counter()
-        if done < count and (done == 0 or now - last_printed >= 1):
+        is_design = count > 1
+        if done < count and (now - last_printed >= 1 or (is_design and done == 0)):
             last_printed = now
-            print_notice(f"design {done + 1} of {count}: {name}")
+            print_notice(f"design {done + 1} of {count}: {name}" if is_design else name)
 
     dimension_values = [] if not vary or list(vary) == [ALL_DIMENSIONS] else vary
     with errors_as_options():

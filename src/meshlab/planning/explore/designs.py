@@ -6,10 +6,10 @@ the chosen dimension values.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from itertools import product
+from math import prod
 
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore.dimensions import DIMENSIONS
@@ -19,6 +19,10 @@ from meshlab.planning.explore.workers import rebalance, with_worker_count, with_
 CURRENT_DESIGN_NAME = "today"
 MAX_DESIGNS = 1_000
 """The limit for one exploration; a larger result would be unreadable."""
+FIX_DIMENSION = "fix"
+FIX_VALUES = ("none", "n+1")
+"""The default search adds this dimension if no values of ``workers`` and ``worker-size`` describe the N+1 fix."""
+WORKER_DIMENSIONS = ("worker-size", "workers")
 
 
 @dataclass(frozen=True)
@@ -44,7 +48,7 @@ def generate_designs(
     values_by_dimension: Mapping[str, tuple[str, ...]],
     *,
     explicit: bool = True,
-    fix: WorkerChange | None = None,
+    fixes: Sequence[WorkerChange] = (),
 ) -> tuple[Design, ...]:
     """Return the current design and every distinct combination of the values, in a fixed order.
 
@@ -53,62 +57,71 @@ def generate_designs(
     such as ``tor=shared`` comes second, and the other designs are compared with it.
 
     An infeasible combination, such as regions without known latencies, is an error if the values are `explicit`
-    and is skipped otherwise. New workers are placed as in `fix`. A worker size that is not `explicit` applies
-    only to the machines that `fix` resizes.
+    and is skipped otherwise. `fixes` are the changes that keep N+1 capacity, best first; they place new workers.
+
+    Only the choices in a design's name are applied, so a name means the same design in every search.
     """
-    combination_count = 1
-    for values in values_by_dimension.values():
-        combination_count *= len(values)
+    combination_count = prod(map(len, values_by_dimension.values()))
     if combination_count > MAX_DESIGNS:
         raise InputError.single(
             "--vary",
             f"{combination_count:,} combinations exceed the limit of {MAX_DESIGNS:,} designs per search",
             "pass fewer dimensions or values to --vary",
         )
-    current_choices = {
-        name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in values_by_dimension
+    current_choices = {name: _get_current_value(name, topology) for name in values_by_dimension}
+    refinements = {
+        name: value for name, value in current_choices.items() if _refines_spec(name, value, topology)
     }
-    refining_dimensions = [
-        name for name in values_by_dimension if _refines_spec(name, current_choices[name], topology)
-    ]
-    fix = fix or WorkerChange()
-    changes = {name: dimension.change for name, dimension in DIMENSIONS.items()}
-    changes["workers"] = partial(with_worker_count, like=fix.added)
-    changes["worker-size"] = partial(with_worker_size, only=() if explicit else fix.resized)
     designs_by_name = {CURRENT_DESIGN_NAME: Design(CURRENT_DESIGN_NAME, current_choices, topology)}
-    if refining_dimensions:
-        name = ", ".join(f"{key}={current_choices[key]}" for key in refining_dimensions)
-        refinement = "; ".join(DIMENSIONS[key].note for key in refining_dimensions)
-        designs_by_name[name] = Design(
-            name, current_choices, _apply_choices(topology, current_choices, changes), refinement
-        )
+    if refinements:
+        name = _format_name(refinements)
+        note = "; ".join(DIMENSIONS[key].note for key in refinements)
+        designs_by_name[name] = Design(name, current_choices, apply_choices(topology, refinements), note)
     for combination in product(*values_by_dimension.values()):
         choices = dict(zip(values_by_dimension, combination, strict=True))
-        changed_dimensions = [key for key, value in choices.items() if value != current_choices[key]]
-        name = ", ".join(
-            f"{key}={value}"
+        changes = {
+            key: value
             for key, value in choices.items()
-            if key in changed_dimensions or key in refining_dimensions
-        )
-        if not changed_dimensions or name in designs_by_name:
+            if value != current_choices[key] or key in refinements
+        }
+        name = _format_name(changes)
+        if choices == current_choices or name in designs_by_name:
             continue
         try:
-            designs_by_name[name] = Design(name, choices, _apply_choices(topology, choices, changes))
+            designs_by_name[name] = Design(name, choices, apply_choices(topology, changes, fixes))
         except InputError:
             if explicit:
                 raise
     return tuple(designs_by_name.values())
 
 
+def _get_current_value(name: str, topology: Topology) -> str:
+    if name == FIX_DIMENSION:
+        return FIX_VALUES[0]
+    return DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0]
+
+
+def _format_name(choices: Mapping[str, str]) -> str:
+    return ", ".join(f"{name}={value}" for name, value in choices.items())
+
+
 def _refines_spec(name: str, value: str, topology: Topology) -> bool:
-    dimension = DIMENSIONS[name]
-    return bool(dimension.note) and dimension.change(topology, value) != topology
+    dimension = DIMENSIONS.get(name)
+    return dimension is not None and bool(dimension.note) and dimension.change(topology, value) != topology
 
 
-def _apply_choices(
-    topology: Topology, choices: Mapping[str, str], changes: Mapping[str, Callable[[Topology, str], Topology]]
+def apply_choices(
+    topology: Topology, choices: Mapping[str, str], fixes: Sequence[WorkerChange] = ()
 ) -> Topology:
-    for name in DIMENSIONS:
-        if name in choices:
-            topology = changes[name](topology, choices[name])
-    return rebalance(topology) if choices.keys() & {"workers", "worker-size"} else topology
+    """Return the topology with these values. New workers are placed as in the first of `fixes` with their size."""
+    if FIX_DIMENSION in choices:
+        topology = fixes[0].apply(topology)
+    size = choices.get("worker-size", "1x")
+    topology = with_worker_size(topology, size)
+    if "workers" in choices:
+        templates = next((fix.added for fix in fixes if fix.size == size), ())
+        topology = with_worker_count(topology, choices["workers"], templates)
+    for name, dimension in DIMENSIONS.items():
+        if name in choices and name not in WORKER_DIMENSIONS:
+            topology = dimension.change(topology, choices[name])
+    return rebalance(topology) if choices.keys() & WORKER_DIMENSIONS else topology

@@ -199,15 +199,29 @@ def select_dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[st
     if values_by_dimension:
         return {name: values_by_dimension[name] for name in DIMENSIONS if name in values_by_dimension}
     return {
+        name: values
+        for name, values in list_default_values(topology).items()
+        if supports_values(DIMENSIONS[name], values, topology)
+    }
+
+
+def list_default_values(topology: Topology) -> dict[str, tuple[str, ...]]:
+    """Return the default dimensions that the topology has, without trying their values."""
+    return {
         name: _list_values(dimension, topology)[: _DEFAULT_VALUE_COUNTS.get(name)]
         for name, dimension in DIMENSIONS.items()
-        if _DEFAULT_VALUE_COUNTS.get(name) != 0 and _is_applicable(dimension, topology)
+        if _DEFAULT_VALUE_COUNTS.get(name) != 0 and _has_dimension(topology, dimension)
     }
 
 
 def list_applicable_dimensions(topology: Topology) -> dict[str, tuple[str, ...]]:
     """Return every dimension that can be varied in this topology, with all its values."""
-    return {name: _list_values(d, topology) for name, d in DIMENSIONS.items() if _is_applicable(d, topology)}
+    return {
+        name: _list_values(dimension, topology)
+        for name, dimension in DIMENSIONS.items()
+        if _has_dimension(topology, dimension)
+        and supports_values(dimension, _list_values(dimension, topology), topology)
+    }
 
 
 def _list_values(dimension: Dimension, topology: Topology) -> tuple[str, ...]:
@@ -248,13 +262,15 @@ def _parse_vary_argument(argument: str, problems: list[Problem]) -> tuple[str, t
     return name, tuple(value for value in requested_values if value in valid_values)
 
 
-def _is_applicable(dimension: Dimension, topology: Topology) -> bool:
-    """Return whether the topology has this dimension and supports all its standard values."""
+def _has_dimension(topology: Topology, dimension: Dimension) -> bool:
     # Only the worker count and size have `accepts`. They matter only if there are applications to schedule.
-    if dimension.today(topology) is None or (dimension.accepts and not topology.applications):
-        return False
+    return dimension.today(topology) is not None and not (dimension.accepts and not topology.applications)
+
+
+def supports_values(dimension: Dimension, values: Iterable[str], topology: Topology) -> bool:
+    """Return whether each of these values can be applied to the topology."""
     try:
-        for value in _list_values(dimension, topology):
+        for value in values:
             dimension.change(topology, value)
     except InputError:
         return False

@@ -9,15 +9,14 @@ from typing import Any, cast
 
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.reachability import cannot_join_cluster
-from meshlab.planning.explore.data_centre import with_switches
+from meshlab.planning.explore.default_search import DefaultSearch, plan_default_search
 from meshlab.planning.explore.designs import Design, generate_designs
-from meshlab.planning.explore.dimensions import DIMENSIONS, select_dimensions
+from meshlab.planning.explore.dimensions import select_dimensions
 from meshlab.planning.explore.limits import (
     MINUTES_PER_YEAR,
     ConstraintViolation,
     Limits,
     find_violations,
-    suggest_dimension,
 )
 from meshlab.planning.explore.measures import (
     DAYS_PER_MONTH,
@@ -30,7 +29,7 @@ from meshlab.planning.explore.measures import (
 from meshlab.planning.explore.pareto import compute_objectives, find_dominators
 from meshlab.planning.explore.recommendation import Recommendation, recommend
 from meshlab.planning.explore.sizing import Sizing, WorkerChange, count_unbilled_capacity, size_workers
-from meshlab.planning.progress import Progress, StepCounter
+from meshlab.planning.progress import Progress, StepCounter, report_as_preparation
 from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
@@ -41,7 +40,7 @@ class EvaluatedDesign:
 
     ``missed_limits`` lists the violated constraints, starting with the one that rejects it. ``front`` is true on the
     Pareto front; ``dominated_by`` names a better design on the front. ``worst`` is the service with the most
-    downtime.
+    downtime. ``downtime_minutes`` is the yearly downtime, summed over `Exploration.services`.
     """
 
     design: Design
@@ -50,6 +49,7 @@ class EvaluatedDesign:
     front: bool
     dominated_by: str | None
     worst: str
+    downtime_minutes: float = 0.0
 
     @property
     def rejected(self) -> ConstraintViolation | None:
@@ -76,6 +76,7 @@ class EvaluatedDesign:
                 for name, entry in metrics.downtime.items()
             },
             "worst_service": self.worst,
+            "downtime_min_per_year": self.downtime_minutes,
             "latency_p99_s": {kind: _latency_to_dict(entry) for kind, entry in metrics.latency.items()},
             "exhausted_after_months": {
                 "p10": low,
@@ -99,9 +100,9 @@ class EvaluatedDesign:
 class Exploration:
     """All evaluated designs, starting with the current one, and the recommendation.
 
-    `services` are the services whose downtime is compared. ``load`` is the rate per second of each request
-    type; 0 means idle. The current design's results match those of other commands. Other designs add their
-    paired sample differences to those results.
+    `services` are those whose downtime is summed: all, unless the user chose one. ``load`` is the rate per second
+    of each request type; 0 means idle. The current design's results match those of other commands. Other designs
+    add their paired sample differences to those results.
     """
 
     designs: tuple[EvaluatedDesign, ...]
@@ -113,6 +114,8 @@ class Exploration:
     load: float = 0.0
     sizing: Sizing | None = None
     """The N+1 analysis: whether all pods fit after losing any one node, host or zone, and the possible fixes."""
+    omitted_dimensions: tuple[str, ...] = ()
+    """The default dimensions that were not varied, because the cluster is large."""
 
     @property
     def today(self) -> EvaluatedDesign:
@@ -133,6 +136,7 @@ class Exploration:
             "n_plus_one": self.sizing and self.sizing.to_dict(),
             "designs": [design.to_dict(self.limits.horizon) for design in self.designs],
             "compared_services": list(self.services),
+            "omitted_dimensions": list(self.omitted_dimensions),
             "compared_with": self.base.design.name,
             "limits": constraints,
             "load_per_s": self.load,
@@ -159,14 +163,15 @@ def explore(
     Parameters
     ----------
     varied
-        ``NAME=VALUE,VALUE`` arguments. By default, all applicable dimensions, plus one for a resource that runs out.
+        ``NAME=VALUE,VALUE`` arguments. By default, all applicable dimensions, the N+1 fix and one for a resource that
+        runs out; fewer in a large cluster.
     asked
         Constraints that every design must meet; :class:`Limits` has the defaults.
     load
         Requests per second at which p99 latency is measured, one request type at a time; 0 means idle.
         Designs that cannot sustain the load are rejected.
     service
-        Compare only this service's downtime, instead of that of every affected service.
+        Compare only this service's downtime, instead of that of all services.
     samples, seed
         Sample count and seed for comparing latency, growth and prices.
     worlds
@@ -174,7 +179,8 @@ def explore(
     day
         Date to which data sizes are projected (default: today).
     progress
-        Called before each design with the number completed, the total and the design's name.
+        Called before each design with the number completed, the total and the design's name. Before
+        the designs are known, the number is 0 of 1.
 
     Raises
     ------
@@ -205,30 +211,25 @@ def explore(
         message = f"cannot compare designs: {unreachable_machines[0]} cannot reach any control-plane node"
         raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
+    arguments = tuple(varied)
+    search = DefaultSearch(select_dimensions(topology, arguments), ()) if arguments else None
+    preparation = report_as_preparation(progress)
+    preparation(0, 1, "measuring the current design")
     measurer = DesignMeasurer(samples, seed, load, day, topology)
     coarse_metrics = measurer(topology)
     precise_metrics = DesignMeasurer(worlds, seed, load, day, topology).measure_with_all_clients(
         topology, coarse_metrics.downtime
     )
-    arguments = tuple(varied)
-    choices = select_dimensions(topology, arguments) if arguments else {}
+    _validate_latency_limits(precise_metrics, asked)
     horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
-    sizing = size_workers(topology, horizon=horizon, day=day, seed=seed)
-    sizes = choices.get("worker-size", ("1x",))
-    n_plus_one_fix = next(
-        (option for option in sizing.options if not arguments or option.size in sizes), None
-    )
-    choices = choices or _select_default_dimensions(topology, precise_metrics, asked, n_plus_one_fix)
-    # `tor` is the top-of-rack switch dimension.
-    if (
-        not arguments
-        and "tor" in choices
-        and measurer.count_unpriced(with_switches(topology, "shared")) != precise_metrics.unpriced
-    ):
-        del choices["tor"]  # every variant would include the unpriced switch and be rejected for it
-    designs = generate_designs(topology, choices, explicit=bool(arguments), fix=n_plus_one_fix)
+    sizing = size_workers(topology, horizon=horizon, day=day, seed=seed, progress=preparation)
+    search = search or plan_default_search(topology, precise_metrics, asked, sizing.options, measurer)
+    preparation(0, 1, "generating the designs")
+    designs = generate_designs(topology, search.choices, explicit=bool(arguments), fixes=sizing.options)
+    allowed_metrics = _allow_unpriced_fixes(topology, precise_metrics, sizing.options, measurer)
     steps = StepCounter(len(designs), progress)
     design_metrics: list[DesignMetrics] = []
+    violations = []
     correction = SamplingCorrection(precise_metrics, coarse_metrics)
     for design in designs:
         steps.begin(design.name)
@@ -241,25 +242,15 @@ def explore(
         }
         design_metrics.append(replace(metrics, unpriced=unpriced))
         _validate_latency_limits(design_metrics[-1], asked)
+        violations.append(
+            (
+                *find_violations(design.topology, design_metrics[-1], asked, allowed_metrics, day),
+                *sizing.find_violations(design.topology),
+            )
+        )
     steps.end()
     baseline_index = next((i for i, design in enumerate(designs) if design.refinement), 0)
-    services = _select_compared_services(design_metrics[baseline_index:], service)
-    if n_plus_one_fix:  # a change needed for N+1 is not rejected for lack of a price
-        fixed_topology = n_plus_one_fix.apply(topology)
-        required_unpriced_items = {
-            **measurer.count_unpriced(fixed_topology),
-            **count_unbilled_capacity(topology, fixed_topology, measurer.price_sampler),
-        }
-        precise_metrics = replace(
-            precise_metrics, unpriced={**precise_metrics.unpriced, **required_unpriced_items}
-        )
-    violations = [
-        (
-            *find_violations(design.topology, metrics, asked, precise_metrics, day),
-            *sizing.find_violations(design.topology),
-        )
-        for design, metrics in zip(designs, design_metrics, strict=True)
-    ]
+    services = (service,) if service else tuple(coarse_metrics.downtime)
     front, dominated_by = _find_pareto_front(designs, design_metrics, violations, services, baseline_index)
     evaluated_designs = tuple(
         EvaluatedDesign(
@@ -268,7 +259,9 @@ def explore(
             design_violations,
             on_front,
             name,
-            max(services, key=lambda s: (metrics.downtime[s].point, s), default=""),
+            # Rounding keeps floating-point noise from choosing between equal services.
+            max(services, key=lambda s: round(metrics.downtime[s].point, 14), default=""),
+            MINUTES_PER_YEAR * sum(metrics.downtime[s].point for s in services),
         )
         for design, metrics, design_violations, on_front, name in zip(
             designs, design_metrics, violations, front, dominated_by, strict=True
@@ -281,7 +274,28 @@ def explore(
     )
     if load:
         method += f"; p99 at {load:g} requests per second, one request type at a time"
-    return Exploration(evaluated_designs, services, asked, recommendation, method, load, sizing)
+    return Exploration(
+        evaluated_designs, services, asked, recommendation, method, load, sizing, search.omitted
+    )
+
+
+def _allow_unpriced_fixes(
+    topology: Topology, metrics: DesignMetrics, fixes: Sequence[WorkerChange], measurer: DesignMeasurer
+) -> DesignMetrics:
+    """Return `metrics` with the unpriced items that N+1 capacity requires, so that they reject no design.
+
+    These are the items of the best fix, and of the best one that keeps the size of the workers.
+    """
+    unpriced = dict(metrics.unpriced)
+    same_size_fixes = [fix for fix in fixes if not fix.resized]
+    for fix in dict.fromkeys((*fixes[:1], *same_size_fixes[:1])):
+        fixed_topology = fix.apply(topology)
+        required_items = {
+            **measurer.count_unpriced(fixed_topology),
+            **count_unbilled_capacity(topology, fixed_topology, measurer.price_sampler),
+        }
+        unpriced |= {item: max(count, unpriced.get(item, 0.0)) for item, count in required_items.items()}
+    return replace(metrics, unpriced=unpriced)
 
 
 def _find_pareto_front(
@@ -313,27 +327,6 @@ def _find_pareto_front(
     return front, dominated_by
 
 
-def _select_default_dimensions(
-    topology: Topology,
-    current_metrics: DesignMetrics,
-    constraints: Limits,
-    n_plus_one_fix: WorkerChange | None,
-) -> dict[str, tuple[str, ...]]:
-    """Return the default dimensions, plus any that the current design needs to fix a capacity shortfall."""
-    choices = select_dimensions(topology)
-    suggestion = suggest_dimension(current_metrics, constraints)
-    if suggestion and DIMENSIONS[suggestion.partition("=")[0]].today(topology):
-        choices |= select_dimensions(topology, [suggestion])
-    if n_plus_one_fix and n_plus_one_fix.added:
-        choices["workers"] = (
-            str(len(topology.workers)),
-            str(len(topology.workers) + len(n_plus_one_fix.added)),
-        )
-    if n_plus_one_fix and n_plus_one_fix.resized and topology.applications:
-        choices["worker-size"] = ("1x", n_plus_one_fix.size)
-    return {name: choices[name] for name in DIMENSIONS if name in choices}
-
-
 def _validate_service(topology: Topology, service: str) -> None:
     names = topology.service_names
     if service and service not in names:
@@ -352,27 +345,15 @@ def _validate_latency_limits(measures: DesignMetrics, constraints: Limits) -> No
             )
 
 
-def _select_compared_services(design_metrics: Sequence[DesignMetrics], service: str) -> tuple[str, ...]:
-    """Return `service` if given, else the services whose downtime varies between designs, else all."""
-    names = list(design_metrics[0].downtime)
-    if service:
-        return (service,)
-    affected_services = [
-        name
-        for name in names
-        # Rounding removes floating-point noise.
-        if len({round(metrics.downtime[name].point, 15) for metrics in design_metrics}) > 1
-    ]
-    return tuple(affected_services or names)
-
-
 def _latency_to_dict(latency: TailLatency) -> dict[str, Any]:
-    """Return a p99 (None if saturated) and, under load, the maximum request rate."""
+    """Return a p99 (None if infinite), the share of failed requests if any and, under load, the maximum request rate."""
     data: dict[str, Any] = {
         "value": _infinity_to_none(latency.p99),
         "low": _infinity_to_none(latency.low),
         "high": _infinity_to_none(latency.high),
     }
+    if latency.failing:
+        data["failing"] = latency.failing
     if latency.load:
         data |= {"at_most_per_s": _infinity_to_none(latency.most), "saturated": latency.saturated}
     return data

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from meshlab.model.sanitize import join_truncated
 from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME
 
 if TYPE_CHECKING:
     from meshlab.model import Estimate
     from meshlab.planning.explore.exploration import EvaluatedDesign, Exploration
-    from meshlab.planning.explore.measures import TailLatency
+    from meshlab.planning.explore.measures import DesignMetrics, TailLatency
     from meshlab.planning.explore.recommendation import DesignComparison, Recommendation
 
 MAX_ROWS = 30
@@ -20,9 +22,9 @@ def format_headings(exploration: Exploration) -> list[str]:
     kinds = exploration.today.measures.latency
     return [
         "design",
-        "most downtime, min/year",
+        "downtime, min/year",
         *(f"{k} p99{' under load' if exploration.load else ''}" for k in kinds),
-        "capacity lasts",
+        "a resource runs out in",
         "USD per month",
         "verdict",
     ]
@@ -69,8 +71,6 @@ def select_displayed_designs(exploration: Exploration) -> list[EvaluatedDesign]:
 
 def format_design_row(candidate: EvaluatedDesign, exploration: Exploration) -> list[str]:
     """Return the table cells for one design: its metrics, cost and verdict."""
-    from meshlab.planning.explore.limits import MINUTES_PER_YEAR
-
     metrics = candidate.measures
     kinds = exploration.today.measures.latency
     verdict = "Pareto-optimal" if candidate.front else f"dominated by {candidate.dominated_by}"
@@ -78,12 +78,11 @@ def format_design_row(candidate: EvaluatedDesign, exploration: Exploration) -> l
         verdict = f"rejected: {candidate.rejected.constraint}"
     if candidate.design.name == exploration.recommendation.design:
         verdict = "recommended"
-    downtime_minutes = metrics.downtime[candidate.worst].point * MINUTES_PER_YEAR if candidate.worst else 0.0
     return [
         candidate.design.name,
-        f"{candidate.worst} {downtime_minutes:,.3g}",
+        format_minutes(candidate.downtime_minutes),
         *(_format_p99(metrics.latency[kind]) if kind in metrics.latency else "" for kind in kinds),
-        f"{_format_months(metrics.exhaustion_quantile(0.5))} (p10: {_format_months(metrics.exhaustion_quantile(0.1))})",
+        _format_time_left(metrics),
         _format_cost(candidate),
         verdict,
     ]
@@ -92,18 +91,50 @@ def format_design_row(candidate: EvaluatedDesign, exploration: Exploration) -> l
 def _format_p99(latency: TailLatency) -> str:
     from meshlab.model.units import humanize_duration
 
-    return (
-        f"saturates at {latency.most:,.0f} requests/s"
-        if latency.saturated
-        else humanize_duration(latency.p99)
-    )
+    if latency.saturated:
+        return f"saturates at {latency.most:,.0f} requests/s"
+    if not latency.is_finite:
+        return "all fail"
+    failures = f" ({format_failure_share(latency.failing)} fail)" if latency.failing else ""
+    return humanize_duration(latency.p99) + failures
+
+
+def format_failure_share(share: float) -> str:
+    """Format a share of requests, without rounding it to none or all."""
+    if 0 < share < 0.001:
+        return "under 0.1 %"
+    return "over 99 %" if 0.99 < share < 1 else f"{100 * share:.{2 if share < 1 else 3}g} %"
+
+
+def format_minutes(minutes: float) -> str:
+    """Format a yearly downtime with about three digits."""
+    return f"{minutes:,.0f}" if minutes >= 100 else f"{minutes:.3g}"
+
+
+def describe_summed_services(services: Sequence[str]) -> str:
+    """Say which services a design's downtime is the sum of."""
+    if len(services) <= 1:
+        return f"that of {services[0]}" if services else "zero, because the spec has no services"
+    return f"summed over all {len(services):,} services: {join_truncated(services, 12)}"
+
+
+def format_scope_notes(exploration: Exploration) -> list[str]:
+    """Return the definition of the downtime figure, and what the search left out."""
+    lines = [f"downtime is {describe_summed_services(exploration.services)}"]
+    if omitted := exploration.omitted_dimensions:
+        lines.append(
+            f"not varied, to keep the search of this large cluster short: {', '.join(omitted)}; "
+            "name them to compare them"
+        )
+    return lines
 
 
 def _format_cost(candidate: EvaluatedDesign) -> str:
     low, mid, high = (candidate.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
     if candidate.measures.unpriced and not high:
         return "unknown"
-    return f"{'at least ' if candidate.measures.unpriced else ''}{mid:,.0f} ({low:,.0f} to {high:,.0f})"
+    interval = f" ({low:,.0f} to {high:,.0f})" if high - low >= max(1.0, 0.001 * mid) else ""
+    return f"{'at least ' if candidate.measures.unpriced else ''}{mid:,.0f}{interval}"
 
 
 def format_price_notes(exploration: Exploration) -> list[str]:
@@ -124,8 +155,12 @@ def format_price_notes(exploration: Exploration) -> list[str]:
     ]
 
 
-def _format_months(value: float) -> str:
-    return "indefinitely" if value == float("inf") else f"{value:.0f} mo"
+def _format_time_left(metrics: DesignMetrics) -> str:
+    early, median = (
+        "never" if months == float("inf") else f"{months:,.0f} mo"
+        for months in map(metrics.exhaustion_quantile, (0.1, 0.5))
+    )
+    return median if early == median else f"{median} (p10: {early})"
 
 
 def format_n_plus_one(exploration: Exploration) -> list[str]:
@@ -171,11 +206,16 @@ def _format_comparison(comparison: DesignComparison) -> list[str]:
     if abs(comparison.longer.mid) >= 0.5:
         lines.append(f"time until a resource runs out: {comparison.longer.mid:+.0f} months")
     costs = comparison.costs
-    lines.append(
-        f"costs {round(costs.mid):+,} USD per month (90 %: {round(costs.low):+,} to {round(costs.high):+,})"
-        if comparison.fully_priced
-        else "the extra cost is unknown, because the change includes unpriced items"
-    )
+    if comparison.fully_priced:
+        lines.append(
+            f"costs {round(costs.mid):+,} USD per month (90 %: {round(costs.low):+,} to {round(costs.high):+,})"
+        )
+    elif comparison.cost_is_lower_bound and costs.mid >= 1:
+        lines.append(
+            f"costs at least {round(costs.mid):+,} USD per month; the change includes unpriced items"
+        )
+    else:
+        lines.append("the extra cost is unknown, because the change includes unpriced items")
     if abs(comparison.saved_in_all.mid) < 0.05:
         return [*lines, "same downtime as the current design"]
     if comparison.per_dollar is not None:
@@ -225,7 +265,7 @@ def _format_saved_minutes(saved: Estimate) -> str:
     direction = "less" if saved.mid >= 0 else "more"
     low, high = sorted((abs(saved.low), abs(saved.high)))
     if saved.low < 0 < saved.high:
-        return (
-            f"{abs(saved.mid):,.3g} minutes {direction} (90 %: {saved.low:+,.2g} to {saved.high:+,.2g} less)"
-        )
-    return f"{abs(saved.mid):,.3g} minutes {direction} (90 %: {low:,.2g} to {high:,.2g})"
+        interval = f"{format_minutes(-saved.low)} more to {format_minutes(saved.high)} less"
+    else:
+        interval = f"{format_minutes(low)} to {format_minutes(high)}"
+    return f"{format_minutes(abs(saved.mid))} minutes {direction} (90 %: {interval})"

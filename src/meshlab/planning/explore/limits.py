@@ -11,11 +11,13 @@ from typing import Any
 from meshlab.model import InputError, Problem, Topology
 from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.planning.capacity import fits
+from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DesignMetrics
 
 MINUTES_PER_YEAR = 525_960.0
 CONFIDENCE = 0.9
 """The required probability that no resource runs out within the horizon."""
+_P99_TAIL = 0.01
 
 
 @dataclass(frozen=True)
@@ -113,8 +115,8 @@ def find_violations(
 ) -> tuple[ConstraintViolation, ...]:
     """Return the constraints that a design violates. The first is the reason for its rejection.
 
-    Capacity shortfalls, added unpriced items and overloads come first, in that order, because they make the
-    other metrics unreliable. The rest are sorted by their excess relative to the limit.
+    Capacity shortfalls, added unpriced items, overloads and unserved requests come first, in that order, because
+    they make the other metrics unreliable. The rest are sorted by their excess relative to the limit.
     """
     shortfall = next((fit for fit in fits(topology, day) if not fit.fits), None)
     violations = []
@@ -138,28 +140,48 @@ def find_violations(
                     count / existing_count - 1 if existing_count else float("inf"),
                 )
             )
-    for checks in (_check_load(measures), _check_limits(measures, constraints)):
+    for checks in (
+        _check_load(measures),
+        _check_requests_served(measures, current_metrics),
+        _check_limits(topology, measures, constraints),
+    ):
         failed_checks = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])
         violations += [replace(violation, by=excess) for excess, violation in failed_checks]
     return tuple(violations)
 
 
-_VARY_ARGUMENT_BY_RESOURCE = {"uplink": "uplink=1Gbps,10Gbps", "memory": "worker-memory=1x,1.5x"}
-"""For each resource, the non-default ``--vary`` argument that adds more of it."""
+_VARY_ARGUMENTS = (
+    ("uplink", "uplink=1Gbps,10Gbps"),
+    ("memory", "worker-memory=1x,1.5x"),
+    ("memory", "worker-size=1x,2x"),
+    ("cores", "worker-size=1x,2x"),
+)
+"""Resources, each with a ``--vary`` argument that adds more of it, in order of preference."""
 
 
-def suggest_dimension(measures: DesignMetrics, constraints: Limits) -> str:
+def suggest_dimension(topology: Topology, measures: DesignMetrics, constraints: Limits) -> str:
     """Return a ``--vary`` argument for the resource that runs out too early, or an empty string."""
     if measures.exhaustion_quantile(1 - CONFIDENCE) >= constraints.horizon:
         return ""
     return next(
         (
             argument
-            for resource, argument in _VARY_ARGUMENT_BY_RESOURCE.items()
+            for resource, argument in _VARY_ARGUMENTS
             if measures.first_exhausted.endswith(resource)
+            and DIMENSIONS[argument.partition("=")[0]].today(topology)
         ),
         "",
     )
+
+
+def _check_requests_served(
+    measures: DesignMetrics, current_metrics: DesignMetrics
+) -> Iterable[tuple[float, ConstraintViolation]]:
+    """Yield the request types that always fail in this design, although the current one serves them."""
+    for kind, latency in measures.latency.items():
+        current = current_metrics.latency.get(kind)
+        if latency.failing == 1 and not latency.saturated and current and current.failing < 1:
+            yield 1.0, ConstraintViolation(f"serves {kind}", 0.0, 1.0, f"every {kind} request fails")
 
 
 def _check_load(measures: DesignMetrics) -> Iterable[tuple[float, ConstraintViolation]]:
@@ -177,7 +199,7 @@ def _check_load(measures: DesignMetrics) -> Iterable[tuple[float, ConstraintViol
 
 
 def _check_limits(
-    measures: DesignMetrics, constraints: Limits
+    topology: Topology, measures: DesignMetrics, constraints: Limits
 ) -> Iterable[tuple[float, ConstraintViolation]]:
     """Yield each limit's relative excess, which is positive if violated, and the violation to report."""
     for service, minimum in constraints.availability.items():
@@ -195,6 +217,10 @@ def _check_limits(
     for kind, limit in constraints.latency.items():
         if measures.latency[kind].saturated:
             continue  # already reported as an overload
+        if (failing := measures.latency[kind].failing) > _P99_TAIL:
+            reason = f"{failing:.1%} of {kind} requests fail, so no p99 is within {humanize_duration(limit)}"
+            yield failing / _P99_TAIL, ConstraintViolation(f"max-latency {kind}", failing, _P99_TAIL, reason)
+            continue
         value = measures.latency[kind].p99
         reason = (
             f"{kind} p99 latency is {humanize_duration(value)}, above the limit of {humanize_duration(limit)}"
@@ -212,7 +238,7 @@ def _check_limits(
             f"within {months:.1f} months, before the "
             f"{constraints.horizon:.4g}-month horizon"
         )
-        if suggestion := suggest_dimension(measures, constraints):
+        if suggestion := suggest_dimension(topology, measures, constraints):
             reason += f"; try --vary {suggestion}"
         yield (
             constraints.horizon / max(months, 1e-9) - 1,

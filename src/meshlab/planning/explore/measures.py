@@ -11,9 +11,7 @@ from dataclasses import dataclass, field, replace
 from datetime import date
 from typing import TYPE_CHECKING
 
-from meshlab.availability.exact.structure import structure
-from meshlab.availability.trees.formula import Formula
-from meshlab.availability.trees.rates import collect_rates, sample_unavailabilities, to_unavailabilities
+from meshlab.availability.exact.services import Downtime, DowntimeSampler
 from meshlab.model import MachineGroup, Topology
 from meshlab.planning.capacity.forecast import find_first_exhausted
 from meshlab.planning.cost.bill import sample_monthly_total
@@ -37,20 +35,12 @@ LATENCY_BATCHES = 20
 
 
 @dataclass(frozen=True)
-class Downtime:
-    """A service's unavailability: exact at the spec's failure rates (`point`), and for sampled rates."""
-
-    point: float
-    samples: Samples
-
-
-@dataclass(frozen=True)
 class TailLatency:
     """The p99 latency of one request type in seconds, with its 95 % interval.
 
     `blocks` holds the p99 of each sample batch. Latency is measured at `load` requests per second. Above the
     maximum rate, `most`, it is infinite, and ``saturated`` names the first stage of the request path that
-    cannot keep up.
+    cannot keep up. ``failing`` is the share of requests that fail; the p99 is that of the others.
     """
 
     p99: float
@@ -60,6 +50,12 @@ class TailLatency:
     load: float = 0.0
     most: float = float("inf")
     saturated: str = ""
+    failing: float = 0.0
+
+    @property
+    def is_finite(self) -> bool:
+        """Whether the design serves the request at all, and sustains the load."""
+        return self.p99 < float("inf")
 
 
 @dataclass(frozen=True)
@@ -159,14 +155,15 @@ def apply_correction(correction: SamplingCorrection, metrics: DesignMetrics) -> 
 
 
 def _correct_latency(latency: TailLatency, precise: TailLatency, coarse: TailLatency) -> TailLatency:
-    """Apply the correction, clamped at zero. Skip it if any of the three latencies is saturated."""
-    if latency.saturated or precise.saturated or coarse.saturated:
+    """Apply the correction, clamped at zero. Skip it if any of the three latencies is infinite."""
+    if not (latency.is_finite and precise.is_finite and coarse.is_finite):
         return latency
     p99, low, high = (
         max(0.0, getattr(latency, name) + getattr(precise, name) - getattr(coarse, name))
         for name in ("p99", "low", "high")
     )
-    return replace(latency, p99=p99, low=low, high=high)
+    failing = precise.failing if latency.failing == coarse.failing else latency.failing
+    return replace(latency, p99=p99, low=low, high=high, failing=failing)
 
 
 class DesignMeasurer:
@@ -199,13 +196,12 @@ class DesignMeasurer:
         self.load = load
         self.growth_sampler = GrowthSampler(load_growth_table(topology), samples, seed, day)
         self.price_sampler = PriceSampler(samples, seed, topology=topology)
-        # Service formula -> (the unavailability of each of its events when it was evaluated, the result).
-        self._downtime_cache: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
+        self.measure_downtime = DowntimeSampler(seed)
         self._latency_cache: dict[tuple[object, ...], dict[str, TailLatency]] = {}
 
     def __call__(self, topology: Topology) -> DesignMetrics:
         """Measure a design for comparison. Spare workers send no requests, so they do not affect latency."""
-        return self._measure(topology, _without_idle_workers(topology), self._measure_downtime(topology))
+        return self._measure(topology, _without_idle_workers(topology), self.measure_downtime(topology))
 
     def measure_with_all_clients(self, topology: Topology, downtime: dict[str, Downtime]) -> DesignMetrics:
         """Measure a design as other commands do, with requests from every machine, reusing a known `downtime`."""
@@ -231,32 +227,6 @@ class DesignMeasurer:
             unpriced,
         )
 
-    def _measure_downtime(self, topology: Topology) -> dict[str, Downtime]:
-        import numpy as np
-
-        from meshlab.availability.exact.evaluate import evaluate_probabilities
-        from meshlab.availability.exact.services import compile_service
-
-        point_estimates = to_unavailabilities(collect_rates(topology))
-        samples = sample_unavailabilities(topology, seed=self.seed)
-        downtime = {}
-        for name, formula in structure(topology).items():
-            diagrams = compile_service(formula)
-            key = tuple((event, point_estimates.get(event, 0.0)) for event in diagrams.events)
-            cached = self._downtime_cache.get(formula)
-            if cached is None or cached[0] != key:
-                count = next((values.size for values in samples.values()), 1)
-                # One row per failure event. Column 0 holds the point estimate and the others the samples.
-                unavailability = np.zeros((len(diagrams.events), 1 + count))
-                for i, event in enumerate(diagrams.events):
-                    if event in samples:
-                        unavailability[i, 0], unavailability[i, 1:] = point_estimates[event], samples[event]
-                service_unavailability = evaluate_probabilities(diagrams, unavailability)
-                cached = key, Downtime(float(service_unavailability[0]), service_unavailability[1:])
-                self._downtime_cache[formula] = cached
-            downtime[name] = cached[1]
-        return downtime
-
     def _measure_latencies(self, topology: Topology) -> dict[str, TailLatency]:
         key = _make_latency_key(topology)
         if key not in self._latency_cache:
@@ -281,9 +251,16 @@ class DesignMeasurer:
             return TailLatency(np.inf, np.inf, np.inf, infinite, self.load, path.most, path.saturated)
         latency: Latency = latency_of(kind, self.load, path.hops, most=path.most, saturated="", method="")
         total = np.sum([hop.seconds for hop in path.hops], axis=0)
-        batch_p99s = np.array([np.quantile(batch, 0.99) for batch in np.array_split(total, LATENCY_BATCHES)])
+        served = total[np.isfinite(total)]
+        batch_p99s = np.array(
+            [
+                np.quantile(batch, 0.99) if batch.size else latency.p99.value
+                for batch in np.array_split(served, LATENCY_BATCHES)
+            ]
+        )
+        p99 = latency.p99
         return TailLatency(
-            latency.p99.value, latency.p99.low, latency.p99.high, batch_p99s, self.load, path.most
+            p99.value, p99.low, p99.high, batch_p99s, self.load, path.most, "", latency.failing
         )
 
 

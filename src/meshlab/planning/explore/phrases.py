@@ -14,6 +14,7 @@ def _make_count_formatter(noun: str) -> Callable[[str], str]:
 
 
 _FORMATTERS_BY_DIMENSION: dict[str, Callable[[str], str]] = {
+    "fix": lambda value: "the N+1 fix" if value == "n+1" else "no N+1 fix",
     "workers": _make_count_formatter("worker"),
     "worker-size": lambda value: f"workers of size {value}",
     "masters": _make_count_formatter("control-plane node"),

@@ -24,6 +24,8 @@ MIN_SAVED_MINUTES = 1.0
 """The smallest yearly downtime reduction, summed over services, that is worth paying for."""
 MAX_SLOWDOWN = 1.1
 """A p99 that grows by more than this factor is a regression, which the user must accept explicitly."""
+MAX_EXTRA_FAILURES = 0.01
+"""A share of failed requests that grows by more than this is a regression. Less could be sampling noise."""
 
 
 @dataclass(frozen=True)
@@ -53,6 +55,8 @@ class DesignComparison:
     costs: Estimate
     fully_priced: bool = True
     """Whether both designs have the same unpriced items, so that `costs` is the complete difference."""
+    cost_is_lower_bound: bool = False
+    """Whether the design only adds unpriced items, so that it costs at least `costs` more."""
 
     @property
     def per_dollar(self) -> float | None:
@@ -71,6 +75,7 @@ class DesignComparison:
             "later_exhausted_months": _estimate_to_dict(self.longer),
             "costs_more_per_month": _estimate_to_dict(self.costs),
             "fully_priced": self.fully_priced,
+            "cost_is_lower_bound": self.cost_is_lower_bound,
             "minutes_per_year_for_a_dollar_a_month": self.per_dollar,
         }
 
@@ -128,18 +133,21 @@ def compare_with_baseline(
     """Compare a design with the baseline, using paired samples."""
     import numpy as np
 
-    saved = {
-        service: _estimate_saved_minutes(
-            baseline.downtime[service].samples - candidate.downtime[service].samples,
-            baseline.downtime[service].point - candidate.downtime[service].point,
-        )
-        for service in services
-    }
-    total_saved = sum(
-        (baseline.downtime[service].samples - candidate.downtime[service].samples for service in services),
-        start=np.zeros(1),
-    )
-    point = sum(baseline.downtime[service].point - candidate.downtime[service].point for service in services)
+    # Similar workloads share one `Downtime` object, so each pair of objects is compared once.
+    estimates: dict[tuple[int, int], Estimate] = {}
+    saved = {}
+    total_saved = np.zeros(1)
+    point = 0.0
+    for service in services:
+        before = baseline.downtime[service]
+        after = candidate.downtime[service]
+        difference = before.samples - after.samples
+        pair = id(before), id(after)
+        if pair not in estimates:
+            estimates[pair] = _estimate_saved_minutes(difference, before.point - after.point)
+        saved[service] = estimates[pair]
+        total_saved = total_saved + difference
+        point += before.point - after.point
     with np.errstate(invalid="ignore"):
         months = candidate.exhausted - baseline.exhausted
     months = np.where(np.isnan(months), 0.0, months)  # inf - inf: neither design runs out
@@ -161,6 +169,8 @@ def compare_with_baseline(
             candidate.cost - baseline.cost, candidate.cost_mid - baseline.cost_mid, "paired price samples"
         ),
         candidate.unpriced == baseline.unpriced,
+        candidate.unpriced != baseline.unpriced
+        and all(candidate.unpriced.get(item, 0.0) >= count for item, count in baseline.unpriced.items()),
     )
 
 
@@ -182,10 +192,8 @@ def _estimate_saved_minutes(samples: NDArray[np.float64], point: float) -> Estim
 
 
 def _can_compare_latency(candidate: DesignMetrics, baseline: DesignMetrics, kind: str) -> bool:
-    """Return whether both designs sustain the load, so that both have a finite p99."""
-    return kind in baseline.latency and not (
-        candidate.latency[kind].saturated or baseline.latency[kind].saturated
-    )
+    """Return whether both designs have a finite p99."""
+    return kind in baseline.latency and candidate.latency[kind].is_finite and baseline.latency[kind].is_finite
 
 
 def _estimate_p99_change(candidate: DesignMetrics, baseline: DesignMetrics, kind: str) -> Estimate:
@@ -335,7 +343,7 @@ _BEST_VALUE_RULE = (
     "a candidate meets all requirements, is Pareto-optimal, "
     f"saves at least {MIN_SAVED_MINUTES:g} minute of downtime per year (summed over services), "
     f"beats the current design in {MIN_IMPROVEMENT_PROBABILITY:.0%} of samples, "
-    "and has no regressions (lower availability, a resource running out sooner, "
+    "and has no regressions (lower availability, more failed requests, a resource running out sooner, "
     f"or a p99 over {MAX_SLOWDOWN - 1:.0%} slower unless --max-latency allows "
     "it). Candidates at no extra cost rank first, by downtime saved; the rest by downtime saved per dollar"
 )
@@ -350,7 +358,11 @@ def _find_regression(
         if increase > 1e-12:
             return f"{name} downtime would rise by {increase * MINUTES_PER_YEAR:,.1f} minutes per year"
     for kind, tail in candidate.latency.items():
-        if kind in constraints.latency or kind not in baseline.latency:
+        if kind not in baseline.latency:
+            continue
+        if not tail.saturated and tail.failing > baseline.latency[kind].failing + MAX_EXTRA_FAILURES:
+            return f"{tail.failing:.1%} of {kind} requests would fail"
+        if kind in constraints.latency:
             continue
         if tail.saturated:
             return f"{kind} could not sustain {tail.load:,g} requests per second"

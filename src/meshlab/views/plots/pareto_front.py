@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from meshlab.planning.explore import EvaluatedDesign, Exploration
-from meshlab.planning.explore.limits import MINUTES_PER_YEAR
+from meshlab.planning.explore import Exploration
 from meshlab.views import style
 
 if TYPE_CHECKING:
@@ -39,7 +38,7 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
             category = "Pareto-optimal" if candidate.front else "dominated"
         marker, fill = _CATEGORY_STYLES[category]
         low, mid, high = (candidate.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
-        downtime = _sum_downtime_minutes(exploration, candidate)
+        downtime = candidate.downtime_minutes
         ax.plot([low, high], [downtime, downtime], color=style.GRID_COLOUR, lw=1.2, zorder=1)
         ax.scatter(
             [mid], [downtime], s=46, marker=marker, zorder=2, linewidths=1.2,
@@ -51,7 +50,7 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
     recommended_name = exploration.recommendation.design
     for name in _select_labelled_designs(exploration):
         candidate = exploration[name]
-        point = (candidate.measures.cost_mid, _sum_downtime_minutes(exploration, candidate))
+        point = (candidate.measures.cost_mid, candidate.downtime_minutes)
         if name == recommended_name:
             ax.scatter(
                 [point[0]],
@@ -72,7 +71,9 @@ def plot_pareto_front(exploration: Exploration, ax: Axes | None = None) -> Figur
         )  # fmt: skip
     ax.set_ylim(0, 1.12 * ax.get_ylim()[1])
     ax.set_xlabel("USD per month (bars: 90 % interval)")
-    ax.set_ylabel(f"downtime (minutes per year), sum of {len(exploration.services)} services")
+    services = exploration.services
+    subject = f"of {services[0]}" if len(services) == 1 else f"summed over all {len(services):,} services"
+    ax.set_ylabel(f"minutes of downtime per year, {subject}")
     ax.set_title(
         f"Recommended design: {recommended_name}" if recommended_name else "No design meets the constraints",
         loc="left", weight="bold", color=style.TEXT_COLOUR, fontsize=13,
@@ -95,13 +96,7 @@ def _select_labelled_designs(exploration: Exploration) -> list[str]:
         )
         most_available = min(
             front,
-            key=lambda candidate: (_sum_downtime_minutes(exploration, candidate), candidate.design.name),
+            key=lambda candidate: (candidate.downtime_minutes, candidate.design.name),
         )
         names += [cheapest.design.name, most_available.design.name]
     return [name for name in dict.fromkeys(names) if name]
-
-
-def _sum_downtime_minutes(exploration: Exploration, candidate: EvaluatedDesign) -> float:
-    """Return total downtime in minutes per year. Services that the design lacks count as zero."""
-    downtimes = candidate.measures.downtime
-    return sum(downtimes[name].point for name in exploration.services if name in downtimes) * MINUTES_PER_YEAR
