@@ -22,6 +22,9 @@ from meshlab.commands.output import (
 
 if TYPE_CHECKING:
     from meshlab.simulate.layers.objectives import ServiceOutlook
+    from meshlab.simulate.run.maintenance_outlook import MaintenanceOutlook
+
+MAX_ROWS = 15
 
 
 def simulate(
@@ -42,7 +45,7 @@ def simulate(
         str | None, typer.Option(help="time to simulate instead of the scenario's horizon, for example 4h")
     ] = None,
 ) -> None:
-    """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
+    """Simulate the downtime of a failure or upgrade. Example: `meshlab simulate reference --scenario lose-zone`"""
     from meshlab.api.analysis.simulation import Simulation, build_scenario
     from meshlab.model.scope import PARTIAL_RESULT
     from meshlab.views.shortlist import describe_omitted, get_simulated_impact, most_affected
@@ -73,10 +76,62 @@ def simulate(
     )
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
+    lines += describe_omitted(len(prediction.services) - len(displayed_services), "--json")
+    if maintenance := prediction.maintenance:
+        lines = [f"{experiment.name}: {maintenance.verdict}", *lines, *_format_maintenance(maintenance)]
     if result.coverage.missing:
         lines.insert(0, PARTIAL_RESULT)
-    lines += describe_omitted(len(prediction.services) - len(displayed_services), "--json")
     print_result(result.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
+
+
+def _format_maintenance(maintenance: MaintenanceOutlook) -> list[str]:
+    """Format the interruptions, the blocks and the nodes. Times are medians."""
+    interruptions = [
+        [
+            entry.service,
+            f"{entry.share:.0%}",
+            f"{entry.outages_p50:g}",
+            f"{'' if entry.recovered else '≥'}{_format_time(entry.longest_p50_s)}",
+            entry.cause,
+        ]
+        for entry in maintenance.interruptions
+    ]
+    blocks = [
+        [
+            block.machine,
+            f"{block.share:.0%}",
+            _format_time(block.since_p50_s),
+            f"{'≥' if block.outcome == 'still-blocked' else ''}{_format_time(block.blocked_p50_s)}",
+            block.outcome,
+            f"{block.obstacle} ({block.detail})" if block.detail else block.obstacle,
+        ]
+        for block in maintenance.blocks
+    ]
+    nodes = maintenance.nodes
+    if len(nodes) > MAX_ROWS:
+        nodes = tuple(sorted(nodes, key=lambda node: -(node.drain_p50_s or 0.0)))
+    node_rows = [
+        [node.machine, node.outcome, *map(_format_time, (node.start_p50_s, node.drain_p50_s, node.end_p50_s))]
+        for node in nodes
+    ]
+    return [
+        *_format_table("Interruptions", ["service", "runs", "outages", "longest", "cause"], interruptions),
+        *_format_table("Where it blocks", ["node", "runs", "since", "for", "outcome", "why"], blocks),
+        *_format_table("Nodes", ["node", "outcome", "start", "drain takes", "end"], node_rows),
+    ]
+
+
+def _format_table(title: str, columns: list[str], rows: list[list[str]]) -> list[str]:
+    lines = [table(title, columns, rows[:MAX_ROWS])] if rows else []
+    if len(rows) > MAX_ROWS:
+        lines.append(f"{len(rows) - MAX_ROWS} more rows are in --json.")
+    return lines
+
+
+def _format_time(seconds: float | None) -> str:
+    from meshlab.model.units import humanize_duration
+
+    return "-" if seconds is None else humanize_duration(seconds if seconds < 10 else round(seconds))
 
 
 def _format_downtime_cells(forecast: ServiceOutlook) -> list[str]:

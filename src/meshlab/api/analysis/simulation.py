@@ -5,19 +5,25 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import astuple, fields, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
 from meshlab.api.analysis.failures import INCOMPLETE_IMPORT_OUTCOME, resolve_failure_targets
 from meshlab.api.arguments import Duration, Names
-from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
+from meshlab.api.result import Result, Table, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, units
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
 from meshlab.parameters.overrides import with_file
 from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.run.maintenance_outlook import (
+    BlockOutlook,
+    Interruption,
+    MaintenanceOutlook,
+    NodeOutlook,
+)
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.views.progress_bar import NotebookProgressBar
 from meshlab.views.shortlist import get_simulated_impact, most_affected
@@ -74,6 +80,13 @@ def build_scenario(
         **{group: arguments.get_name(leader) for group, leader in requested_leaders.items()},
     }
     return replace(scenario, horizon=end_s, initial=initial_leaders)
+
+
+def _build_outlook_frame(row_type: type[Any], outlooks: Sequence[Any]) -> pd.DataFrame:
+    """Return a frame with one column for each field of a dataclass, indexed by the first."""
+    column_types = {"float": float, "float | None": float, "bool": bool}
+    columns = {field.name: column_types.get(str(field.type), str) for field in fields(row_type)}
+    return build_frame(map(astuple, outlooks), columns)
 
 
 class Simulation(Result):
@@ -148,6 +161,8 @@ class Simulation(Result):
                 if downtimes
                 else INCOMPLETE_IMPORT_OUTCOME
             )
+        if maintenance := self.prediction.maintenance:
+            return f"{self.scenario.name}: {maintenance.verdict}; {outcome}"
         return f"{self.scenario.name}: {outcome}" + (
             f"; degraded: {format_name_list(degraded_names)}" if degraded_names else ""
         )
@@ -184,6 +199,49 @@ class Simulation(Result):
     def _display_frame(self) -> pd.DataFrame:
         names = most_affected(self._topology, get_simulated_impact(self.prediction), None)
         return self.to_frame().loc[names].drop(columns=["downtime_p05_s", "downtime_mean_s"])
+
+    def interruptions(self) -> pd.DataFrame:
+        """Return the services that are down at some point of a maintenance scenario, with the longest downtime first.
+
+        ``share`` is the share of replicates in which that happens; the other figures cover those replicates.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> list(meshlab.reference().simulate("drain-worker", replicates=3).interruptions().index)
+        ['solana']
+        """
+        return _build_outlook_frame(Interruption, self._get_maintenance().interruptions)
+
+    def blocks(self) -> pd.DataFrame:
+        """Return where a drain or rolling operation waits, worst first: node, workload, budget, since when, how long.
+
+        ``outcome`` is the worst of any replicate: ``cleared``, ``gave-up`` or ``still-blocked``.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().simulate("rolling-upgrade", replicates=3).blocks()["workload"].iloc[0]
+        'vault-server'
+        """
+        return _build_outlook_frame(BlockOutlook, self._get_maintenance().blocks)
+
+    def nodes(self) -> pd.DataFrame:
+        """Return each node of a drain or rolling operation, in order, with its outcome, times and drain duration."""
+        return _build_outlook_frame(NodeOutlook, self._get_maintenance().nodes)
+
+    def _get_maintenance(self) -> MaintenanceOutlook:
+        if self.prediction.maintenance is None:
+            message = f"the scenario {self.scenario.name!r} has no drain or rolling operation"
+            raise InputError.single("simulate", message, "try cluster.simulate('rolling-upgrade')")
+        return self.prediction.maintenance
+
+    def _repr_html_(self) -> str:
+        html = super()._repr_html_()
+        if self.prediction.maintenance and self.prediction.maintenance.blocks:
+            blocks = self.blocks().drop(columns=["reason", "blocked_p95_s"])
+            html += Table("Where it blocks", blocks)._repr_html_()
+        return html
 
     def intervals(self) -> pd.DataFrame:
         """Return every state interval: ``replicate``, ``component``, ``state``, ``start_s``, ``end_s``, ``cause``."""

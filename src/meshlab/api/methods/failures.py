@@ -83,7 +83,7 @@ class FailureMethods(AnalysedDesign):
         parameters: Parameters | str | Path | None = None,
         workers: int = 1,
     ) -> Simulation:
-        """Simulate a failure over time: elections, timeouts, reboots and recovery.
+        """Simulate a failure or maintenance over time: elections, timeouts, drains, reboots and recovery.
 
         A bound cluster starts from its observed state: the current leaders, and members that are already down.
 

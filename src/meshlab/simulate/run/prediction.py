@@ -11,6 +11,7 @@ from meshlab.model.scope import Scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers.objectives import ServiceOutlook, summarize_clients
+from meshlab.simulate.run.maintenance_outlook import MaintenanceOutlook, summarize_maintenance
 
 
 @dataclass(frozen=True)
@@ -48,11 +49,15 @@ class Prediction:
                 f"Still degraded at the end of at least one replicate: {join_truncated(degraded)}. "
                 "That time degraded is a lower bound."
             )
-        events = (event for timeline in self.timelines for event in timeline.events)
+        events = [event for timeline in self.timelines for event in timeline.events]
         pending = {event.component: event.text for event in events if event.kind == "pending"}
         if pending:
             notes.append(
                 f"Pods of {join_truncated(pending)} could not be rescheduled at once. {next(iter(pending.values()))}."
+            )
+        if rejected := {event.component: event.text for event in events if event.kind == "admission"}:
+            notes.append(
+                f"Pods of {join_truncated(rejected)} were rejected: {next(iter(rejected.values()))}."
             )
         return (*notes, *self.assumptions)
 
@@ -75,6 +80,11 @@ class Prediction:
         """Client-visible downtime across the replicates, by service and request type."""
         return summarize_clients(self.timelines, self.horizon)
 
+    @cached_property
+    def maintenance(self) -> MaintenanceOutlook | None:
+        """The progress, blocks and interruptions of the drains and rolling operations; None if there are none."""
+        return summarize_maintenance(self.timelines, self.services)
+
     def to_dict(self) -> dict[str, Any]:
         """Return the JSON document of ``meshlab simulate --json``."""
         return {
@@ -94,5 +104,6 @@ class Prediction:
                 for interval in timeline.intervals
             ],
             "services": {name: outlook.to_dict() for name, outlook in self.services.items()},
+            **({"maintenance": self.maintenance.to_dict()} if self.maintenance else {}),
             **(self.coverage.json_entry() if self.coverage else {}),
         } | ({"assumptions": list(self.assumptions)} if self.assumptions else {})

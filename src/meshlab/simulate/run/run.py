@@ -11,9 +11,11 @@ from meshlab.model.errors import InputError
 from meshlab.model.failover import failover_assumptions
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
+from meshlab.simulate.layers.maintenance import list_operations
 from meshlab.simulate.layers.objectives import summarize_services
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.run.dask_jobs import map_on_dask
+from meshlab.simulate.run.maintenance_outlook import list_maintenance_assumptions
 from meshlab.simulate.run.prediction import Prediction
 from meshlab.simulate.run.replicate import simulate_layers, simulate_replicate
 from meshlab.simulate.scenario.checks import check_scenario
@@ -84,6 +86,8 @@ def simulate(
     check_scenario(scenario, topology)
     scope = compute_scope(topology)
     assumptions = failover_assumptions(topology)
+    if list_operations(scenario):
+        assumptions += list_maintenance_assumptions(topology)
     if fail_not_ready:
         scenario = with_not_ready_nodes(scenario, topology)
         assumptions = (*scope.not_ready_notes(), *assumptions)

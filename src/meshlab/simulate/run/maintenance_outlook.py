@@ -1,0 +1,284 @@
+"""Statistics of drains and rolling operations over the replicates (random runs) of a simulation."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, Literal
+
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.maintenance_records import (
+    Block,
+    BlockReason,
+    MaintenanceTimeline,
+    NodeMaintenance,
+    NodeOutcome,
+)
+
+if TYPE_CHECKING:
+    from meshlab.model.timeline import Timeline
+    from meshlab.model.topology import Topology
+    from meshlab.simulate.scenario.kinds.interface import Window
+
+BlockOutcome = Literal["cleared", "gave-up", "still-blocked"]
+_OUTCOMES_WORST_FIRST = ("still-blocked", "gave-up", "cleared")
+_COMPLETED_OUTCOMES = ("done", "forced")
+_OBSTACLES = {
+    "budget": "the disruption budget {budget} refuses to evict {workload}",
+    "pod-terminating": "a pod of {workload} stays Terminating",
+    "node-not-ready": "the node is not Ready",
+    "api-unavailable": "the Kubernetes API is unavailable",
+}
+
+
+@dataclass(frozen=True)
+class NodeOutlook:
+    """One node's part in an operation. A time is None if no replicate got that far.
+
+    `outcome` is the most frequent `NodeOutcome`, and `completed` the share of replicates with ``done`` or ``forced``.
+    A drain that is still running counts until the horizon.
+    """
+
+    machine: str
+    operation: str
+    outcome: NodeOutcome
+    completed: float
+    start_p50_s: float | None
+    drain_p50_s: float | None
+    drain_p95_s: float | None
+    end_p50_s: float | None
+
+
+@dataclass(frozen=True)
+class BlockOutlook:
+    """An obstacle to an operation. The times cover the replicates in which it occurs; `share` is their share.
+
+    `outcome` is the worst in any replicate: the obstacle ``cleared``, the drain ``gave-up``, or it is
+    ``still-blocked`` at the horizon, in which case the durations are lower bounds.
+    """
+
+    machine: str
+    workload: str
+    budget: str
+    reason: BlockReason
+    outcome: BlockOutcome
+    share: float
+    since_p50_s: float
+    blocked_p50_s: float
+    blocked_p95_s: float
+    detail: str
+
+    @property
+    def obstacle(self) -> str:
+        """What blocks the operation, as a clause."""
+        return _OBSTACLES[self.reason].format(budget=self.budget, workload=self.workload)
+
+
+@dataclass(frozen=True)
+class Interruption:
+    """The outages of one service. The figures cover the replicates in which it has any; `share` is their share.
+
+    `cause` is that of the longest outage in the median replicate.
+    """
+
+    service: str
+    share: float
+    outages_p50: float
+    first_p50_s: float
+    longest_p50_s: float
+    downtime_p50_s: float
+    downtime_p95_s: float
+    recovered: bool
+    cause: str
+
+
+@dataclass(frozen=True)
+class MaintenanceOutlook:
+    """What the maintenance of a scenario does.
+
+    `completed` is the share of replicates in which every node is completed. The durations run from the first
+    start to the last end in those replicates. `blocks` and `interruptions` are sorted with the worst first.
+    """
+
+    completed: float
+    duration_p50_s: float | None
+    duration_p95_s: float | None
+    nodes: tuple[NodeOutlook, ...]
+    blocks: tuple[BlockOutlook, ...]
+    interruptions: tuple[Interruption, ...]
+
+    @property
+    def verdict(self) -> str:
+        """Whether and when the maintenance ends, and its worst obstacle."""
+        if self.duration_p50_s is None:
+            text = "does not finish"
+        else:
+            text = f"takes {_format_seconds(self.duration_p50_s)}"
+            if self.completed < 1:
+                text += f", but does not finish in {math.ceil(100 * (1 - self.completed) - 1e-9)} % of runs"
+        worst = self.blocks[0] if self.blocks else None
+        if self.completed < 1 and (worst is None or worst.outcome == "cleared"):
+            return f"{text} within the simulated time"
+        if worst is None:
+            return text
+        since, duration = _format_seconds(worst.since_p50_s), _format_seconds(worst.blocked_p50_s)
+        action = {
+            "cleared": f"waits {duration} on {worst.machine}",
+            "gave-up": f"the drain of {worst.machine} gives up after {duration}",
+            "still-blocked": f"blocked on {worst.machine} since {since}",
+        }[worst.outcome]
+        return f"{text}; {action}: {worst.obstacle}"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the ``maintenance`` entry of ``meshlab simulate --json``."""
+        return {
+            key: list(value) if isinstance(value, tuple) else value for key, value in asdict(self).items()
+        }
+
+
+def summarize_maintenance(
+    timelines: Sequence[Timeline], services: Iterable[str]
+) -> MaintenanceOutlook | None:
+    """Return the statistics of a scenario's maintenance, or None if it has none."""
+    runs = [timeline for timeline in timelines if isinstance(timeline, MaintenanceTimeline)]
+    if not runs:
+        return None
+    durations = [
+        max(node.ended_at for node in run.nodes) - min(node.started_at for node in run.nodes)
+        for run in runs
+        if all(node.outcome in _COMPLETED_OUTCOMES for node in run.nodes)
+    ]
+    horizon = runs[0].horizon
+    interruptions = filter(None, (_summarize_outages(service, runs) for service in services))
+    return MaintenanceOutlook(
+        len(durations) / len(runs),
+        _find_quantile(durations, 0.5),
+        _find_quantile(durations, 0.95),
+        tuple(
+            _summarize_node(records, horizon) for records in zip(*(run.nodes for run in runs), strict=True)
+        ),
+        _summarize_blocks(runs),
+        tuple(sorted(interruptions, key=lambda entry: -entry.downtime_p50_s * entry.share)),
+    )
+
+
+def list_maintenance_assumptions(topology: Topology) -> tuple[str, ...]:
+    """Return notes on the inputs of a drain that the spec does not state."""
+    notes = []
+    evicted_workloads = [w for w in topology.applications if w.controller not in ("daemonset", "static")]
+    if not topology.all_workloads:
+        notes.append("The spec has no workloads, so its drains evict nothing.")
+    elif evicted_workloads and not any(workload.disruption_budget for workload in evicted_workloads):
+        notes.append(
+            "No application has a disruption budget in the spec. If the cluster has PodDisruptionBudgets, import "
+            "them: they can block a drain."
+        )
+    if names := [w.name for w in topology.workloads if w.role == "vault" and not w.disruption_budget]:
+        notes.append(f"{join_truncated(names)} is assumed to have a disruption budget with maxUnavailable 1.")
+    if names := [workload.name for workload in evicted_workloads if not workload.startup]:
+        notes.append(
+            f"The time to readiness of {join_truncated(names)} is estimated (parameter pod.start); "
+            "set `startup` to state it."
+        )
+    return tuple(notes)
+
+
+def _summarize_node(records: Sequence[NodeMaintenance], horizon: float) -> NodeOutlook:
+    drain_times = [min(r.drained_at, horizon) - r.cordoned_at for r in records if r.cordoned_at < horizon]
+    return NodeOutlook(
+        records[0].machine,
+        records[0].operation,
+        Counter(record.outcome for record in records).most_common(1)[0][0],
+        sum(record.outcome in _COMPLETED_OUTCOMES for record in records) / len(records),
+        _find_quantile([record.started_at for record in records], 0.5),
+        _find_quantile(drain_times, 0.5),
+        _find_quantile(drain_times, 0.95),
+        _find_quantile([record.ended_at for record in records], 0.5),
+    )
+
+
+def _summarize_blocks(runs: Sequence[MaintenanceTimeline]) -> tuple[BlockOutlook, ...]:
+    occurrences: dict[tuple[str, str, str, BlockReason], dict[int, list[Block]]] = {}
+    for number, run in enumerate(runs):
+        for block in run.blocks:
+            key = (block.machine, block.workload, block.budget, block.reason)
+            occurrences.setdefault(key, {}).setdefault(number, []).append(block)
+    horizon = runs[0].horizon
+    outlooks = []
+    for key, blocks_by_run in occurrences.items():
+        all_blocks = [block for blocks in blocks_by_run.values() for block in blocks]
+        worst = min(all_blocks, key=lambda block: _OUTCOMES_WORST_FIRST.index(_classify_block(block)))
+        durations = [
+            sum(min(block.end, horizon) - block.start for block in blocks)
+            for blocks in blocks_by_run.values()
+        ]
+        outlooks.append(
+            BlockOutlook(
+                *key,
+                _classify_block(worst),
+                len(blocks_by_run) / len(runs),
+                _compute_quantile([blocks[0].start for blocks in blocks_by_run.values()], 0.5),
+                _compute_quantile(durations, 0.5),
+                _compute_quantile(durations, 0.95),
+                worst.detail,
+            )
+        )
+    return tuple(
+        sorted(outlooks, key=lambda o: (_OUTCOMES_WORST_FIRST.index(o.outcome), -o.share * o.blocked_p50_s))
+    )
+
+
+def _classify_block(block: Block) -> BlockOutcome:
+    if block.is_cleared:
+        return "cleared"
+    return "gave-up" if block.end < math.inf else "still-blocked"
+
+
+def _summarize_outages(service: str, runs: Sequence[Timeline]) -> Interruption | None:
+    histories = sorted(filter(None, (_list_outages(service, run) for run in runs)), key=_sum_lengths)
+    if not histories:
+        return None
+    longest = [max(outages, key=lambda outage: outage[1] - outage[0]) for outages in histories]
+    downtimes = [_sum_lengths(outages) for outages in histories]
+    return Interruption(
+        service,
+        len(histories) / len(runs),
+        _compute_quantile([len(outages) for outages in histories], 0.5),
+        _compute_quantile([outages[0][0] for outages in histories], 0.5),
+        _compute_quantile([end - start for start, end, _ in longest], 0.5),
+        _compute_quantile(downtimes, 0.5),
+        _compute_quantile(downtimes, 0.95),
+        all(outages[-1][1] < runs[0].horizon for outages in histories),
+        longest[len(longest) // 2][2],
+    )
+
+
+def _list_outages(service: str, run: Timeline) -> list[Window]:
+    """Return the periods in which a service does not serve. Adjacent states, such as down and syncing, are joined."""
+    groups = groupby(run.get_intervals(service), key=lambda interval: interval.state.serving)
+    outages = [list(intervals) for is_serving, intervals in groups if not is_serving]
+    return [(intervals[0].start, intervals[-1].end, intervals[0].cause) for intervals in outages]
+
+
+def _sum_lengths(outages: list[Window]) -> float:
+    return sum(end - start for start, end, _ in outages)
+
+
+def _compute_quantile(values: Sequence[float], quantile: float) -> float:
+    import numpy as np
+
+    return float(np.quantile(values, quantile))
+
+
+def _find_quantile(values: Sequence[float], quantile: float) -> float | None:
+    """Return a quantile of the finite values, or None if there are none."""
+    finite_values = [value for value in values if value < math.inf]
+    return _compute_quantile(finite_values, quantile) if finite_values else None
+
+
+def _format_seconds(seconds: float) -> str:
+    return humanize_duration(round(seconds))
