@@ -20,7 +20,8 @@ import meshlab
 import meshlab.api
 from meshlab.cli import app
 from meshlab.model import Distribution
-from meshlab.model.spec.schema import ComponentSpec, Spec, SpecModel, WorkloadSpec, json_schema
+from meshlab.model.spec.base import SpecModel
+from meshlab.model.spec.schema import ComponentSpec, Spec, WorkloadSpec, json_schema
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"

@@ -178,7 +178,7 @@ def test_contradictions_make_a_saved_spec_unknown(
     imported = topology_of(snapshot(objects))
 
     for text in (dump(imported), dump_condensed_spec(imported, "test")):
-        assert {key for key, _ in compute_scope(parse(text)).gaps} == {gap}
+        assert {key for key, _ in compute_scope(parse(text)).gaps} == {gap, "admission"}
         assert survives(parse(text)) is None
     assert survives(with_workloads(imported, snapshot(cluster()))) is True
 

@@ -56,6 +56,7 @@ NEEDS = {
     "mermaid": "npm install mermaid@11 jsdom",
     "iam-simulate": "npm install @cloud-copilot/iam-simulate",
     "Linux": "kernel 5.5 or later",
+    "nftables": "root on Linux, and apt install iproute2 nftables",
     "sshd": "apt install openssh-server",
     "openssl": "apt install openssl",
     "unshare and ip": "apt install util-linux iproute2",

@@ -33,7 +33,7 @@ SETTINGS_SECTIONS = {"versions": "versions", "networks": "networks", "settings":
 """Sections that are not components, by the name of their `Topology` attribute."""
 TABLE_KEYS = ("prices", "growth", "requirements")
 _REFERENCE_KEYS = (
-    *("site", "zone", "host", "between", "discovery", "within", "group", "needs"),
+    *("site", "zone", "host", "between", "discovery", "within", "group", "needs", "leader", "part-of"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
 """Spec keys whose values name other components, and so follow a rename."""
@@ -64,7 +64,7 @@ def to_spec(topology: Topology) -> Entry:
         hint = "with_component() takes bytes and seconds; use update() for values with units"
         raise InputError.single(topology.name, f"a field has the wrong type ({error})", hint) from None
     for entry in _iter_entries(spec):
-        for key in ("discovery", "within", "group"):
+        for key in ("discovery", "within", "group", "part-of"):
             if key in entry and entry[key] not in topology:
                 del entry[key]
         if "needs" in entry:
@@ -216,12 +216,13 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
 def _iter_entries(spec: Entry) -> Iterator[Entry]:
     """Yield the entry of every component.
 
-    The ``drawn`` section (edges of an imported diagram) and ``left-out`` (what an import omitted) hold none.
+    The sections ``drawn`` (edges of an imported diagram), ``left-out`` (what an import omitted) and ``profiles`` hold
+    none.
     """
     for section, value in spec.items():
         if section in ("overlay", "discovery", "orchestrator"):
             yield value
-        elif isinstance(value, list) and section not in ("drawn", "left-out", *TABLE_KEYS):
+        elif isinstance(value, list) and section not in ("drawn", "left-out", "profiles", *TABLE_KEYS):
             for entry in value:
                 yield entry
                 yield from entry.get("zones", ())
@@ -247,6 +248,10 @@ def set_fields(entry: Entry, changes: Entry) -> None:
     if changes.get("instance-type") not in (None, entry.get("instance-type")):
         size = get_instance_size(str(changes["instance-type"]))  # (cores, memory in bytes)
         implied_changes |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
+    if "machines" in changes and entry.get("leader") not in (changes["machines"] or ()):
+        implied_changes["leader"] = None
+    if "storage-driver" in changes:
+        implied_changes["volume"] = None
     changes = implied_changes | changes
     if "observed" in entry:
         entry["observed"] = [

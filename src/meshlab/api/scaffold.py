@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 from meshlab.importers import import_design, notation_of
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
+from meshlab.model.data_files import bundled_path
 from meshlab.model.errors import InputError, MeshlabError
 from meshlab.model.parsing import JSON_LIMITS, read_text
 from meshlab.model.snapshot.files import is_snapshot_source
 from meshlab.model.spec import data_file, parse, spec_file
-from meshlab.model.spec.bundled import bundled_path
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
 

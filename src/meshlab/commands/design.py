@@ -59,6 +59,7 @@ def review(
     With `--to`, list the steps of an upgrade in order and what each would break.
     """
     from meshlab.api.analysis.review import Review
+    from meshlab.review.summary import summarise_findings
 
     result = Review(load_topology(spec), to)
     findings = result.findings
@@ -69,7 +70,7 @@ def review(
             lines.append("\n" + text.rstrip("\n"))
         empty_message = "the spec already has these versions"
     else:
-        lines = [_format_finding(finding) for finding in findings]
+        lines = [_format_finding(finding) for finding in summarise_findings(findings)]
         empty_message = "no findings"
     if counts := Counter(finding.severity for finding in findings):
         totals = (

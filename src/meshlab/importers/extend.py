@@ -16,6 +16,7 @@ from meshlab.importers.partial_spec import PartialComponent, PartialSpec, match_
 from meshlab.model.components import Application, Component, Machine, Workload, is_specified
 from meshlab.model.errors import InputError
 from meshlab.model.observed import HARDWARE, without_observed_values
+from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import ASSUMED, GAP_KEYS, NODE_STATES, NODES
 from meshlab.model.spec.topology_checks import find_spec_violations
@@ -23,7 +24,7 @@ from meshlab.model.topology import Topology
 
 _USER_FIELDS = ("needs", "min_ready", "startup", "reliability", "source")
 """Workload fields that no Kubernetes object states."""
-_PROFILE_FIELDS = ("role", "audit_storage", "snapshot_storage", "snapshot_every")
+_PROFILE_FIELDS = ("role", "audit_storage", "snapshot_storage", "snapshot_every", "chain_network")
 _NODE_FIELDS = ("not_ready", "unschedulable", "max_pods", "ephemeral_storage", "extended_resources")
 _HARDWARE = ("cores", "memory", "disks", "instance_type", "monthly_cost")
 
@@ -63,6 +64,7 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
         if node.name not in names
     ]
     updated_names: set[str] = set()
+    new_names: dict[str, str] = {}
     for partial_component in (*partial_spec.find_all(Workload), *partial_spec.find_all(Application)):
         partial_component = map_nodes_to_machines(partial_component, names)
         if existing_workload := next(_find_existing_workloads(base, partial_component), None):
@@ -71,6 +73,8 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
             )
             continue
         application = _build_application(partial_component, components, updated_names)
+        application = replace(application, part_of=new_names.get(application.part_of, ""))
+        new_names[partial_component.name] = application.name
         components[application.name] = application
         updated_names.add(application.name)
     left_out = tuple(dict.fromkeys((*base.left_out, *partial_spec.left_out, *notes)))
@@ -159,7 +163,11 @@ def _build_application(
             and (existing.namespace == namespace or (existing.namespace == "default" and not existing.labels))
         ):
             user_fields = {key: getattr(existing, key) for key in _USER_FIELDS}
-            return type(existing)(name=name, gaps=(*partial_component.gaps, *gaps), **(user_fields | fields))
+            all_gaps = (*partial_component.gaps, *gaps)
+            if existing.software not in ("", UNKNOWN_STATEFUL) or existing.min_ready > 1:
+                fields["software"] = existing.software
+                all_gaps = tuple(gap for gap in all_gaps if not gap.startswith("software:"))
+            return type(existing)(name=name, gaps=all_gaps, **(user_fields | fields))
     name = next(
         candidate
         for candidate in chain(names, (f"{partial_component.name[:56]}-{n}" for n in count(2)))

@@ -6,7 +6,16 @@ import re
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 
-from meshlab.model.constraints import DisruptionBudget, Labels, PodAffinity, TopologySpread, Volume, tolerates
+from meshlab.model.constraints import (
+    DisruptionBudget,
+    Labels,
+    PodAffinity,
+    TopologySpread,
+    Volume,
+    VolumeType,
+    Webhook,
+    tolerates,
+)
 from meshlab.model.distribution import Distribution
 from meshlab.model.profiles import PROFILES, is_managed_role
 
@@ -272,7 +281,8 @@ class Workload(Component):
 
     `machines` is the current placement; see `bound`. Requests and sizes are per pod, in cores and bytes, and durations
     are in seconds; empty or 0 means unspecified. The workload is available while `min_ready` pods run and everything in
-    `needs` is available. `seal`, `audit_*` and `snapshot_*` apply to Vault, and `mode` to blockchain nodes.
+    `needs` is available. `seal`, `audit_*` and `snapshot_*` apply to Vault, and `mode` and `chain_network` to
+    blockchain nodes. `Topology.platform` derives further quorums and dependencies from `software` and the volumes.
 
     Examples
     --------
@@ -285,7 +295,9 @@ class Workload(Component):
     machines: tuple[str, ...] = ()
     replicas: int = 1
     storage: float = 0.0
-    volume: Literal["local", "zonal", "network"] = "local"
+    volume: VolumeType = "local"
+    storage_driver: str = ""
+    storage_replicas: int = 0
     seal: Literal["shamir", "awskms", ""] = ""
     audit_devices: tuple[str, ...] = ()
     audit_storage: float = 0.0
@@ -296,6 +308,7 @@ class Workload(Component):
     """The name of the Raft group that its pods form; empty if there is none."""
     image: str = ""
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = ""
+    chain_network: str = ""
     cores: float = 0.0
     memory: float = 0.0
     ephemeral_storage: float = 0.0
@@ -320,6 +333,13 @@ class Workload(Component):
     extra_volumes: tuple[Volume, ...] = ()
     needs: tuple[str, ...] = ()
     min_ready: int = 1
+    software: str = ""
+    leader: str = ""
+    """The machine of the primary or leading pod."""
+    part_of: str = ""
+    """The workload whose replicas these pods are, with other requests."""
+    cluster_dns: bool = True
+    webhooks: tuple[Webhook, ...] = ()
     eviction_delay: float = 300.0
     startup: float = 0.0
 
@@ -363,9 +383,9 @@ class Workload(Component):
         """All persistent volumes of one pod. A workload with a profile always has a data volume."""
         sizes = {"data": self.storage, "audit": self.audit_storage, "snapshots": self.snapshot_storage}
         standard_volumes = (
-            Volume(name, size, self.volume)
+            Volume(name, size, self.volume, driver=self.storage_driver, replicas=self.storage_replicas)
             for name, size in sizes.items()
-            if size or (self.is_managed and name == "data")
+            if size or (name == "data" and (self.is_managed or self.storage_driver))
         )
         return (*standard_volumes, *self.extra_volumes)
 
@@ -380,6 +400,12 @@ class Workload(Component):
         if "local" in types or self.controller in ("daemonset", "static", "none"):
             return "none"
         return "zone" if "zonal" in types else "any"
+
+    @property
+    def has_attached_volume(self) -> bool:
+        """Whether a replacement pod must wait until the old node releases a volume."""
+        types = {self.volume, *(volume.type for volume in self.extra_volumes)}
+        return not types.isdisjoint(("zonal", "attached"))
 
     @property
     def evictable(self) -> bool:

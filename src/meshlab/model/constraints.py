@@ -10,6 +10,7 @@ from typing import Any, Literal, NamedTuple
 
 Labels = tuple[tuple[str, str], ...]
 """Key and value pairs, sorted by key."""
+VolumeType = Literal["local", "zonal", "attached", "network"]
 
 TOPOLOGY_KEYS = {
     "node": "kubernetes.io/hostname",
@@ -64,10 +65,16 @@ class TopologySpread:
 
 @dataclass(frozen=True)
 class DisruptionBudget:
-    """A PodDisruptionBudget. One field is set, to a number of pods or a percentage such as ``"50%"``."""
+    """A PodDisruptionBudget. One field is set, to a number of pods or a percentage such as ``"50%"``.
+
+    The workloads of a namespace whose budgets have the same `name` share one budget. With `evicts_unhealthy`, a pod
+    that is not Ready can always be evicted.
+    """
 
     min_available: int | str | None = None
     max_unavailable: int | str | None = None
+    name: str = ""
+    evicts_unhealthy: bool = False
 
     def count_allowed_evictions(self, replicas: int, healthy: int | None = None) -> int:
         """Return how many pods may be evicted while `healthy` (default: all) of `replicas` are ready.
@@ -93,13 +100,31 @@ class DisruptionBudget:
 class Volume:
     """A persistent volume of `size` bytes: one per pod, or one for all pods if `shared`.
 
-    A ``local`` volume ties its pod to a node and a ``zonal`` one to a zone; a ``network`` volume attaches anywhere.
+    A ``local`` volume ties its pod to a node. An ``attached`` one can move to any node, and a ``zonal`` one within
+    its zone, but only after the old node has released it. Any node can mount a ``network`` volume at any time.
+    `driver` selects a platform profile, and `replicas` overrides the number of copies that it keeps.
     """
 
     name: str
     size: float = 0.0
-    type: Literal["local", "zonal", "network"] = "local"
+    type: VolumeType = "local"
     shared: bool = False
+    driver: str = ""
+    replicas: int = 0
+
+
+@dataclass(frozen=True)
+class Webhook:
+    """The pods that a fail-closed admission webhook checks. Empty `namespaces` and `selector` mean all."""
+
+    namespaces: tuple[str, ...] = ()
+    except_namespaces: tuple[str, ...] = ()
+    selector: str = ""
+
+    def applies_to(self, namespace: str, labels: Mapping[str, str]) -> bool:
+        if namespace in self.except_namespaces or (self.namespaces and namespace not in self.namespaces):
+            return False
+        return matches_selector(self.selector, labels)
 
 
 class Requirement(NamedTuple):

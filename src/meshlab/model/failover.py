@@ -1,9 +1,4 @@
-"""Model how Kubernetes evicts and replaces the pods of an unreachable node.
-
-Evicted pods stay Terminating until their kubelet confirms the deletion. A ReplicaSet replaces them anyway, but
-a StatefulSet does not, and an attached volume is not detached. Both wait for the node to return or to be
-deleted, or for the ``node.kubernetes.io/out-of-service`` taint (Kubernetes documentation, "Node Shutdowns").
-"""
+"""Model how Kubernetes evicts and replaces the pods of an unreachable node."""
 
 from __future__ import annotations
 
@@ -13,6 +8,8 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
+from meshlab.model.platform_notes import list_platform_notes
+from meshlab.model.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import compute_scope
@@ -21,18 +18,16 @@ from meshlab.model.topology import Topology
 
 if TYPE_CHECKING:
     from meshlab.model.scheduling import Placement
+    from meshlab.model.scheduling.scheduler import Pod, Scheduler
 
-REASONS = {
-    "node-bound": "the pod belongs to its node",
-    "no-controller": "no controller recreates the pod",
-    "local-volume": "the pod's volume is on that node",
-    "not-evicted": "the pod tolerates an unreachable node indefinitely",
-    "statefulset": "a StatefulSet does not replace a pod on an unreachable node",
-    "attached-volume": "the pod's volume stays attached to the unreachable node",
-    "control-plane": "the control plane cannot reschedule pods",
-    "evictions-suspended": "evictions are suspended because most nodes of the zone are down",
-}
-"""Why a pod is not replaced, by cause id."""
+__all__ = [
+    "REASONS",
+    "Failover",
+    "failover_assumptions",
+    "find_failover_blocker",
+    "initial_placement",
+    "required_pods",
+]
 
 _SIZE_FIELDS = ("cores", "memory")
 _RELEVANT_FIELDS_BY_KIND = {
@@ -42,27 +37,6 @@ _RELEVANT_FIELDS_BY_KIND = {
 # Defaults of kube-controller-manager.
 _UNHEALTHY_ZONE_THRESHOLD = 0.55
 _LARGE_CLUSTER_SIZE = 50
-
-
-def find_failover_blocker(workload: Workload) -> str:
-    """Return the id in `REASONS` that keeps a workload's pods on an unreachable node; empty if they are replaced.
-
-    Examples
-    --------
-    >>> find_failover_blocker(Workload(name="web")), find_failover_blocker(Workload(name="db", volume="zonal"))
-    ('', 'attached-volume')
-    """
-    if workload.controller in ("daemonset", "static"):
-        return "node-bound"
-    if workload.controller == "none":
-        return "no-controller"
-    if (mobility := workload.mobility) == "none":
-        return "local-volume"
-    if not workload.evictable:
-        return "not-evicted"
-    if workload.controller == "statefulset" or workload.is_managed:
-        return "statefulset"
-    return "attached-volume" if mobility == "zone" else ""
 
 
 def initial_placement(topology: Topology) -> Placement:
@@ -104,10 +78,10 @@ class Failover:
         }
         return {name for name, zone in zones.items() if zone in disrupted_zones}
 
-    def reschedule(self, unreachable: Collection[str]) -> Placement:
+    def reschedule(self, unreachable: Collection[str], failed: Collection[str] = ()) -> Placement:
         """Return the placement after all eviction delays, given a working control plane.
 
-        Pods that are not replaced stay bound to their unreachable node.
+        Pods that are not replaced stay bound to their unreachable node. The workloads in `failed` serve no webhook.
         """
         from meshlab.model.scheduling import Placement
 
@@ -120,9 +94,35 @@ class Failover:
         evicted_pods = [
             pod for node in tainted_nodes for pod in scheduler.pods[node] if self._is_replaceable[pod[0]]
         ]
-        for pod in evicted_pods:
-            scheduler.remove(pod)
-        return Placement(scheduler, scheduler.run(evicted_pods), {}, self.initial.pending)
+        previous_nodes: dict[Pod, int] = {}
+        # Replacing the pod of a webhook server can admit further pods.
+        while admitted_pods := self._select_admitted(evicted_pods, scheduler, failed):
+            for pod in admitted_pods:
+                scheduler.remove(pod)
+            previous_nodes = scheduler.run(admitted_pods) | previous_nodes
+            evicted_pods = [pod for pod in evicted_pods if pod not in previous_nodes]
+        return Placement(scheduler, previous_nodes, {}, self.initial.pending)
+
+    def _select_admitted(self, pods: list[Pod], scheduler: Scheduler, failed: Collection[str]) -> list[Pod]:
+        """Return the pods whose replacements every fail-closed webhook can check."""
+        topology = self._topology
+        down_servers = set()
+        for server in topology.platform.webhook_servers:
+            group = topology.platform.get_group(server)
+            nodes = (
+                node
+                for member in group.members
+                if member.name not in failed
+                for node in scheduler.where[scheduler.cluster.workload_index[member.name]]
+            )
+            if sum(node >= 0 and bool(scheduler.open[node]) for node in nodes) < group.min_ready:
+                down_servers.add(server.name)
+        if not down_servers:
+            return pods
+        workloads = topology.all_workloads
+        return [
+            pod for pod in pods if down_servers.isdisjoint(topology.admission_webhooks_of(workloads[pod[0]]))
+        ]
 
 
 def _has_gap(component: Component, key: str) -> bool:
@@ -133,6 +133,7 @@ def _has_gap(component: Component, key: str) -> bool:
 def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     """Return notes on the coverage of the results and their assumptions about ordinary workloads."""
     notes = list(compute_scope(topology).notes)
+    notes += list_platform_notes(topology)
     if not topology.applications:
         return tuple(notes)
     from meshlab.model.scheduling import allocatable
@@ -165,12 +166,6 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     ]:
         notes.append(
             f"No requests are stated for {join_truncated(unsized_workloads)}: the pods are assumed to fit on any node."
-        )
-    if names_with_volumes := [workload.name for workload in movable_workloads if workload.claims]:
-        notes.append(
-            f"The network volumes of {join_truncated(names_with_volumes)} are assumed to need no detach, "
-            "like NFS. A ReadWriteOnce block "
-            "volume stays attached to a failed node; set `volume: zonal` to model that."
         )
     if unplaced_names := [
         workload.name for workload in topology.applications if workload.bound and not workload.machines

@@ -30,8 +30,8 @@ class InstanceType:
 
 @cache
 def _load_catalogue() -> dict[str, InstanceType]:
+    from meshlab.model.data_files import data_file
     from meshlab.model.parsing.table import read_table
-    from meshlab.model.spec.bundled import data_file
 
     return {
         row["name"].lower(): InstanceType(

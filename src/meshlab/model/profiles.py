@@ -1,6 +1,7 @@
 """The registry of workload profiles: software that meshlab can size, simulate in detail and deploy.
 
 A workload selects a profile with `role`. Sizes and timings are rows under the profile's name in the data tables.
+`meshlab.model.platform.profiles` has the profiles of software that meshlab analyses but does not deploy.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ class Profile:
         A regular expression for its name, or a client's, in free text.
     images
         The names of its server images, without registry, path or tag.
+    network_patterns
+        Regular expressions for a server's image and arguments. The first group of each names a blockchain network.
     shutdown
         The termination grace period that it needs.
     block_interval
@@ -38,6 +41,7 @@ class Profile:
     mentions: str
     shutdown: float
     images: tuple[str, ...] = ()
+    network_patterns: tuple[str, ...] = ()
     block_interval: float = 0.0
     first_start: float = 180.0
     emulated_start: float = 8.0
@@ -71,6 +75,7 @@ PROFILES = {
         Profile(
             name="solana",
             images=("solana", "agave", "solana-validator", "agave-validator", "jito-solana", "firedancer"),
+            network_patterns=(r"entrypoint\d?\.(devnet|testnet)\.solana\.com",),
             title="Solana",
             color="#0d8a72",
             mentions=r"solana|agave",
@@ -86,6 +91,11 @@ PROFILES = {
         Profile(
             name="ethereum",
             images=("client-go", "geth", "reth", "op-reth", "nethermind", "besu", "erigon"),
+            network_patterns=(
+                r"(?<!\S)--(sepolia|holesky|hoodi|goerli|dev)(?:=true)?(?!\S)",
+                r"(?<!\S)(?:--chain|--network|--networkid|--config(?=[= ][\w-]+(?!\S)))[= ](?:\S*/)?([\w.$(){}-]+)",
+                r"(?<![^/])(op)-reth\b",
+            ),
             title="Ethereum",
             color="#4f5fb5",
             mentions=r"ethereum|\b(?:go-ethereum|geth|reth|nethermind|besu|erigon)\b",
@@ -98,6 +108,7 @@ PROFILES = {
         Profile(
             name="tron",
             images=("java-tron", "tron-node"),
+            network_patterns=(r"\b(nile|shasta|private)(?:[_-]?net)?[\w-]*\.conf\b",),
             title="Tron",
             color="#b3352f",
             mentions=r"\b(?:java-)?tron\b",
@@ -112,6 +123,8 @@ PROFILES = {
 }
 CHAINS = tuple(name for name, profile in PROFILES.items() if profile.is_blockchain)
 """The names of the blockchain profiles."""
+MAIN_NETWORKS = ("", "mainnet", "mainnet-beta", "mainnet_archive", "1")
+"""The names of the network that the bundled sizes of a blockchain describe."""
 
 
 def is_managed_role(role: str | None) -> bool:

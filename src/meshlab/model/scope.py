@@ -20,7 +20,9 @@ NODES = "nodes"
 """Nodes may be missing. They could hold votes and spare capacity, so not even a failure is proven."""
 ASSUMED = "coverage"
 """An assumption about the extent of an export. It qualifies a verdict without making it unknown."""
-GAP_KEYS = (NODES, NODE_STATES, WORKLOADS, ASSUMED)
+ADMISSION = "admission"
+"""Admission webhooks were not read. One that fails closed could keep pods from being replaced."""
+GAP_KEYS = (NODES, NODE_STATES, WORKLOADS, ASSUMED, ADMISSION)
 PARTIAL_RESULT = "Unknown for the whole cluster; this result covers only the imported part."
 
 

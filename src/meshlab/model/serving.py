@@ -15,6 +15,7 @@ from itertools import islice
 from typing import Generic, TypeVar
 
 from meshlab.model.components import Component, Link, LoadBalancer, Machine, RaftGroup, Service, Workload
+from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
 from meshlab.model.reachability import can_never_connect, cannot_join_cluster, is_publicly_reachable
 from meshlab.model.topology import Topology
 
@@ -71,9 +72,17 @@ class Conditions(ABC, Generic[T]):
         """The machines of a service; an empty string for a Pending pod. Engines add the scheduler's placement."""
         return serving_machines(self.topology, component)
 
-    def pods_ready(self, workload: Workload) -> T:
-        """Enough pods are ready. Engines add the rescheduling of ordinary workloads."""
-        return self.at_least(workload.min_ready, map(self.running, replica_hosts(self.topology, workload)))
+    def pods_ready(self, workload: Workload, count: int) -> T:
+        """At least `count` pods are ready. Engines add the rescheduling of ordinary workloads."""
+        return self.at_least(count, map(self.running, replica_hosts(self.topology, workload)))
+
+    def initial_nodes_of(self, workload: Workload) -> Sequence[str]:
+        """The machine of each pod before any failure; an empty string for a Pending pod."""
+        return self.nodes_of(workload)
+
+    def promotion_time_passed(self, machine: str, group: ServingGroup) -> T:
+        """The machine, if it is down, failed long enough ago for an operator to have replaced the group's leader."""
+        return self.all_of(())
 
 
 class BooleanConditions(Conditions[bool]):
@@ -127,11 +136,12 @@ def network_classes(
 
 def raft_available(conditions: Conditions[T], group: RaftGroup) -> T:
     """A running voter reaches enough other running voters for a quorum."""
-    has_leader = conditions.any_of(_can_lead(conditions, group, voter) for voter in group.voters)
+    has_leader = conditions.any_of(can_lead(conditions, group, voter) for voter in group.voters)
     return conditions.all_of([_raft_software_works(conditions, group), has_leader])
 
 
-def _can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
+def can_lead(conditions: Conditions[T], group: RaftGroup, voter: str) -> T:
+    """The voter is running and directly reaches enough other running voters for a quorum."""
     followers = (_follows(conditions, other, voter) for other in group.voters if other != voter)
     votes_needed = max(0, group.quorum - group.voters.count(voter))
     return conditions.all_of([conditions.running(voter), conditions.at_least(votes_needed, followers)])
@@ -179,7 +189,7 @@ def api_available(conditions: Conditions[T], api: Service, only: Sequence[str] |
     ]
     for leader in group.voters:
         servers = (_follows(conditions, server, leader) for server in members if server in group.voters)
-        options.append(conditions.all_of([_can_lead(conditions, group, leader), conditions.any_of(servers)]))
+        options.append(conditions.all_of([can_lead(conditions, group, leader), conditions.any_of(servers)]))
     return conditions.all_of(
         [conditions.works(api), _raft_software_works(conditions, group), conditions.any_of(options)]
     )
@@ -247,8 +257,71 @@ def replica_hosts(topology: Topology, workload: Workload) -> list[str]:
 
 
 def workload_available(conditions: Conditions[T], workload: Workload) -> T:
-    """Enough pods are ready. Running pods need neither the control plane nor the mesh."""
-    return conditions.all_of([conditions.works(workload), conditions.pods_ready(workload)])
+    """Enough pods of its group are ready, one leads if need be, and their volumes work.
+
+    Running pods need neither the control plane nor the mesh.
+    """
+    platform = conditions.topology.platform
+    group = platform.get_group(workload)
+    storage = dict.fromkeys(storage for member in group.members for storage in platform.list_storage(member))
+    return conditions.all_of(
+        [
+            group_ready(conditions, group),
+            leader_available(conditions, group),
+            *(storage_available(conditions, volumes) for volumes in storage),
+        ]
+    )
+
+
+def group_ready(conditions: Conditions[T], group: ServingGroup) -> T:
+    """Enough pods are ready among the members of a group."""
+    pod_counts = [len(conditions.nodes_of(member)) for member in group.members]
+    required = group.count_required_pods(sum(pod_counts))
+    if len(group.members) == 1:
+        [workload] = group.members
+        return conditions.all_of([conditions.works(workload), conditions.pods_ready(workload, required)])
+    # A member with n ready pods meets n of these conditions.
+    ready_pods = (
+        conditions.all_of([conditions.works(member), conditions.pods_ready(member, count)])
+        for member, pods in zip(group.members, pod_counts, strict=True)
+        for count in range(1, min(required, pods) + 1)
+    )
+    return conditions.at_least(required, ready_pods)
+
+
+def leader_available(conditions: Conditions[T], group: ServingGroup) -> T:
+    """The primary's node is running, or an operator has promoted a replica. Other groups elect their own leader."""
+    nodes = (node for member in group.members for node in conditions.initial_nodes_of(member))
+    if not group.needs_promotion or not (leader_node := group.find_leader_node(nodes)):
+        return conditions.all_of(())
+    requirements = [control_plane_available(conditions), conditions.promotion_time_passed(leader_node, group)]
+    if operators := conditions.topology.platform.list_operators(group):
+        requirements.append(conditions.any_of(group_ready(conditions, operator) for operator in operators))
+    return conditions.any_of([conditions.running(leader_node), conditions.all_of(requirements)])
+
+
+def storage_available(conditions: Conditions[T], storage: ReplicatedStorage) -> T:
+    """Too few storage nodes have failed to block a volume, wherever its copies are."""
+    serves = {
+        node.name: conditions.all_of(
+            [conditions.running(node.name), *map(conditions.works, storage.daemons.get(node.name, ()))]
+        )
+        for node in storage.nodes
+    }
+    enough_nodes = conditions.at_least(len(serves) - storage.tolerated_nodes, serves.values())
+    if not storage.tolerated_zones:
+        return enough_nodes
+    intact_zones = (conditions.all_of(serves[node] for node in zone) for zone in storage.zones)
+    enough_zones = conditions.at_least(len(storage.zones) - storage.tolerated_zones, intact_zones)
+    return conditions.any_of([enough_nodes, enough_zones])
+
+
+def list_group_nodes(conditions: Conditions[T], component: Component) -> Sequence[str]:
+    """Return the machines of a service, with those of the other workloads that provide it."""
+    if not isinstance(component, Workload):
+        return conditions.nodes_of(component)
+    members = conditions.topology.platform.get_group(component).members
+    return [node for member in members for node in conditions.nodes_of(member)]
 
 
 def serving_machines(topology: Topology, component: Component) -> Sequence[str]:
@@ -272,7 +345,7 @@ def list_dependency_edges(topology: Topology, workload: Workload) -> list[tuple[
     clients = [workload]
     seen = {workload.name}
     for client in clients:
-        for dependency in (topology[name] for name in client.needs if name in topology):
+        for dependency in (topology[name] for name in topology.dependencies_of(client) if name in topology):
             if isinstance(dependency, Service) and dependency.role == "controller":
                 if api := kubernetes_api(topology):
                     edges[client.name, api.name] = None
@@ -358,6 +431,8 @@ def services_available(
         match component := topology[name]:
             case RaftGroup():
                 return raft_available(conditions, component)
+            case Workload() if (main := topology.platform.get_group(component).name) != name:
+                return available_in_isolation(main)
             case Workload():
                 return workload_available(conditions, component)
             case LoadBalancer():
@@ -371,15 +446,22 @@ def services_available(
         return conditions.works(component)
 
     @cache
+    def get_nodes(name: str) -> Sequence[str]:
+        component = topology[name]
+        if isinstance(component, Workload) and (main := topology.platform.get_group(component).name) != name:
+            return get_nodes(main)
+        return list_group_nodes(conditions, component)
+
+    @cache
     def dependency_met(client: str, service: str) -> T:
         dependency = topology[service]
-        client_nodes = conditions.nodes_of(topology[client])
-        service_nodes = conditions.nodes_of(dependency)
+        client_nodes = get_nodes(client)
+        service_nodes = get_nodes(service)
         # A DaemonSet on all of the client's nodes is ready wherever the client is; its other nodes do not matter.
         is_daemonset = (
             isinstance(dependency, Workload)
             and dependency.controller == "daemonset"
-            and dependency.min_ready == 1
+            and topology.platform.get_group(dependency).min_ready == 1
         )
         if is_daemonset and all(service_nodes) and set(service_nodes).issuperset(client_nodes):
             return conditions.works(dependency)

@@ -33,6 +33,8 @@ from meshlab.model.components import (
 )
 from meshlab.model.errors import MeshlabError
 from meshlab.model.inputs import Inputs
+from meshlab.model.platform.platform import Platform
+from meshlab.model.platform.profiles import PlatformProfile
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -95,6 +97,8 @@ class Topology:
     """Where the topology came from, usually a file name."""
     tables: Tables = Tables()
     inputs: Inputs = field(default=Inputs(), repr=False)
+    profiles: tuple[PlatformProfile, ...] = ()
+    """The user's own platform profiles, and the bundled ones that the user has changed."""
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -231,10 +235,29 @@ class Topology:
     def workload(self, name: str) -> Workload:
         return self._get_typed(name, Workload)
 
+    @cached_property
+    def platform(self) -> Platform:
+        """The quorums, leaders, storage and dependencies that the platform profiles imply."""
+        workers = self.machines if self.settings.allow_scheduling or not self.workers else self.workers
+        return Platform(self.all_workloads, workers, self.machines, self.profiles)
+
     def pods_needed(self, workload: Workload) -> int:
-        """Return how many pods a workload needs to serve: `min_ready`, or the quorum of its Raft group."""
-        quorum = self.raft_group(workload.group).quorum if workload.group in self else 1
-        return max(workload.min_ready, min(quorum, workload.replicas))
+        """Return how many pods a workload needs to serve: `min_ready`, or the quorum of its software.
+
+        If other workloads provide the same service, their pods are taken to be ready.
+        """
+        quorum = self.raft_group(workload.group).quorum if workload.group in self else 0
+        group = self.platform.get_group(workload)
+        other_pods = group.replicas - max(workload.replicas, len(workload.machines))
+        return max(group.min_ready - other_pods, min(quorum, workload.replicas))
+
+    def dependencies_of(self, workload: Workload) -> tuple[str, ...]:
+        """Return what a workload needs in order to serve: its `needs`, its storage daemons and cluster DNS."""
+        return tuple(dict.fromkeys((*workload.needs, *self.platform.list_implied_dependencies(workload))))
+
+    def admission_webhooks_of(self, workload: Workload) -> tuple[str, ...]:
+        """Return the workloads that must have a ready pod before a pod of this one can be created."""
+        return self.platform.list_webhook_servers(workload)
 
     def _get_typed(self, name: str, cls: type[C]) -> C:
         if name not in self:
@@ -373,7 +396,7 @@ class Topology:
                     yield from ((component.name, "leads-to", machine) for machine in component.targets)
                 case Workload():
                     yield from ((component.name, "runs-on", machine) for machine in component.machines)
-                    yield from ((component.name, "needs", need) for need in component.needs)
+                    yield from ((component.name, "needs", need) for need in self.dependencies_of(component))
                     if component.group:
                         yield component.name, "needs", component.group
                 case Overlay():
@@ -394,6 +417,8 @@ def _without_machines(workload: Workload, removed: set[str]) -> Workload:
     """Return the workload with the pods of removed machines left to the scheduler."""
     if removed.isdisjoint(workload.machines):
         return workload
+    if workload.leader in removed:
+        workload = replace(workload, leader="")
     pods = workload.bound
     remaining = tuple(machine for machine in pods if machine and machine not in removed)
     if workload.controller in ("daemonset", "static"):

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from meshlab.model import Topology, Workload
+from meshlab.model.profiles import MAIN_NETWORKS
 from meshlab.planning.tables import ClientSoftware, RangeRow, WorkloadRowKey, load_clients
 
 _VERSION_TAG_PATTERN = re.compile(r"v?(\d+(?:\.\d+)*)")
@@ -120,14 +121,19 @@ def build_row_selector(workload: Workload, topology: Topology) -> RowSelector:
     """Build the row selector for a workload from its image and mode.
 
     An Ethereum node consists of two programs. A program that another workload in the spec runs is left out.
+    The bundled rows describe each blockchain's main network, so only the user's rows apply to another.
     """
     if not workload.role:
         # An application that shares its name with bundled rows does not necessarily run that software.
         bundled_names = {"etcd", "talos", *(client.part.split("/")[0] for client in load_clients())}
         return RowSelector(workload.name, user_rows_only=workload.name in bundled_names)
+    if workload.chain_network not in MAIN_NETWORKS:
+        return RowSelector(workload.name, user_rows_only=True)
     role_clients = [client for client in load_clients() if client.part.split("/")[0] == workload.role]
     image_client = _identify_client(workload.image, role_clients)
-    peers = [peer for peer in topology.workloads if peer.role == workload.role and peer.name != workload.name]
+    peers = [
+        peer for peer in topology.all_workloads if peer.role in ("", workload.role) and peer is not workload
+    ]
     peer_parts = {
         peer_client.part for peer in peers if (peer_client := _identify_client(peer.image, role_clients))
     }

@@ -204,7 +204,7 @@ def _take_down(
     stopped_workloads = set[int]()
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
-    while evicted := [pod for pod in remaining_pods if _evict(scheduler, pod, action)]:
+    while evicted := [pod for pod in remaining_pods if _evict(scheduler, topology, pod, action)]:
         stopped_workloads |= _find_below_minimum(scheduler, topology, evicted)
         displaced = scheduler.run(evicted) | displaced
         remaining_pods = {pod: node for pod, node in remaining_pods.items() if pod not in displaced}
@@ -228,19 +228,28 @@ def _count_running(scheduler: Scheduler, workload_index: int) -> int:
 
 
 def _find_below_minimum(scheduler: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
-    return {
-        workload_index
-        for workload_index, _ in pods
-        if _count_running(scheduler, workload_index)
-        < topology.pods_needed(scheduler.cluster.workloads[workload_index])
-    }
+    cluster = scheduler.cluster
+    below_minimum = set()
+    for workload_index in {workload_index for workload_index, _ in pods}:
+        workload = cluster.workloads[workload_index]
+        group = topology.platform.get_group(workload)
+        running = sum(
+            _count_running(scheduler, cluster.workload_index[member.name]) for member in group.members
+        )
+        if running < max(group.min_ready, topology.pods_needed(workload)):
+            below_minimum.add(workload_index)
+    return below_minimum
 
 
-def _evict(scheduler: Scheduler, pod: Pod, action: DrainAction) -> bool:
+def _evict(scheduler: Scheduler, topology: Topology, pod: Pod, action: DrainAction) -> bool:
     workload = scheduler.cluster.workloads[pod[0]]
     budget = workload.disruption_budget
+    members = [
+        scheduler.cluster.workload_index[m.name] for m in topology.platform.list_budget_members(workload)
+    ]
     exhausted = budget is not None and not budget.count_allowed_evictions(
-        len(scheduler.where[pod[0]]), _count_running(scheduler, pod[0])
+        sum(len(scheduler.where[member]) for member in members),
+        sum(_count_running(scheduler, member) for member in members),
     )
     if action != "reboot" and (exhausted or workload.controller == "none"):
         return False

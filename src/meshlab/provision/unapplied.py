@@ -15,7 +15,7 @@ _UNAPPLIED_FIELDS = {
     "machine": "unschedulable reserved_cores reserved_memory max_pods",
     "workload": "ephemeral_storage extended_resources controller namespace labels node_selector node_affinity "
     "tolerations affinity anti_affinity spread host_ports priority preempts disruption_budget extra_volumes "
-    "eviction_delay",
+    "eviction_delay storage_driver storage_replicas chain_network cluster_dns webhooks",
 }
 
 

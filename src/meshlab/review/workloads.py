@@ -16,8 +16,13 @@ def check_budget_allows_outage(topology: Topology) -> Iterator[Finding]:
     """Flag disruption budgets that keep fewer pods than the workload needs to serve."""
     for workload in topology.all_workloads:
         budget = workload.disruption_budget
-        replicas = len(workload.bound)
-        required_pods = topology.pods_needed(workload)
+        group = topology.platform.get_group(workload)
+        if workload.name != group.name or len(topology.platform.list_budget_members(workload)) != len(
+            group.members
+        ):
+            continue
+        replicas = group.replicas
+        required_pods = max(group.min_ready, topology.pods_needed(workload))
         if budget and replicas - budget.count_allowed_evictions(replicas) < required_pods < replicas:
             yield Finding(
                 "budget-allows-outage",
@@ -43,13 +48,16 @@ def check_budget_blocks_drain(topology: Topology) -> Iterator[Finding]:
         budget = workload.disruption_budget
         if not budget or workload.controller in ("daemonset", "static"):
             continue
-        replicas = len(workload.bound)
-        running = place(topology).running(workload.name)
+        members = topology.platform.list_budget_members(workload)
+        if workload is not members[0]:
+            continue
+        replicas = sum(len(member.bound) for member in members)
+        running = sum(place(topology).running(member.name) for member in members)
         if running and not budget.count_allowed_evictions(replicas, running):
             yield Finding(
                 "budget-blocks-drain",
                 "warning",
-                (workload.name,),
+                tuple(member.name for member in members),
                 f"the disruption budget of {workload.name} allows no eviction with {running} of {replicas} pods ready",
                 "Draining its nodes for an upgrade or reboot waits until it times out.",
                 f"workloads {workload.name}: disruption-budget, replicas {replicas}",
@@ -148,11 +156,14 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
     """Flag workloads with too many replicas on one node, host or zone to survive its loss."""
     zones = {machine.place for machine in topology.workers or topology.machines}
     domains = {"node": "name", "host": "host"} | ({"zone": "zone"} if len(zones) > 1 else {})
-    for workload in topology.all_workloads:
-        spare_replicas = len(workload.bound) - workload.min_ready
+    for group in topology.platform.groups:
+        workload = group.members[0]
+        pods = [node for member in group.members for node in member.bound]
+        spare_replicas = len(pods) - group.min_ready
+        names = join_names([member.name for member in group.members])
         if spare_replicas < 1 or workload.group or workload.controller not in ("deployment", "statefulset"):
             continue
-        machines = [topology.machine(name) for name in workload.bound if name in topology]
+        machines = [topology.machine(name) for name in pods if name in topology]
         for domain, field in domains.items():
             counts = Counter(getattr(machine, field) for machine in machines)
             if shared := next(
@@ -162,9 +173,9 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
                     "replicas-share-failure-domain",
                     "warning",
                     (workload.name, shared),
-                    f"{domain} {shared} runs {counts[shared]} of the {len(workload.bound)} pods of {workload.name}",
-                    f"Losing that {domain} stops the workload until its pods are evicted and replaced.",
-                    f"workloads {workload.name}: machines, min-ready {workload.min_ready}",
+                    f"{domain} {shared} runs {counts[shared]} of the {len(pods)} pods of {names}",
+                    f"Losing that {domain} stops the workload until its pods return or are replaced.",
+                    f"workloads {workload.name}: machines, min-ready {group.min_ready}",
                     f"Spread the pods across {domain}s with a topology spread constraint or pod anti-affinity.",
                 ).on((workload, "machines"), *((machine, domain) for machine in machines))
                 break

@@ -141,7 +141,7 @@ def test_scheduling_constraints_are_kept(load: Load) -> None:
     assert (result.eviction_delay, result.priority, result.disruption_budget) == (
         30,
         7,
-        DisruptionBudget("50%"),
+        DisruptionBudget("50%", name="x"),
     )
 
 
@@ -179,7 +179,8 @@ def test_a_budget_over_two_workloads_counts_the_pods_of_both(load: Load) -> None
         item("PodDisruptionBudget", "x", selector=WEB, minAvailable=3),
     )
 
-    assert [entry.disruption_budget.count_allowed_evictions(2) for entry in result.applications] == [1, 1]
+    assert {entry.disruption_budget for entry in result.applications} == {DisruptionBudget(3, name="x")}
+    assert list(result.platform.list_budget_members(result["web"])) == list(result.applications)
 
 
 @pytest.mark.parametrize(
@@ -188,7 +189,7 @@ def test_a_budget_over_two_workloads_counts_the_pods_of_both(load: Load) -> None
         ("rancher.io/local-path", "local", False),
         ("ebs.csi.aws.com", "zonal", False),
         ("cluster.local/nfs-subdir", "network", False),
-        ("example.org/new", "network", True),
+        ("example.org/new", "attached", True),
     ],
 )
 def test_the_storage_class_decides_where_a_volume_is(
@@ -201,7 +202,8 @@ def test_the_storage_class_decides_where_a_volume_is(
         "web"
     ]
 
-    assert web.claims == (Volume("data", 5 * GIB, expected, shared=True),)
+    driver = "" if expected == "local" else provisioner
+    assert web.claims == (Volume("data", 5 * GIB, expected, shared=True, driver=driver),)
     assert ("volume" in gaps(web)) == assumed
 
 

@@ -15,7 +15,7 @@ from meshlab.incident.parse.parsers.classifier import (
     find_required_literals,
     normalize_level,
 )
-from meshlab.model.spec.bundled import data_file
+from meshlab.model.data_files import data_file
 
 TABLE = MessageClassifier(
     (

@@ -41,7 +41,7 @@ DESCRIPTIVE_FIELDS = {
     "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
-    "workload": "group unscheduled max_replicas needs min_ready startup",
+    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of",
     "group": "technology machines",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",

@@ -18,7 +18,8 @@ import numpy as np
 from meshlab.availability.trees.delays import delay_event, replacement_seconds
 from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least, holds, list_events
 from meshlab.model import Workload
-from meshlab.model.failover import Failover, find_failover_blocker, required_pods
+from meshlab.model.failover import Failover
+from meshlab.model.pod_replacement import find_failover_blocker
 from meshlab.model.serving import Conditions, control_plane_available, node_ready
 
 _SPARE_NODES = 3
@@ -29,8 +30,8 @@ Failure = tuple[str, ...]
 
 
 class _FailoverOutcome(NamedTuple):
-    unavailable: set[str]
-    """The workloads left with fewer than `min_ready` pods."""
+    running_counts: dict[str, int]
+    """How many pods each affected workload has in the end."""
     targets: dict[str, list[str]]
     """The nodes that receive replacement pods, by workload."""
 
@@ -51,30 +52,55 @@ class Rescheduling:
         self._outcomes: dict[frozenset[str], _FailoverOutcome] = {}
         self._node_ready_conditions: dict[str, Formula] = {}
         self._delay_conditions: dict[tuple[str, int], Formula] = {}
+        self._webhook_conditions: dict[tuple[str, frozenset[str]], Formula] = {}
         self.nodes = self._failover.initial.nodes
         """The node of each replica before any failure, by workload. Empty for a Pending pod."""
 
-    def pods_ready(self, workload: Workload) -> Formula:
-        """Return the condition that `min_ready` pods of a workload are ready."""
+    def pods_ready(
+        self, workload: Workload, required_count: int, waiting: frozenset[str] = frozenset()
+    ) -> Formula:
+        """Return the condition that `required_count` pods of a workload are ready.
+
+        The workloads in `waiting` need this one's webhook to admit their new pods, so they cannot help to replace it.
+        """
         pod_nodes = self._sort_by_domain(filter(None, self.nodes[workload.name]))
-        required_count = required_pods(workload, len(self.nodes[workload.name]))
         ready = at_least(required_count, map(self._conditions.running, pod_nodes))
-        if not find_failover_blocker(workload) and 0 < required_count <= len(pod_nodes):
+        can_move = not find_failover_blocker(workload) and workload.name not in waiting
+        if can_move and 0 < required_count <= len(pod_nodes):
             seconds = replacement_seconds(workload)
             delay_elapsed = at_least(
                 required_count, (self._build_delay_condition(pod_node, seconds) for pod_node in pod_nodes)
+            )
+            webhooks = (
+                self._build_webhook_condition(server, waiting | {workload.name})
+                for server in self._topology.admission_webhooks_of(workload)
             )
             replaced = all_of(
                 [
                     self._control_plane,
                     delay_elapsed,
+                    *webhooks,
                     *self._build_capacity_conditions(workload, pod_nodes, required_count),
                 ]
             )
             ready = any_of([ready, replaced])
-        return all_of(
-            [ready, *map(self._build_no_failure_condition, self._preempting_failures.get(workload.name, ()))]
+        preempting_failures = (
+            failure
+            for failure, surviving_count, running_count in self._preemptions.get(workload.name, ())
+            if running_count < required_count <= surviving_count
         )
+        return all_of([ready, *map(self._build_no_failure_condition, preempting_failures)])
+
+    def _build_webhook_condition(self, server: str, waiting: frozenset[str]) -> Formula:
+        """Return the condition that a pod of a webhook's server is ready."""
+        # Only the webhook servers among the waiting workloads can change the result.
+        key = server, waiting & {workload.name for workload in self._topology.platform.webhook_servers}
+        if key not in self._webhook_conditions:
+            self._webhook_conditions[key] = any_of(
+                all_of([self._conditions.works(member), self.pods_ready(member, 1, key[1])])
+                for member in self._topology.platform.get_group(server).members
+            )
+        return self._webhook_conditions[key]
 
     def _sort_by_domain(self, machines: Iterable[str]) -> list[str]:
         return sorted(machines, key=lambda name: self._domains[name][::-1])
@@ -115,7 +141,7 @@ class Rescheduling:
             if contended_count is None or (has_enough_slots and feasible_count > contended_count):
                 continue
             outcome = self._simulate_failover(lost_machines)
-            if workload.name in outcome.unavailable:
+            if outcome.running_counts.get(workload.name, len(survivors)) < required_count:
                 fatal_failures.append(failure)
             elif not has_enough_slots:
                 slots |= Counter([*survivors, *outcome.targets[workload.name]][:required_count])
@@ -225,22 +251,20 @@ class Rescheduling:
         return []
 
     @cached_property
-    def _preempting_failures(self) -> dict[str, list[Failure]]:
-        """The failures that take each workload down because its pods are preempted by rescheduled ones."""
-        failures: dict[str, list[Failure]] = {}
+    def _preemptions(self) -> dict[str, list[tuple[Failure, int, int]]]:
+        """The failures after which rescheduled pods preempt a workload's, with its pod counts before and after."""
+        preemptions: dict[str, list[tuple[Failure, int, int]]] = {}
         if len(self._scheduler_state.cluster.priorities) > 1:
             single_failures = dict.fromkeys((name,) for names in self._domains.values() for name in names)
             for failure in (*single_failures, *self._domain_pairs):
                 if self._count_contended_nodes(failure) is None:
                     continue
                 lost_machines = self._get_affected_machines(failure)
-                for name in self._simulate_failover(lost_machines).unavailable:
-                    if (
-                        self._count_surviving_pods(name, lost_machines)
-                        >= self._topology.workload(name).min_ready
-                    ):
-                        failures.setdefault(name, []).append(failure)
-        return failures
+                for name, running_count in self._simulate_failover(lost_machines).running_counts.items():
+                    surviving_count = self._count_surviving_pods(name, lost_machines)
+                    if running_count < surviving_count:
+                        preemptions.setdefault(name, []).append((failure, surviving_count, running_count))
+        return preemptions
 
     def _get_affected_machines(self, failure: Failure) -> frozenset[str]:
         if failure not in self._machines_by_failure:
@@ -254,21 +278,16 @@ class Rescheduling:
 
     def _simulate_failover(self, lost_machines: frozenset[str]) -> _FailoverOutcome:
         if lost_machines not in self._outcomes:
-            eviction_suspended_nodes = self._failover.find_eviction_suspended_nodes(lost_machines)
-            targets: dict[str, list[str]] = {
-                w: [] for m in eviction_suspended_nodes for w in self._failover.initial.pods_on(m)
-            }
+            targets: dict[str, list[str]] = {}
             preempted_counts: Counter[str] = Counter()
             for move in self._failover.reschedule(lost_machines).moves:
                 targets.setdefault(move.workload, []).extend([move.target] if move.target else [])
                 preempted_counts[move.workload] += move.source not in lost_machines
-            unavailable = {
-                name
-                for name, target_nodes in targets.items()
-                if self._count_surviving_pods(name, lost_machines)
+            running_counts = {
+                name: self._count_surviving_pods(name, lost_machines)
                 - preempted_counts[name]
                 + len(target_nodes)
-                < self._topology.workload(name).min_ready
+                for name, target_nodes in targets.items()
             }
-            self._outcomes[lost_machines] = _FailoverOutcome(unavailable, targets)
+            self._outcomes[lost_machines] = _FailoverOutcome(running_counts, targets)
         return self._outcomes[lost_machines]

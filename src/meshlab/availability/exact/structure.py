@@ -64,10 +64,10 @@ class _FormulaBuilder(Conditions[Formula]):
             return self._rescheduling.nodes[component.name]
         return super().nodes_of(component)
 
-    def pods_ready(self, workload: Workload) -> Formula:
-        return (
-            super().pods_ready(workload) if workload.is_managed else self._rescheduling.pods_ready(workload)
-        )
+    def pods_ready(self, workload: Workload, count: int) -> Formula:
+        if workload.is_managed:
+            return super().pods_ready(workload, count)
+        return self._rescheduling.pods_ready(workload, count)
 
     def all_of(self, parts: Iterable[Formula]) -> Formula:
         return all_of(parts)

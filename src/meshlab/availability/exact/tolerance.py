@@ -18,6 +18,7 @@ from meshlab.availability.trees.formula import (
     list_events,
 )
 from meshlab.model import Topology
+from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.serving import list_dependency_edges
 
 _ALWAYS = AllOf(())
@@ -75,12 +76,18 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
         name: _find_min_cut_size(_restrict(formula, known_states), cache)
         for name, formula in formulas.items()
     }
+    group_cut_sizes: dict[str, int] = {}
     for name, status in application_statuses.items():
-        spare_pods = len(status.nodes) - topology.workload(name).min_ready
-        cumulative_lost_pods = accumulate(sorted(Counter(status.nodes).values(), reverse=True))
-        direct_cut_sizes[name] = (
-            1 + sum(count <= spare_pods for count in cumulative_lost_pods) if status.state.serving else 0
-        )
+        group = topology.platform.get_group(name)
+        if group.name not in group_cut_sizes:
+            nodes = [
+                node
+                for member in group.members
+                if member.name in application_statuses
+                for node in application_statuses[member.name].nodes
+            ]
+            group_cut_sizes[group.name] = _find_group_cut_size(topology, group, nodes, stopped_machines)
+        direct_cut_sizes[name] = group_cut_sizes[group.name] if status.state.serving else 0
     cut_sizes = {name: direct_cut_sizes[name] for name in topology.service_names}
     for name in application_statuses:
         dependency_cut_sizes = (
@@ -92,6 +99,20 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
         name: int(min(cut_size - 1, len(running_machines))) if cut_size else None
         for name, cut_size in cut_sizes.items()
     }
+
+
+def _find_group_cut_size(topology: Topology, group: ServingGroup, nodes: list[str], stopped: set[str]) -> int:
+    """Return the fewest further machine failures that interrupt a group whose ready pods are on `nodes`."""
+    if group.needs_promotion:
+        return 1  # The primary's machine.
+    spare_pods = len(nodes) - group.min_ready
+    cumulative_lost_pods = accumulate(sorted(Counter(nodes).values(), reverse=True))
+    cut_sizes = [1 + sum(count <= spare_pods for count in cumulative_lost_pods)]
+    for member in group.members:
+        for storage in topology.platform.list_storage(member):
+            lost_count = sum(node.name in stopped for node in storage.nodes)
+            cut_sizes.append(max(1, storage.tolerated_nodes + 1 - lost_count))
+    return min(cut_sizes)
 
 
 def _restrict(formula: Formula, known_states: Mapping[str, bool]) -> Formula:

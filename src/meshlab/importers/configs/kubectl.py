@@ -13,12 +13,13 @@ from meshlab.importers.configs.kubernetes.controllers import CONTROLLERS, OPERAT
 from meshlab.importers.configs.kubernetes.nodes import import_nodes
 from meshlab.importers.configs.kubernetes.objects import Index, format_location, has_name
 from meshlab.importers.configs.kubernetes.software import detect_cidrs, detect_cni
+from meshlab.importers.configs.kubernetes.webhooks import has_webhook_configurations
 from meshlab.importers.configs.kubernetes.workloads import import_workloads
 from meshlab.importers.configs.normalize import normalize_name
 from meshlab.importers.partial_spec import PartialSpec
 from meshlab.model.errors import InputError
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_strings
-from meshlab.model.scope import ASSUMED, WORKLOADS
+from meshlab.model.scope import ADMISSION, ASSUMED, WORKLOADS
 from meshlab.model.snapshot import Outcome, Record, Snapshot
 from meshlab.model.snapshot.files import snapshot_from_exports
 from meshlab.model.snapshot.files.export import Export
@@ -79,6 +80,10 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
     workloads = import_workloads(index, groups)
     running = running or is_running_cluster(snapshot)
     gaps = [*nodes.gaps, *(coverage_gaps(index, groups) if running else ())]
+    if running and groups and not has_webhook_configurations(index):
+        gaps.append(
+            f"{ADMISSION}: their configurations were not read, so only well-known ones can block new pods"
+        )
     notes = [*snapshot.source_notes, *nodes.left_out, *index.notes, *_skipped_objects(snapshot)]
     releases = find_unrendered(snapshot)
     for kind, count in Counter(release.kind for release in releases).items():

@@ -175,6 +175,8 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
     nodes = partial.get("machines", ())
     machines = tuple(names[node] for node in nodes if node in names)
     fields = {**partial.fields, "machines": machines}
+    if "leader" in fields:
+        fields["leader"] = names.get(fields["leader"], "")
     unmapped_count = len(nodes) - len(machines)
     if not unmapped_count:
         return replace(partial, fields=fields)
@@ -182,7 +184,13 @@ def map_nodes_to_machines(partial: PartialComponent, names: Mapping[str, str]) -
         fields["replicas"] = len(machines) or int(partial.get("controller") == "daemonset")
     elif machines:
         fields["unscheduled"] = partial.get("unscheduled", 0) + unmapped_count
-    for key in ("role", "audit_storage", "snapshot_storage", "snapshot_every"):  # a profile needs every node
+    for key in (
+        "role",
+        "audit_storage",
+        "snapshot_storage",
+        "snapshot_every",
+        "chain_network",
+    ):  # a profile needs every node
         fields.pop(key, None)
     gap = "machines: some pods run on nodes that are not in the spec"
     return replace(partial, kind=model.Application, fields=fields, gaps=(*partial.gaps, gap))

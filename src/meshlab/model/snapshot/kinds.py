@@ -40,10 +40,21 @@ WORKLOAD_KINDS = {
 }
 """The built-in kinds that affect capacity."""
 
-KUBERNETES_KINDS = {
+WEBHOOK_KINDS = {
+    kind: Resource("admissionregistration.k8s.io/v1", f"{kind.lower()}s", namespaced=False)
+    for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
+}
+
+IMPORT_KINDS = {
     **WORKLOAD_KINDS,
     "Namespace": Resource("v1", "namespaces", namespaced=False),
     "Service": Resource("v1", "services"),
+    **WEBHOOK_KINDS,
+}
+"""Everything that an import reads. Namespaces and Services show which pods a webhook checks, and which serve it."""
+
+KUBERNETES_KINDS = {
+    **IMPORT_KINDS,
     "Event": Resource("v1", "events"),
     "Lease": Resource("coordination.k8s.io/v1", "leases", only_in="kube-system"),
     "NodeMetrics": Resource("metrics.k8s.io/v1beta1", "nodes", namespaced=False),

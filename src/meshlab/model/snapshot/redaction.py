@@ -69,6 +69,9 @@ def _redact_map(key: str, values: dict[str, Any]) -> None:
             del values[name]
     elif key == "env":
         values.update(dict.fromkeys(values, MASK))
+    elif key == "clientConfig":  # A webhook's URL can hold a token anywhere, and its CA bundle is large.
+        for name in values.keys() - {"service"}:
+            del values[name]
     elif key in _OPTION_MAPS:
         for name, option in values.items():
             values[name] = MASK if _CREDENTIAL_WORD_PATTERN.search(str(name)) else _mask_message(str(option))

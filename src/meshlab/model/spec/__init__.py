@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from meshlab.model.spec.bundled import data_file, spec_file
+from meshlab.model.data_files import data_file
+from meshlab.model.spec.bundled import spec_file
 from meshlab.model.spec.load import load, parse, reference
 from meshlab.model.spec.write import dump
 

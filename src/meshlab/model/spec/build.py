@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any
 
 from meshlab.model import components
-from meshlab.model.constraints import DisruptionBudget, PodAffinity, TopologySpread, Volume
+from meshlab.model.constraints import (
+    DisruptionBudget,
+    PodAffinity,
+    TopologySpread,
+    Volume,
+    VolumeType,
+    Webhook,
+)
+from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, get_base_profile
 from meshlab.model.spec import schema
+from meshlab.model.spec.base import SpecModel
+from meshlab.model.spec.profile_schema import ProfileSpec
 from meshlab.model.topology import Topology
 
 # Default (heartbeat, election, lease) in seconds. Vault and OpenBao multiply hashicorp/raft's 1 s, 1 s and 0.5
@@ -18,9 +28,10 @@ _ENGINE_TIMES = {"etcd": (0.1, 1.0, 0.0), "hashicorp": (5.0, 5.0, 2.5)}
 
 def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
     """Build the topology of a spec whose references have already been checked."""
+    profiles = tuple(map(build_profile, spec.profiles))
     return Topology(
         name=spec.name,
-        components=tuple(_build_components(spec)),
+        components=tuple(_build_components(spec, profiles)),
         drawn=tuple(
             components.DrawnEdge(edge.source, edge.target, edge.label, edge.both) for edge in spec.drawn
         ),
@@ -30,7 +41,13 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
         left_out=spec.left_out,
         origin=origin,
         tables=components.Tables(spec.prices, spec.growth, spec.requirements),
+        profiles=profiles,
     )
+
+
+def build_profile(spec: ProfileSpec) -> PlatformProfile:
+    """Return a user's profile. Keys that it omits keep the values of the bundled profile with its name."""
+    return replace(get_base_profile(spec.name), **{key: getattr(spec, key) for key in spec.model_fields_set})
 
 
 def _build_versions(spec: schema.VersionsSpec) -> components.Versions:
@@ -41,7 +58,9 @@ def _build_versions(spec: schema.VersionsSpec) -> components.Versions:
     )
 
 
-def _build_components(spec: schema.Spec) -> Iterator[components.Component]:
+def _build_components(
+    spec: schema.Spec, profiles: tuple[PlatformProfile, ...]
+) -> Iterator[components.Component]:
     zone_site = {zone.name: site.name for site in spec.sites for zone in site.zones}
     for site in spec.sites:
         yield _build_component(components.Site, site)
@@ -78,13 +97,14 @@ def _build_components(spec: schema.Spec) -> Iterator[components.Component]:
         )
     yield from (_build_component(components.Service, service) for service in spec.services)
     yield from (
-        _build_workload(components.Workload, workload, group=workload.group or "")
+        _build_workload(components.Workload, workload, profiles, group=workload.group or "")
         for workload in spec.workloads
         if workload.role
     )
     application_specs = (*(workload for workload in spec.workloads if not workload.role), *spec.applications)
     yield from (
-        _build_workload(components.Application, workload, role="", group="") for workload in application_specs
+        _build_workload(components.Application, workload, profiles, role="", group="")
+        for workload in application_specs
     )
     yield from (_build_component(components.LoadBalancer, balancer) for balancer in spec.load_balancers)
     yield from (_build_component(components.MachineGroup, group) for group in spec.groups)
@@ -101,19 +121,44 @@ def _build_components(spec: schema.Spec) -> Iterator[components.Component]:
 
 
 def _build_workload(
-    cls: type[components.Workload], component_spec: schema.ApplicationSpec, **override: Any
+    cls: type[components.Workload],
+    component_spec: schema.ApplicationSpec,
+    profiles: tuple[PlatformProfile, ...],
+    **override: Any,
 ) -> Any:
     budget = component_spec.disruption_budget
+    extra_volumes = []
+    for volume in component_spec.extra_volumes:
+        volume_type = _resolve_volume_type(volume, "type", volume.driver, profiles)
+        extra_volumes.append(Volume(**dict(volume) | {"type": volume_type}))
     return _build_component(
         cls,
         component_spec,
         affinity=tuple(PodAffinity(**dict(term)) for term in component_spec.affinity),
         anti_affinity=tuple(PodAffinity(**dict(term)) for term in component_spec.anti_affinity),
         spread=tuple(TopologySpread(**dict(term)) for term in component_spec.spread),
-        extra_volumes=tuple(Volume(**dict(volume)) for volume in component_spec.extra_volumes),
+        volume=_resolve_volume_type(component_spec, "volume", component_spec.storage_driver, profiles),
+        extra_volumes=tuple(extra_volumes),
+        webhooks=tuple(Webhook(**dict(webhook)) for webhook in component_spec.webhooks),
         disruption_budget=DisruptionBudget(**dict(budget)) if budget else None,
         **override,
     )
+
+
+def _resolve_volume_type(
+    spec: SpecModel, key: str, driver: str, profiles: tuple[PlatformProfile, ...]
+) -> VolumeType:
+    """Return the type of a volume. Its driver's profile decides if the spec omits it.
+
+    ``attached`` is what an import assumes of an unknown driver, so a profile of the user's also replaces that.
+    """
+    stated: VolumeType = getattr(spec, key)
+    if not driver:
+        return stated
+    profile = ProfileRegistry(profiles).find_driver(driver)
+    if key not in spec.model_fields_set:
+        return profile.attachment if profile else "attached"
+    return profile.attachment if stated == "attached" and profile and profile in profiles else stated
 
 
 def default_link_name(a: str, b: str) -> str:

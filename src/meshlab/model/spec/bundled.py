@@ -1,33 +1,16 @@
-"""Locate the data files that ship with meshlab, in a wheel or in a checkout."""
+"""Choose between a user's file and the bundled example of the same name."""
 
 from __future__ import annotations
 
 import os
-from functools import cache
 from pathlib import Path
 
+from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError
 from meshlab.model.parsing.files import STDIN, suggest_path
 from meshlab.model.suggestions import suggest_names
 
-_PACKAGE = Path(__file__).parents[2]
 _SPECS = ("reference", "starter")
-
-
-def bundled_path(relative: str) -> Path | None:
-    """Return a path inside the installed package or the checkout, or None if neither has it."""
-    return next(
-        (root / relative for root in (_PACKAGE, _PACKAGE.parents[1]) if (root / relative).exists()), None
-    )
-
-
-@cache
-def data_file(name: str) -> Path:
-    """Return the path of a bundled data file, such as ``reference.yaml`` or ``scenarios/lose-zone.yaml``."""
-    path = bundled_path(f"data/{name}")
-    if path is None:
-        raise InputError.single(name, "no such bundled data file")
-    return path
 
 
 def spec_file(name_or_file: str | Path) -> Path:

@@ -8,10 +8,11 @@ from __future__ import annotations
 from functools import cache
 from pathlib import Path
 
+from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text, strip_positions
-from meshlab.model.spec.bundled import data_file, spec_file
+from meshlab.model.spec.bundled import spec_file
 from meshlab.model.topology import Topology
 
 __all__ = ["data_file", "load", "parse", "reference"]
@@ -33,6 +34,7 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     """Parse the text of a spec. `file` is the name used in error messages."""
     from meshlab.model.spec.build import topology_from_spec
     from meshlab.model.spec.checks import run_spec_checks
+    from meshlab.model.spec.profile_file import read_profiles
     from meshlab.model.spec.repair import SchemaRecovery
     from meshlab.model.spec.source_map import YamlSourceMap
 
@@ -43,7 +45,10 @@ def parse(text: str, file: str = "<spec>") -> Topology:
         )
     source_map = YamlSourceMap(file, root)
     check_format("spec", root.get("meshlab"), file, source_map.locate(("meshlab",))[0])
-    recovery = SchemaRecovery(strip_positions(root), source_map)
+    data = strip_positions(root)
+    if isinstance(data.get("profiles"), str):
+        data["profiles"] = read_profiles(Path(file).parent / Path(data["profiles"]).expanduser())
+    recovery = SchemaRecovery(data, source_map)
     problems = list(recovery.problems)
     if recovery.spec is not None:
         problems += run_spec_checks(recovery.spec, recovery.locate, recovery.placeholders, file)

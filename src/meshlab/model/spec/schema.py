@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, StringConstraints, field_validator, model_validator
+from pydantic import ConfigDict, Field, StringConstraints, field_validator, model_validator
 
 from meshlab.model.components import Controller, Medium, Reliability
+from meshlab.model.constraints import VolumeType
 from meshlab.model.distribution import Distribution
 from meshlab.model.observed import HARDWARE
 from meshlab.model.profiles import PROFILES
+from meshlab.model.spec.base import Name, SpecModel
+from meshlab.model.spec.profile_schema import MAX_VOLUME_REPLICAS, ProfileSpec
 from meshlab.model.spec.scheduling_values import (
     Cores,
     HostPort,
@@ -37,25 +40,12 @@ from meshlab.model.spec.values import (
 MAX_PODS = 150_000
 """The number of pods that Kubernetes supports in one cluster."""
 
-Name = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=63)]
 ObservedValue = Annotated[str, StringConstraints(pattern=rf"^(labels\..+|taints\..+|{'|'.join(HARDWARE)})$")]
 
 if TYPE_CHECKING:
     Role = str
 else:
     Role = Literal[*PROFILES]
-
-
-class SpecModel(BaseModel):
-    """Base class for spec models. Keys are hyphenated, and unknown keys are rejected."""
-
-    model_config = ConfigDict(
-        extra="forbid",
-        frozen=True,
-        populate_by_name=False,
-        alias_generator=lambda name: name.replace("_", "-"),
-        arbitrary_types_allowed=True,
-    )
 
 
 class ComponentSpec(SpecModel):
@@ -254,13 +244,23 @@ class SpreadSpec(TopologyTerm):
 class DisruptionBudgetSpec(SpecModel):
     min_available: PodCount | None = Field(None, description="Pods that must stay ready, such as 2 or 50%.")
     max_unavailable: PodCount | None = Field(None, description="Pods that may be unavailable.")
+    name: str = Field("", description="Workloads of a namespace that give the same name share the budget.")
+    evicts_unhealthy: bool = Field(False, description="`unhealthyPodEvictionPolicy: AlwaysAllow`.")
+
+
+class WebhookSpec(SpecModel):
+    namespaces: tuple[str, ...] = Field((), description="Namespaces that it checks; default: all.")
+    except_namespaces: tuple[str, ...] = Field((), description="Namespaces that it skips.")
+    selector: Selector = Field("", description="Pods that it checks; default: all.")
 
 
 class VolumeSpec(SpecModel):
     name: Name = Field(description="Volume name.")
     size: Size = Field(0.0, description="Size, such as 10GiB.")
-    type: Literal["local", "zonal", "network"] = Field("local", description="Where it can be attached.")
+    type: VolumeType = Field("local", description="Where it can be attached; default: as its driver says.")
     shared: bool = Field(False, description="One volume for all pods.")
+    driver: str = Field("", description="CSI driver, or the name of its profile, such as longhorn.")
+    replicas: int = Field(0, ge=0, le=MAX_VOLUME_REPLICAS, description="Copies; 0: the driver's default.")
 
 
 class ApplicationSpec(ComponentSpec):
@@ -277,7 +277,11 @@ class ApplicationSpec(ComponentSpec):
     ephemeral_storage: Size = Field(0.0, description="Ephemeral storage request per pod.")
     extended_resources: Resources = Field((), description="Other requests, such as {nvidia.com/gpu: 1}.")
     storage: Size = Field(0.0, description="Data volume size per pod, such as 2TiB.")
-    volume: Literal["local", "zonal", "network"] = Field("local", description="Type of data volume.")
+    volume: VolumeType = Field("local", description="Type of data volume; default: as its driver says.")
+    storage_driver: str = Field("", description="CSI driver of the data volume, or the name of its profile.")
+    storage_replicas: int = Field(
+        0, ge=0, le=MAX_VOLUME_REPLICAS, description="Copies of the data volume; 0: the driver's default."
+    )
     extra_volumes: tuple[VolumeSpec, ...] = Field((), description="Other persistent volumes.")
     namespace: Name = Field("default", description="Kubernetes namespace.")
     labels: LabelMap = Field((), description="Pod labels; default: {app: NAME}.")
@@ -295,6 +299,15 @@ class ApplicationSpec(ComponentSpec):
     disruption_budget: DisruptionBudgetSpec | None = Field(None, description="PodDisruptionBudget.")
     needs: tuple[Name, ...] = Field((), description="Workloads and services that it depends on.")
     min_ready: int = Field(1, ge=1, description="Pods that must run for it to be available.")
+    software: Name | Literal[""] = Field(
+        "", description="Platform profile, or `none`; default: recognised by image, labels or name."
+    )
+    leader: Name | Literal[""] = Field("", description="Machine of the primary or leading pod.")
+    part_of: Name | Literal[""] = Field("", description="Workload whose replicas these pods are.")
+    cluster_dns: bool = Field(True, description="The pods resolve names through cluster DNS.")
+    webhooks: tuple[WebhookSpec, ...] = Field(
+        (), description="Fail-closed admission webhooks for pods that it serves; `[{}]` checks every pod."
+    )
     eviction_delay: Duration = Field(300.0, description="How long a pod tolerates an unreachable node.")
     startup: Duration = Field(0.0, description="Time from scheduling to readiness; 0: unspecified.")
     grace_period: Duration = Field(0.0, description="Termination grace period, such as 5m; 0: unspecified.")
@@ -317,6 +330,10 @@ class WorkloadSpec(ApplicationSpec):
     group: Name | None = Field(None, description="Raft group that the pods form.")
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = Field(
         "", description="Blockchain node mode; determines its resource needs."
+    )
+    chain_network: Name | Literal[""] = Field(
+        "",
+        description="Blockchain network, such as sepolia. The bundled sizes apply only to mainnet, the default.",
     )
 
 
@@ -432,6 +449,9 @@ class Spec(SpecModel):
     prices: Table = Field((), description="Your prices: a CSV file or a list of rows.")
     growth: Table = Field((), description="Your data sizes and growth rates, in the same forms.")
     requirements: Table = Field((), description="Your resource requirements, in the same forms.")
+    profiles: tuple[ProfileSpec, ...] = Field(
+        (), description="Your platform software: a list, or a YAML file that has one under `profiles`."
+    )
     left_out: tuple[str, ...] = Field((), description="Items that an import skipped, with their locations.")
 
 
@@ -440,6 +460,10 @@ def json_schema() -> dict[str, Any]:
     schema = Spec.model_json_schema(by_alias=True)
     schema["$schema"] = "https://json-schema.org/draft/2020-12/schema"
     schema["title"] = "meshlab spec"
+    schema["properties"]["profiles"]["type"] = [
+        "array",
+        "string",
+    ]  # `parse` replaces a file name with its list.
     return schema
 
 

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import urlsplit
 
-from meshlab.model.spec.schema import Spec, SpecModel
+from meshlab.model.spec.base import SpecModel
+from meshlab.model.spec.schema import Spec
 from meshlab.model.spec.source_map import KeyPath
 from meshlab.model.spec.violation import SpecViolation
 

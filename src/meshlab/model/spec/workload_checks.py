@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from meshlab.model.constraints import TOPOLOGY_KEYS
+from meshlab.model.platform.platform import WORKERS
+from meshlab.model.platform.profiles import NO_SOFTWARE, load_bundled_profiles
 from meshlab.model.spec.schema import MAX_PODS, ApplicationSpec, Spec
 from meshlab.model.spec.source_map import KeyPath
 from meshlab.model.spec.violation import SpecViolation
@@ -21,17 +24,21 @@ def iter_workloads(spec: Spec) -> Iterator[tuple[KeyPath, ApplicationSpec]]:
 def check_pod_counts(spec: Spec) -> Iterator[SpecViolation]:
     """No count exceeds the replicas, and the cluster stays within the Kubernetes pod limit."""
     total = 0
+    part_pods: Counter[str] = Counter()
+    for _, workload in iter_workloads(spec):
+        part_pods[workload.part_of] += workload.replicas
     for path, workload in iter_workloads(spec):
         replicas = (
             len(spec.machines)
             if workload.controller == "daemonset"
             else max(workload.replicas, len(workload.machines))
         )
-        for key, count in (("min-ready", workload.min_ready), ("unscheduled", workload.unscheduled)):
-            if count > max(replicas, 1):
-                message = (
-                    f"`{key}` of {workload.name} is {count}, which exceeds its replica count of {replicas}"
-                )
+        for key, count, limit in (
+            ("min-ready", workload.min_ready, replicas + part_pods[workload.name]),
+            ("unscheduled", workload.unscheduled, replicas),
+        ):
+            if count > max(limit, 1):
+                message = f"`{key}` of {workload.name} is {count}, which exceeds its replica count of {limit}"
                 yield SpecViolation((*path, key), message, f"lower `{key}`", ((*path, "replicas"),))
         if total <= MAX_PODS < total + replicas:  # Report only the workload that crosses the limit.
             yield SpecViolation(
@@ -55,7 +62,11 @@ def check_disruption_budgets(spec: Spec) -> Iterator[SpecViolation]:
 def check_profile_settings(spec: Spec) -> Iterator[SpecViolation]:
     """A forgotten `role` must not turn Vault or a blockchain node into an ordinary application."""
     for i, workload in enumerate(spec.workloads):
-        keys = [key for key in ("group", "mode", "seal", "audit_devices") if getattr(workload, key)]
+        keys = [
+            key
+            for key in ("group", "mode", "chain_network", "seal", "audit_devices")
+            if getattr(workload, key)
+        ]
         if keys and not workload.role:
             message = f"{workload.name} sets `{keys[0].replace('_', '-')}`, but 'role' is missing"
             yield SpecViolation(("workloads", i), message, "add it", (("workloads", i, "role"),))
@@ -88,6 +99,58 @@ def check_topology_keys(spec: Spec) -> Iterator[SpecViolation]:
                     )
 
 
+def check_platform_profiles(spec: Spec) -> Iterator[SpecViolation]:
+    """Profile names are unique, and every reference to a profile has a target."""
+    references: list[tuple[KeyPath, str]] = []
+    names: set[str] = set()
+    for i, profile in enumerate(spec.profiles):
+        if profile.name in names or profile.name in (NO_SOFTWARE, WORKERS):
+            message = f"the profile name {profile.name!r} is already in use"
+            yield SpecViolation(("profiles", i, "name"), message, "choose another name")
+        if not all(selector.strip(" *") for selector in profile.selectors):
+            message = f"an empty selector makes every workload a {profile.name}"
+            yield SpecViolation(("profiles", i, "selectors"), message, "name a label")
+        names.add(profile.name)
+        references.append((("profiles", i, "operator"), profile.operator))
+        references += [(("profiles", i, "needs", j), name) for j, name in enumerate(profile.needs)]
+        for j, name in enumerate(profile.stored_on):
+            if name != WORKERS:
+                references.append((("profiles", i, "stored-on", j), name))
+    for path, workload in iter_workloads(spec):
+        if workload.software != NO_SOFTWARE:
+            references.append(((*path, "software"), workload.software))
+    for path, name in references:
+        if name and name not in names and name not in load_bundled_profiles():
+            suggestions = suggest_names(name, [*names, *load_bundled_profiles()])
+            hint = f"did you mean {suggestions[0]!r}?" if suggestions else "define it under `profiles`"
+            yield SpecViolation(path, f"unknown profile {name!r}", hint)
+
+
+def check_platform_settings(spec: Spec) -> Iterator[SpecViolation]:
+    """A leader is one of the workload's pods, replica counts have a driver, and `part-of` names a main workload."""
+    main_names = {w.name for _, w in iter_workloads(spec) if not w.part_of and not getattr(w, "role", None)}
+    for path, workload in iter_workloads(spec):
+        if workload.leader and workload.leader not in workload.machines:
+            message = f"the leader of {workload.name} is on {workload.leader}, which runs none of its pods"
+            yield SpecViolation(
+                (*path, "leader"), message, "name one of its `machines`", ((*path, "machines"),)
+            )
+        if workload.part_of and (workload.part_of not in main_names or getattr(workload, "role", None)):
+            message = f"{workload.name} cannot be part of {workload.part_of!r}"
+            hint = "name an application that has no `part-of` itself; a workload with a `role` has no parts"
+            yield SpecViolation((*path, "part-of"), message, hint)
+        if getattr(workload, "role", None) and workload.software:
+            message = f"{workload.name} has both a `role` and `software`"
+            yield SpecViolation((*path, "software"), message, "remove `software`")
+        if workload.storage_replicas and not workload.storage_driver:
+            message = f"{workload.name} sets `storage-replicas`, but no driver keeps them"
+            yield SpecViolation((*path, "storage-replicas"), message, "set `storage-driver`")
+        for i, volume in enumerate(workload.extra_volumes):
+            if volume.replicas and not volume.driver:
+                message = f"volume {volume.name} sets `replicas`, but no driver keeps them"
+                yield SpecViolation((*path, "extra-volumes", i, "replicas"), message, "set `driver`")
+
+
 def check_host_sites(spec: Spec) -> Iterator[SpecViolation]:
     """The machines of one hypervisor cannot be in different sites."""
     site_by_zone = {zone.name: site.name for site in spec.sites for zone in site.zones}
@@ -104,5 +167,7 @@ RULES = (
     check_disruption_budgets,
     check_profile_settings,
     check_topology_keys,
+    check_platform_profiles,
+    check_platform_settings,
     check_host_sites,
 )

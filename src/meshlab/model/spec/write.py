@@ -9,6 +9,7 @@ from typing import Any
 
 from meshlab.model import components
 from meshlab.model.distribution import Distribution
+from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
 from meshlab.model.spec.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.compact import compact_lines
 from meshlab.model.topology import Topology
@@ -52,6 +53,8 @@ _DURATION_FIELDS = {
     "backup_every",
     "eviction_delay",
     "startup",
+    "failover",
+    "switchover",
 }
 
 
@@ -75,6 +78,8 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
     for key, table in vars(topology.tables).items():
         if table:
             data[key] = table if isinstance(table, str) else [dict(row) for row in table]
+    if topology.profiles:
+        data["profiles"] = [_dump_profile(profile) for profile in topology.profiles]
     if topology.left_out:
         data["left-out"] = list(topology.left_out)
     return data
@@ -141,6 +146,16 @@ def _dump_component(topology: Topology, component: components.Component) -> dict
     return entry
 
 
+def _dump_profile(profile: PlatformProfile) -> dict[str, Any]:
+    """Return the keys in which a profile differs from the bundled one with its name, or from the defaults."""
+    base = vars(get_base_profile(profile.name))
+    return {
+        key.replace("_", "-"): _dump_value(key, value)
+        for key, value in vars(profile).items()
+        if key == "name" or value != base[key]
+    }
+
+
 def _dump_fields(value: Any) -> dict[str, Any]:
     """Return a dataclass's non-default fields, with the name first and reliability and provenance last."""
     data: dict[str, Any] = {}
@@ -150,7 +165,7 @@ def _dump_fields(value: Any) -> dict[str, Any]:
         if field.name == "reliability":
             trailing.update(_dump_reliability(field_value))
         elif field_value is not None and (
-            field_value != field.default or _depends_on_engine(value, field.name)
+            field_value != field.default or _has_other_default(value, field.name)
         ):
             target = trailing if field.name in ("source", "gaps") and "name" in data else data
             is_port_list = isinstance(value, components.LoadBalancer) and field.name == "ports"
@@ -160,8 +175,10 @@ def _dump_fields(value: Any) -> dict[str, Any]:
     return data | trailing
 
 
-def _depends_on_engine(value: Any, name: str) -> bool:
-    """Whether omitting a field would change it: the dataclass has etcd's timers, a spec defaults to the engine's."""
+def _has_other_default(value: Any, name: str) -> bool:
+    """Whether omitting a field would change it: a spec takes volume types from drivers, and timers from engines."""
+    if name in ("volume", "type"):
+        return bool(getattr(value, "storage_driver", "") or getattr(value, "driver", ""))
     return (
         isinstance(value, components.RaftGroup)
         and value.engine != "etcd"

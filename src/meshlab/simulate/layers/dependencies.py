@@ -1,4 +1,7 @@
-"""Propagate simulated outages: a workload is down while something that it needs is down or cannot be reached.
+"""Propagate simulated outages to the workloads that depend on the failed parts.
+
+A workload is down while something that it needs is down or cannot be reached,
+or while too many of the nodes behind its volumes are down.
 
 A track is a value over time, together with the cause of each change.
 """
@@ -11,12 +14,21 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
-from meshlab.model.serving import BooleanConditions, list_dependency_edges, reaches, serving_machines
+from meshlab.model.serving import (
+    BooleanConditions,
+    list_dependency_edges,
+    reaches,
+    serving_machines,
+    storage_available,
+)
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, IntervalBuilder
+from meshlab.simulate.layers.faults import FaultTracks, windows_to_track
+from meshlab.simulate.scenario.scenario import FOREVER
 from meshlab.simulate.tracks import Track, collect_change_times, union_tracks
 
 if TYPE_CHECKING:
+    from meshlab.model.platform.platform import ReplicatedStorage
     from meshlab.model.topology import Topology
     from meshlab.simulate.layers.overlay import OverlayHistory
 
@@ -44,20 +56,64 @@ class _NetworkInstant(BooleanConditions):
         )
 
 
+@dataclass
+class _StorageInstant(BooleanConditions):
+    """The storage nodes at one instant. `outages` has whether each affected machine's disks are out of reach."""
+
+    topology: Topology
+    faults: FaultTracks
+    outages: dict[str, Track[bool]]
+    now: float
+
+    def works(self, component: Component) -> bool:
+        return not self.faults.get_broken(component.name).at(self.now)
+
+    def running(self, machine: str) -> bool:
+        return machine not in self.outages or not self.outages[machine].at(self.now)
+
+
+def _build_storage_outage(topology: Topology, storage: ReplicatedStorage, faults: FaultTracks) -> Track[bool]:
+    """Return whether the volumes are blocked. Copies are not rebuilt on other nodes in the meantime."""
+    outages = {}
+    for node in storage.nodes:
+        name = node.name
+        if (
+            name in faults.power
+            or name in faults.frozen
+            or name in faults.disk_stalled
+            or name in faults.no_disk
+        ):
+            power = faults.get_power(name).spans(FOREVER)
+            windows = [(start, end, cause) for start, end, state, cause in power if state is not State.UP]
+            outages[name] = union_tracks(
+                windows_to_track([*windows, *faults.no_disk.get(name, ())]),
+                faults.get_frozen(name),
+                faults.get_disk_stalled(name),
+            )
+    track = Track(False)
+    for now in collect_change_times(outages.values(), faults.broken.values()):
+        is_blocked = not storage_available(_StorageInstant(topology, faults, outages, now), storage)
+        track.set(now, is_blocked, f"too many of the nodes that hold {storage} are down")
+    return track
+
+
 def apply_dependencies(
     intervals: Sequence[Interval],
     topology: Topology,
     overlay: OverlayHistory,
+    faults: FaultTracks,
     pod_nodes: Callable[[Workload], Track[tuple[str, ...]]] | None,
     horizon: float,
 ) -> list[Interval]:
     """Return all intervals, with the outages of each workload's dependencies added to its own."""
     services = set(topology.service_names)
-    dependents = {
-        workload.name: list_dependency_edges(topology, workload)
-        for workload in topology.all_workloads
-        if workload.needs and workload.name in services
-    }
+    platform = topology.platform
+    dependents = {}
+    for workload in topology.all_workloads:
+        if workload.name in services:
+            edges = list_dependency_edges(topology, workload)
+            if edges or platform.list_storage(workload):
+                dependents[workload.name] = edges
     states: dict[str, Track[State]] = {}
     for interval in intervals if dependents else ():
         states.setdefault(interval.component, Track(State.UP)).set(
@@ -67,19 +123,35 @@ def apply_dependencies(
     @cache
     def get_nodes(name: str) -> Track[tuple[str, ...]]:
         component = topology[name]
-        if pod_nodes and isinstance(component, Workload) and not component.is_managed:
-            return pod_nodes(component)
-        return Track(tuple(serving_machines(topology, component)))
+        if not pod_nodes or not isinstance(component, Workload) or component.is_managed:
+            return Track(tuple(serving_machines(topology, component)))
+        member_tracks = [pod_nodes(member) for member in platform.get_group(component).members]
+        track: Track[tuple[str, ...]] = Track(())
+        for now in collect_change_times(member_tracks):
+            track.set(now, tuple(node for member_track in member_tracks for node in member_track.at(now)))
+        return track
+
+    @cache
+    def get_storage_outage(storage: ReplicatedStorage) -> Track[bool]:
+        return _build_storage_outage(topology, storage, faults)
+
+    @cache
+    def build_volume_outage(name: str) -> Track[bool]:
+        members = platform.get_group(name).members if isinstance(topology[name], Workload) else ()
+        storage = (storage for member in members for storage in platform.list_storage(member))
+        return union_tracks(Track(False), *map(get_storage_outage, storage))
 
     @cache
     def build_unmet_track(client: str, server: str) -> Track[bool]:
         state = states.get(server, Track(State.DOWN, "it has no replicas"))
         client_nodes = get_nodes(client)
         server_nodes = get_nodes(server)
+        volume_outage = build_volume_outage(server)
         track = Track(False)
         for now in sorted(
             {
                 *state.times,
+                *volume_outage.times,
                 *collect_change_times([client_nodes, server_nodes]),
                 *overlay.underlay.times,
                 *overlay.mesh_down.times,
@@ -87,6 +159,8 @@ def apply_dependencies(
         ):
             if not state.at(now).serving:
                 track.set(now, True, f"needs {server}, which is unavailable: {state.cause_at(now)}")
+            elif volume_outage.at(now):
+                track.set(now, True, f"needs {server}, which is unavailable: {volume_outage.cause_at(now)}")
             else:
                 connected = reaches(
                     _NetworkInstant(topology, overlay, now), client_nodes.at(now), server_nodes.at(now)
@@ -97,7 +171,9 @@ def apply_dependencies(
     result = [interval for interval in intervals if interval.component not in dependents]
     for name, edges in dependents.items():
         own_state = states[name]
-        has_unmet_dependency = union_tracks(Track(False), *(build_unmet_track(*edge) for edge in edges))
+        has_unmet_dependency = union_tracks(
+            build_volume_outage(name), *(build_unmet_track(*edge) for edge in edges)
+        )
         builder = IntervalBuilder(name)
         for now in sorted({*own_state.times, *has_unmet_dependency.times}):
             if own_state.at(now).serving and has_unmet_dependency.at(now):

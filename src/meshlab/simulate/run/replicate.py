@@ -19,6 +19,7 @@ from meshlab.simulate.layers.dependencies import apply_dependencies
 from meshlab.simulate.layers.endpoints import simulate_endpoint
 from meshlab.simulate.layers.event_loop import EventLoop
 from meshlab.simulate.layers.infrastructure import Infrastructure
+from meshlab.simulate.layers.leaders import GroupSimulation
 from meshlab.simulate.layers.maintenance import MaintenanceSimulation, list_operations
 from meshlab.simulate.layers.maintenance_records import MaintenanceTimeline
 from meshlab.simulate.layers.pods import PodSimulation
@@ -117,13 +118,11 @@ def simulate_layers(
                 endpoint, topology, parameters, faults, control_plane, etcd, rng, horizon
             )
     if app_pods:
-        services = set(topology.service_names)
-        for workload in topology.applications:
-            if workload.name in services:
-                intervals += app_pods.build_intervals(workload)
+        groups = GroupSimulation(topology, app_pods, faults, control_plane, streams, horizon)
+        intervals += groups.build_intervals()
         events += app_pods.events
     intervals = apply_dependencies(
-        intervals, topology, overlay, app_pods.build_node_track if app_pods else None, horizon
+        intervals, topology, overlay, faults, app_pods.build_node_track if app_pods else None, horizon
     )
     events += control_plane.events + overlay.events + (maintenance.events if maintenance else [])
     outages = simulate_clients(topology, parameters, faults, control_plane, raft_histories, streams, horizon)

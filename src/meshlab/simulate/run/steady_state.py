@@ -13,22 +13,28 @@ from itertools import combinations
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
-from meshlab.model.failover import REASONS, Failover, find_failover_blocker, required_pods
+from meshlab.model.failover import Failover
+from meshlab.model.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.serving import (
     BooleanConditions,
     control_plane_available,
+    group_ready,
+    leader_available,
     list_dependency_edges,
+    list_group_nodes,
     network_classes,
     node_ready,
     raft_available,
     reaches,
     replica_hosts,
     services_available,
+    storage_available,
 )
 from meshlab.model.states import State
 
 if TYPE_CHECKING:
+    from meshlab.model.platform.platform import ServingGroup
     from meshlab.model.scheduling import Placement
     from meshlab.model.topology import Topology
 
@@ -43,8 +49,9 @@ class WorkloadState:
     """The steady state of one workload.
 
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
-    workload serves again only after the eviction delay. `cause` is a key of `model.failover.REASONS`, ``pending``,
-    ``dependency``, ``not-ready``, ``failed`` or empty; `detail` describes it.
+    workload serves again only after the eviction delay or the promotion of a replica. `cause` is a key of
+    `model.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
+    ``not-ready``, ``failed`` or empty; `detail` describes it. The state is that of the workload's `ServingGroup`.
     """
 
     name: str
@@ -65,7 +72,7 @@ class WorkloadState:
         parts = (
             f"{len(self.nodes)} of {self.replicas} pods ready",
             f"{self.moved} rescheduled" if self.moved else "",
-            "down during the eviction delay" if self.interrupted else "",
+            "down until it has failed over" if self.interrupted else "",
             self.detail,
         )
         return "; ".join(filter(None, parts))
@@ -95,14 +102,14 @@ def compute_steady_state(
     >>> str(compute_steady_state(reference(), {"master-1", "master-2"})["etcd"])
     'no-quorum'
     """
-    return _evaluate_services(_Failures(topology, down, list(links_cut)))
+    return _evaluate_services(PermanentFailures(topology, down, list(links_cut)))
 
 
 def compute_state_with_stopped(
     topology: Topology, down: Collection[str], stopped: Stopped
 ) -> dict[str, State]:
     """Return the steady state when some services are also stopped on running machines."""
-    states = _evaluate_services(_Failures(topology, down, [], stopped))
+    states = _evaluate_services(PermanentFailures(topology, down, [], stopped))
     applications = {workload.name for workload in topology.applications}
     for name, machines in stopped.items():
         if name not in applications:
@@ -110,7 +117,7 @@ def compute_state_with_stopped(
     return states
 
 
-def _evaluate_services(failures: _Failures) -> dict[str, State]:
+def _evaluate_services(failures: PermanentFailures) -> dict[str, State]:
     topology = failures.topology
     available = services_available(failures, failures.get_partition_sides)
     states: dict[str, State] = {}
@@ -129,15 +136,13 @@ def _evaluate_services(failures: _Failures) -> dict[str, State]:
             )
             states[endpoint.name] = _to_state(available[endpoint.name], has_stale_records)
     for workload in _list_service_workloads(topology):
-        states[workload.name] = _to_state(
-            available[workload.name], not all(failures.get_ready_nodes(workload))
-        )
+        states[workload.name] = _to_state(available[workload.name], failures.lacks_pods(workload))
     return states
 
 
 def compute_raft_state(topology: Topology, group: RaftGroup, down: Iterable[str]) -> State:
     """Return the steady state of one Raft group, without evaluating the other services."""
-    failures = _Failures(topology, down, [])
+    failures = PermanentFailures(topology, down, [])
     return _evaluate_raft_group(failures, group) if raft_available(failures, group) else State.NO_QUORUM
 
 
@@ -153,19 +158,15 @@ def compute_workload_states(
     >>> [(state.name, state.cause) for state in states if state.cause]
     [('solana', 'local-volume')]
     """
-    failures = _Failures(topology, down, [], stopped)
+    failures = PermanentFailures(topology, down, [], stopped)
     available = services_available(failures)
     workloads = _list_service_workloads(topology)
-    interrupted = set()
-    for workload in workloads:
-        initial_nodes = failures.get_initial_nodes(workload)
-        unready_nodes = failures.unready_pods.get(workload.name, ())
-        surviving_count = sum(
-            failures.runs_on(initial_node) and initial_node not in unready_nodes
-            for initial_node in initial_nodes
-        )
-        if surviving_count < required_pods(workload, len(initial_nodes)):
-            interrupted.add(workload.name)
+    interrupted = {
+        member.name
+        for group in topology.platform.groups
+        if _is_interrupted(failures, group)
+        for member in group.members
+    }
     states = []
     for workload in workloads:
         name = workload.name
@@ -174,7 +175,7 @@ def compute_workload_states(
         states.append(
             WorkloadState(
                 name,
-                _to_state(available[name], not all(ready_nodes)),
+                _to_state(available[name], failures.lacks_pods(workload)),
                 len(ready_nodes),
                 tuple(filter(None, ready_nodes)) if failures.works(workload) else (),
                 sum(
@@ -188,6 +189,21 @@ def compute_workload_states(
             )
         )
     return tuple(states)
+
+
+def _is_interrupted(failures: PermanentFailures, group: ServingGroup) -> bool:
+    """Return whether too few pods survive the failures themselves, or a primary does not."""
+    nodes = []
+    surviving_nodes = []
+    for member in group.members:
+        unready_nodes = failures.unready_pods.get(member.name, ())
+        for node in failures.initial_nodes_of(member):
+            nodes.append(node)
+            if failures.runs_on(node) and node not in unready_nodes:
+                surviving_nodes.append(node)
+    if group.needs_promotion and group.find_leader_node(nodes) not in surviving_nodes:
+        return True
+    return len(surviving_nodes) < group.count_required_pods(len(nodes))
 
 
 def find_unknown_services(
@@ -214,19 +230,31 @@ def _list_service_workloads(topology: Topology) -> list[Workload]:
     return [component for component in components if isinstance(component, Workload)]
 
 
-def _explain_workload(failures: _Failures, workload: Workload, available: dict[str, bool]) -> tuple[str, str]:
+def _explain_workload(
+    failures: PermanentFailures, workload: Workload, available: dict[str, bool]
+) -> tuple[str, str]:
     topology = failures.topology
     if not failures.works(workload):
         return "failed", "the workload itself has failed"
-    if not available[workload.name] and failures.pods_ready(workload):
+    group = topology.platform.get_group(workload)
+    if not available[workload.name] and group_ready(failures, group):
+        if not leader_available(failures, group):
+            blocker = (
+                "the operator is down" if failures.can_schedule else "the operator needs the Kubernetes API"
+            )
+            return "no-leader", f"the primary is down and no replica is promoted: {blocker}"
+        for storage in topology.platform.list_storage(workload):
+            if not storage_available(failures, storage):
+                return "storage", f"too many of the nodes that hold {storage} are down"
         for client, dependency in reversed(list_dependency_edges(topology, workload)):
             if not available.get(dependency):
                 return "dependency", f"needs {dependency}, which is unavailable"
-            if not reaches(
-                failures, failures.nodes_of(topology[client]), failures.nodes_of(topology[dependency])
-            ):
+            client_nodes = list_group_nodes(failures, topology[client])
+            if not reaches(failures, client_nodes, list_group_nodes(failures, topology[dependency])):
                 return "dependency", f"{client} has no network path to {dependency}"
     if all(failures.get_ready_nodes(workload)):
+        if failures.lacks_pods(workload):
+            return "other-pods", "pods of other workloads that provide the same service are down"
         return "", ""
     bound_nodes = (
         failures.get_initial_nodes(workload)
@@ -234,9 +262,7 @@ def _explain_workload(failures: _Failures, workload: Workload, available: dict[s
         else failures.placement.nodes[workload.name]
     )
     if lost_node := next((node for node in bound_nodes if node and not failures.running(node)), ""):
-        cause = find_failover_blocker(workload) or (
-            "evictions-suspended" if failures.can_schedule else "control-plane"
-        )
+        cause = find_failover_blocker(workload) or failures.find_eviction_blocker(lost_node)
         return cause, f"{lost_node} is down and {REASONS[cause]}"
     if unready_nodes := failures.unready_pods.get(workload.name):
         return "not-ready", f"its pod on {min(unready_nodes)} is not Ready"
@@ -246,7 +272,7 @@ def _explain_workload(failures: _Failures, workload: Workload, available: dict[s
     )
 
 
-class _Failures(BooleanConditions):
+class PermanentFailures(BooleanConditions):
     """A cluster with permanent failures and partitions."""
 
     def __init__(
@@ -263,6 +289,7 @@ class _Failures(BooleanConditions):
             for cut in cuts
             if not isinstance(cut, str)
         ]
+        self._incomplete_groups: dict[str, bool] = {}
         self._paths: dict[tuple[str, str], bool] = {}
 
     def works(self, component: Component) -> bool:
@@ -291,7 +318,19 @@ class _Failures(BooleanConditions):
 
     @cached_property
     def placement(self) -> Placement:
-        return self._failover.reschedule(self._unreachable) if self.can_schedule else self._failover.initial
+        if not self.can_schedule:
+            return self._failover.initial
+        return self._failover.reschedule(self._unreachable, self._failed)
+
+    def find_eviction_blocker(self, node: str) -> str:
+        """Return the id in `REASONS` that keeps a movable pod bound to a lost node."""
+        if not self.can_schedule:
+            return "control-plane"
+        return "evictions-suspended" if node in self._nodes_without_evictions else "webhook"
+
+    @cached_property
+    def _nodes_without_evictions(self) -> set[str]:
+        return self._failover.find_eviction_suspended_nodes(self._unreachable)
 
     @cached_property
     def pending_reasons(self) -> dict[str, str]:
@@ -306,6 +345,9 @@ class _Failures(BooleanConditions):
             return self._failover.initial.nodes[workload.name]
         joined_nodes = replica_hosts(self.topology, workload)
         return [name if name in joined_nodes else "" for name in workload.machines[: workload.replicas]]
+
+    def initial_nodes_of(self, workload: Workload) -> Sequence[str]:
+        return self.get_initial_nodes(workload)
 
     def nodes_of(self, component: Component) -> Sequence[str]:
         if not isinstance(component, Workload):
@@ -327,9 +369,17 @@ class _Failures(BooleanConditions):
         """Return the machine of each pod, or an empty string if the pod is not ready."""
         return [node if self.runs_on(node) else "" for node in self.nodes_of(workload)]
 
-    def pods_ready(self, workload: Workload) -> bool:
-        ready_nodes = self.get_ready_nodes(workload)
-        return sum(map(bool, ready_nodes)) >= required_pods(workload, len(ready_nodes))
+    def pods_ready(self, workload: Workload, count: int) -> bool:
+        return sum(map(bool, self.get_ready_nodes(workload))) >= count
+
+    def lacks_pods(self, workload: Workload) -> bool:
+        """Return whether a pod of the workload's group is not ready."""
+        group = self.topology.platform.get_group(workload)
+        if group.name not in self._incomplete_groups:
+            self._incomplete_groups[group.name] = not all(
+                self.works(member) and all(self.get_ready_nodes(member)) for member in group.members
+            )
+        return self._incomplete_groups[group.name]
 
     def get_partition_sides(self, machine: str) -> tuple[bool, ...]:
         return tuple(machine in side for partition in self._partitions for side in partition)
@@ -341,7 +391,7 @@ def _to_state(available: bool, degraded: bool) -> State:
     return State.DEGRADED if degraded else State.UP
 
 
-def _evaluate_raft_group(failures: _Failures, group: RaftGroup) -> State:
+def _evaluate_raft_group(failures: PermanentFailures, group: RaftGroup) -> State:
     """Return the state of a group that has a quorum, under the possible leader that reaches the fewest voters."""
     running_voters = [voter for voter in group.voters if failures.running(voter)]
     reachable_counts = (
@@ -353,7 +403,7 @@ def _evaluate_raft_group(failures: _Failures, group: RaftGroup) -> State:
     )
 
 
-def _is_fully_connected(failures: _Failures) -> bool:
+def _is_fully_connected(failures: PermanentFailures) -> bool:
     running = (machine for machine in failures.topology.machines if failures.running(machine.name))
     classes = network_classes(failures.topology, running, failures.get_partition_sides)
     # Machines of a class have the same connectivity. Two per class also cover the paths within it.

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import Index
-from meshlab.importers.configs.normalize import normalize_cidr
+from meshlab.importers.configs.normalize import normalize_cidr, normalize_name
 from meshlab.model.parsing.coercion import as_mappings, as_string, as_strings
-from meshlab.model.profiles import PROFILES
+from meshlab.model.profiles import MAIN_NETWORKS, PROFILES
 
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
 _SNAPSHOT_SCRIPT = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
@@ -42,6 +42,17 @@ def detect_profile(spec: Mapping[str, Any]) -> tuple[str, str]:
 def _role(image: str) -> str:
     name = image.rpartition("/")[2].partition(":")[0]
     return next((role for role, profile in PROFILES.items() if name in profile.images), "")
+
+
+def detect_chain_network(role: str, spec: Mapping[str, Any]) -> str:
+    """Return the network that a blockchain node's image or arguments select; empty for mainnet."""
+    containers = as_mappings(spec.get("containers"))
+    server = next(c for c in containers if _role(as_string(c.get("image")).partition("@")[0]) == role)
+    command = " ".join((as_string(server.get("image")), *_arguments(server)))
+    for pattern in PROFILES[role].network_patterns:
+        if (match := re.search(pattern, command, re.IGNORECASE)) and match[1].lower() not in MAIN_NETWORKS:
+            return normalize_name(match[1]) or "other"
+    return ""
 
 
 def snapshot_interval(spec: Mapping[str, Any]) -> float:

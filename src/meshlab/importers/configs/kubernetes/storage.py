@@ -1,11 +1,11 @@
-"""Find the size of each persistent volume and whether it is local, zonal or on the network."""
+"""Find the size of each persistent volume, its driver, and where it can be attached."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any
 
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
@@ -14,24 +14,11 @@ from meshlab.importers.configs.kubernetes.objects import (
 )
 from meshlab.importers.configs.kubernetes.pod_spec import convert_selector
 from meshlab.importers.configs.normalize import normalize_name
+from meshlab.model.constraints import VolumeType
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, as_strings, dig
+from meshlab.model.platform.profiles import PlatformProfile, ProfileRegistry, matches_any
 from meshlab.model.snapshot import Record
 
-VolumeType = Literal["local", "zonal", "network"]
-_REPLICATED_STORAGE_REGEX = r"longhorn|rook|mayastor|linstor|piraeus|cstor|jiva|portworx"
-_DRIVERS: tuple[tuple[VolumeType, str], ...] = (
-    (
-        "network",
-        rf"nfs|smb|cifs|iscsi|nvmeof|ceph|rbd|gluster|\befs|\bfsx|azurefile|^file|s3|juicefs|seaweed|{_REPLICATED_STORAGE_REGEX}",
-    ),
-    ("local", r"local|host-?path|no-provisioner|lvm|zfs\.csi|openebs-zfs|directpv|rawfile"),
-    (
-        "zonal",
-        r"\bebs\b|elasticblock|^gp[23]|\bpd\b|gcepersistent|disk\.csi|azure-?disk|cinder|proxmox|blockvolume",
-    ),
-    ("network", r"hetzner|hcloud|digitalocean|linode|vsphere|synology|truenas|trident"),
-)
-"""Patterns for provisioners, CSI drivers and in-tree volume sources; the first match counts."""
 _DEFAULT_CLASS = "storageclass.kubernetes.io/is-default-class"
 
 
@@ -46,13 +33,16 @@ class PodVolume:
     nodes: tuple[str, ...] = ()
     gaps: tuple[str, ...] = ()
     """Notes on assumed values, each in the form ``field: reason``."""
+    driver: str = ""
+    replicas: int = 0
 
 
 class Storage:
     """Follows a pod's claims to their volumes and storage classes."""
 
-    def __init__(self, index: Index) -> None:
+    def __init__(self, index: Index, registry: ProfileRegistry) -> None:
         self.index = index
+        self._registry = registry
         self._volumes_by_claim = {
             (
                 as_string(entry.get("spec", "claimRef", "namespace")),
@@ -124,25 +114,66 @@ class Storage:
         record = self.index.find("StorageClass", "", class_name)
         storage_class = record.data if record else {}
         driver = as_string(dig(source, "csi", "driver") or storage_class.get("provisioner"))
-        kind = _infer_volume_type(source, terms, driver, as_mapping(storage_class.get("parameters")))
+        parameters = as_mapping(storage_class.get("parameters")) | as_mapping(
+            dig(source, "csi", "volumeAttributes")
+        )
+        if not driver:  # An in-tree volume names its kind by a key, such as `nfs`.
+            sources = (key for key, value in source.items() if isinstance(value, dict))
+            driver = next(filter(self._registry.find_driver, sources), "")
+        profile = self._registry.find_driver(driver)
         modes = as_strings(dig(data, "spec", "accessModes") or source.get("accessModes"))
-        if kind is None and {"ReadWriteMany", "ReadOnlyMany"} & set(modes):
-            kind = "network"
+        is_shareable = not {"ReadWriteMany", "ReadOnlyMany"}.isdisjoint(modes)
+        kind = _infer_volume_type(terms, parameters, profile, is_shareable)
+        if profile is None and not driver and (profile := self._registry.find_driver(class_name)):
+            driver = profile.name
         if kind is None:
-            kind = _volume_type_by_driver(class_name) or "network"
+            kind = profile.attachment if profile else "attached"
             subject = f"storage class {normalize_name(class_name)}" if class_name else "the storage class"
             gaps.append(
                 f"volume: {subject} was not imported or has an unknown provisioner; assuming {kind} volumes"
             )
-        if kind != "local" and (system := re.search(_REPLICATED_STORAGE_REGEX, driver or class_name)):
-            gaps.append(f"replication: the disk space and placement of {system[0]} replicas are not modelled")
-        return PodVolume(name, claim, size, kind, nodes, tuple(gaps))
+        if kind == "local":
+            return PodVolume(name, claim, size, kind, nodes, tuple(gaps))
+        replicas = as_string(parameters.get(profile.replicas_parameter)) if profile else ""
+        replica_count = int(replicas) if re.fullmatch(r"[1-9][0-9]?", replicas) else 0
+        if profile and profile.stored_on and not replica_count:
+            gaps.append(f"storage-replicas: not in the imported objects; assuming {profile.replicas} copies")
+        return PodVolume(name, claim, size, kind, nodes, tuple(gaps), driver[:253], replica_count)
+
+    def find_host_paths(self, spec: Mapping[str, Any]) -> Iterator[PodVolume]:
+        """Yield the host directories that a pod writes its own data to. On another node it would start without."""
+        writable_names = {
+            mount.get("name")
+            for container in as_mappings(spec.get("containers"))
+            for mount in as_mappings(container.get("volumeMounts"))
+            if not mount.get("readOnly")
+        }
+        ignored_paths = self._registry.profiles["host-path"].ignored_paths
+        for volume in as_mappings(spec.get("volumes")):
+            path = as_string(dig(volume, "hostPath", "path"))
+            is_directory = as_string(dig(volume, "hostPath", "type")) in (
+                "",
+                "Directory",
+                "DirectoryOrCreate",
+            )
+            if (
+                path
+                and is_directory
+                and volume.get("name") in writable_names
+                and not matches_any(ignored_paths, path)
+            ):
+                name = normalize_name(as_string(volume.get("name"))) or "data"
+                gap = f"host-path: volume {name} is assumed to hold data, which ties each pod to its node"
+                yield PodVolume(name, "", 0.0, "local", gaps=(gap,))
 
 
 def _infer_volume_type(
-    source: dict[str, Any], terms: list[dict[str, Any]], driver: str, parameters: dict[str, Any]
+    terms: list[dict[str, Any]],
+    parameters: dict[str, Any],
+    profile: PlatformProfile | None,
+    is_shareable: bool,
 ) -> VolumeType | None:
-    parameters = parameters | as_mapping(dig(source, "csi", "volumeAttributes"))
+    """Return the type that a volume's node affinity, driver and access modes show; None if they show none."""
     if parameters.get("dataLocality") == "strict-local":
         return "local"
     allowed_values: dict[str, set[str]] = {}
@@ -156,12 +187,8 @@ def _infer_volume_type(
         return "local"
     if any(key.endswith("zone") for key in single_value_keys):
         return "zonal"
-    kind: VolumeType | None = next(
-        (volume_type for name in (*source, driver) if (volume_type := _volume_type_by_driver(name))), None
-    )
+    if profile is None:
+        return "network" if is_shareable else None
     # At this point, any node affinity does not restrict the volume to a single zone.
-    return "network" if kind == "zonal" and terms else kind
-
-
-def _volume_type_by_driver(name: str) -> VolumeType | None:
-    return next((kind for kind, pattern in _DRIVERS if re.search(pattern, name.lower())), None)
+    kind = "attached" if profile.attachment == "zonal" and terms else profile.attachment
+    return "network" if kind == "attached" and is_shareable else kind

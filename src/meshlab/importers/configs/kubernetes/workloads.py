@@ -8,12 +8,13 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from itertools import count as numbers
 from typing import Any
 
 from meshlab.importers.configs.kubernetes import pod_spec
+from meshlab.importers.configs.kubernetes.budgets import apply_budgets
 from meshlab.importers.configs.kubernetes.controllers import PodSet
+from meshlab.importers.configs.kubernetes.drafts import UNRESOLVED_REASON, WorkloadDraft
 from meshlab.importers.configs.kubernetes.nodes import node_labels, node_taints
 from meshlab.importers.configs.kubernetes.objects import (
     Index,
@@ -21,48 +22,41 @@ from meshlab.importers.configs.kubernetes.objects import (
     format_location,
     parse_count,
     report_malformed,
-    require_resolved,
 )
-from meshlab.importers.configs.kubernetes.software import detect_profile, snapshot_interval
+from meshlab.importers.configs.kubernetes.platform import apply_software
+from meshlab.importers.configs.kubernetes.software import (
+    detect_chain_network,
+    detect_profile,
+    snapshot_interval,
+)
 from meshlab.importers.configs.kubernetes.storage import PodVolume, Storage
+from meshlab.importers.configs.kubernetes.webhooks import apply_webhooks
 from meshlab.importers.configs.normalize import normalize_labels, normalize_name
 from meshlab.importers.partial_spec import PartialComponent
 from meshlab.model.components import Application, Workload
-from meshlab.model.constraints import DisruptionBudget, Volume, matches_selector, parse_selector, tolerates
+from meshlab.model.constraints import Volume, matches_selector, parse_selector, tolerates
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string, dig
+from meshlab.model.platform.profiles import ProfileRegistry
 from meshlab.model.snapshot import Detail, Record
 
 _HOSTNAME = "kubernetes.io/hostname"
 _GENERATED_LABEL_PATTERN = re.compile(
     r"hash$|chart$|version$|managed-by$|generation$|uid$|pod-name$|pod-index$|^heritage$"
 )
-_UNRESOLVED_REASON = "the manifest uses a variable that another tool substitutes"
 _DEFAULTS = Application(name="")
 _PROFILE_SIZES = ("cores", "memory", "storage", "volume", "grace_period", "image")
 """Kept even at their defaults, so that they are not filled in from the reference cluster."""
 
 
-@dataclass
-class _WorkloadDraft:
-    """The pods of one controller that have the same requests."""
-
-    group: PodSet
-    pods: list[Record]
-    spec: dict[str, Any] = field(repr=False)
-    labels: dict[str, str]
-    profile: str = ""
-    fields: dict[str, Any] = field(default_factory=dict)
-    gaps: list[str] = field(default_factory=list)
-
-
 def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponent]:
     """Return a component for each workload. Environment variables, arguments and annotations are never copied."""
     converter = _Converter(index)
-    drafts: list[_WorkloadDraft] = []
+    drafts: list[WorkloadDraft] = []
     for group in groups:
         with report_malformed(group.source):
             drafts += converter.build_drafts(group)
-    _apply_budgets(index, drafts)
+    apply_budgets(index, drafts)
+    apply_webhooks(index, drafts)
     terms = (
         term
         for draft in drafts
@@ -70,8 +64,16 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
         for term in draft.fields.get(key, ())
     )
     selector_keys = {requirement.key for term in terms for requirement in parse_selector(term.selector)}
+    webhooks = (webhook for draft in drafts for webhook in draft.fields.get("webhooks", ()))
+    selector_keys |= {
+        requirement.key for webhook in webhooks for requirement in parse_selector(webhook.selector)
+    }
     components = []
+    main_names: dict[int, str] = {}
     for draft, name in zip(drafts, _generate_unique_names(drafts), strict=True):
+        main_name = main_names.setdefault(id(draft.group), name)
+        if main_name != name and not draft.profile and draft.group.controller != "job":
+            draft.fields["part_of"] = main_name
         labels = {
             k: v
             for k, v in draft.labels.items()
@@ -94,7 +96,7 @@ def import_workloads(index: Index, groups: list[PodSet]) -> list[PartialComponen
     return components
 
 
-def _generate_unique_names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
+def _generate_unique_names(drafts: list[WorkloadDraft]) -> Iterator[str]:
     namespaces = Counter(name for _, name in {(draft.group.namespace, draft.group.name) for draft in drafts})
     used_names: set[str] = set()
     for draft in drafts:
@@ -114,7 +116,8 @@ def _generate_unique_names(drafts: list[_WorkloadDraft]) -> Iterator[str]:
 class _Converter:
     def __init__(self, index: Index) -> None:
         self.index = index
-        self.storage = Storage(index)
+        self.registry = ProfileRegistry()
+        self.storage = Storage(index, self.registry)
         self.nodes = {
             normalize_name(node.name): (node_labels(node), node_taints(node))
             for node in index.get_records("Node")
@@ -131,7 +134,7 @@ class _Converter:
             for record in (*index.get_records("ScaledObject"), *index.get_records("HorizontalPodAutoscaler"))
         }
 
-    def build_drafts(self, group: PodSet) -> list[_WorkloadDraft]:
+    def build_drafts(self, group: PodSet) -> list[WorkloadDraft]:
         """Return the workloads of a controller: one, unless its pods have different requests."""
         template = pod_spec.apply_admission_defaults(
             as_mapping(dig(group.spec, "template", "spec")), group.namespace, self.index
@@ -141,7 +144,7 @@ class _Converter:
             labels = dict(normalize_labels(dig(group.spec, "template", "metadata", "labels")))
             is_from_describe = group.pods and group.source.detail == Detail.DESCRIBED
             spec = self._with_reported_requests(template, group.pods[0]) if is_from_describe else template
-            drafts = [_WorkloadDraft(group, group.pods, spec, labels)]
+            drafts = [WorkloadDraft(group, group.pods, spec, labels)]
         else:
             drafts = self._split_by_requests(group)
         for draft in drafts:
@@ -174,6 +177,7 @@ class _Converter:
                 draft.fields["node_affinity"] = (f"{_HOSTNAME}={self._hostname(node)}",)
             self._apply_profile(draft)
             self._apply_volumes(draft, from_template)
+        apply_software(drafts, self.registry)
         return drafts
 
     def _prefers_template(self, group: PodSet) -> bool:
@@ -197,8 +201,8 @@ class _Converter:
         )
         return spec | {"resources": {"requests": requests}}
 
-    def _split_by_requests(self, group: PodSet) -> list[_WorkloadDraft]:
-        by_size: dict[Any, _WorkloadDraft] = {}
+    def _split_by_requests(self, group: PodSet) -> list[WorkloadDraft]:
+        by_size: dict[Any, WorkloadDraft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
             spec = as_mapping(pod.get("spec"))
             labels = dict(normalize_labels(pod.get("metadata", "labels")))
@@ -207,18 +211,18 @@ class _Converter:
             elif not pod.live:
                 spec = pod_spec.apply_admission_defaults(spec, group.namespace, self.index)
             size = next(iter(by_size), ()) if pod.detail == Detail.TABLE else self._cached_size(spec)
-            draft = by_size.setdefault(size, _WorkloadDraft(group, [], spec, labels))
+            draft = by_size.setdefault(size, WorkloadDraft(group, [], spec, labels))
             draft.pods.append(pod)
             draft.labels = dict(draft.labels.items() & labels.items())
         drafts = sorted(by_size.values(), key=lambda draft: -len(draft.pods))
         if len(drafts) > 1 and detect_profile(drafts[0].spec)[0] == "vault":  # one Raft group cannot be split
             largest = max(drafts, key=lambda draft: _size(draft.spec)[1:2])  # By memory
             gap = "variants: the pods have different requests; using those of the largest"
-            return [_WorkloadDraft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
+            return [WorkloadDraft(group, group.pods, largest.spec, largest.labels, gaps=[gap])]
         for draft in drafts if len(drafts) > 1 else ():
             draft.gaps.append(
                 f"variants: the pods of {normalize_name(group.name)} have different requests; "
-                "each size is a separate workload"
+                "each size is listed separately"
             )
         return drafts
 
@@ -236,7 +240,7 @@ class _Converter:
             self._last_size = inputs, _size(spec)
         return self._last_size[1]
 
-    def _apply_replica_count(self, draft: _WorkloadDraft, from_template: bool) -> None:
+    def _apply_replica_count(self, draft: WorkloadDraft, from_template: bool) -> None:
         """Apply the controller's replica count and its autoscaler's range."""
         group = draft.group
         running_count = len(draft.group.pods)
@@ -257,7 +261,7 @@ class _Converter:
                 draft.fields["max_replicas"] = max(0, high - (running_count - len(draft.pods)))
                 draft.gaps.append(f"autoscaling: scales from {low} to {high} replicas; counting {desired}")
         except UnresolvedVariableError:
-            draft.gaps.append(f"replicas: {_UNRESOLVED_REASON}; assuming {desired}")
+            draft.gaps.append(f"replicas: {UNRESOLVED_REASON}; assuming {desired}")
         if from_template:
             draft.fields |= {"replicas": desired, "machines": draft.fields["machines"][:desired]}
         else:
@@ -269,7 +273,7 @@ class _Converter:
         return self.nodes[node][0][_HOSTNAME] if node in self.nodes else node
 
     def _restore_daemonset_affinity(
-        self, draft: _WorkloadDraft, drafts: list[_WorkloadDraft], template: dict[str, Any]
+        self, draft: WorkloadDraft, drafts: list[WorkloadDraft], template: dict[str, Any]
     ) -> None:
         """Restore the node affinity, which the DaemonSet controller replaces with the name of each pod's node."""
         fields = draft.fields
@@ -299,7 +303,7 @@ class _Converter:
             terms = tuple(f"{term}, {rule}" for term in terms) or (rule,)
         fields["node_affinity"] = terms
 
-    def _apply_profile(self, draft: _WorkloadDraft) -> None:
+    def _apply_profile(self, draft: WorkloadDraft) -> None:
         fields = draft.fields
         role, fields["image"] = detect_profile(draft.spec)
         if not role or not fields["replicas"] or draft.group.controller in ("job", "daemonset"):
@@ -311,6 +315,8 @@ class _Converter:
             reason = f"the {role} profile needs the node of every pod"
         else:
             fields |= {"role": role, "storage": 0.0, "volume": "local"}
+            if network := detect_chain_network(role, draft.spec):
+                fields["chain_network"] = network
             self.has_vault |= role == "vault"
             return
         draft.gaps.append(f"role: {reason}; imported as an application")
@@ -318,7 +324,7 @@ class _Converter:
             fields["min_ready"] = fields["replicas"] // 2 + 1
             draft.gaps.append("min-ready: assuming Raft storage, which needs a majority of the pods")
 
-    def _apply_volumes(self, draft: _WorkloadDraft, from_template: bool) -> None:
+    def _apply_volumes(self, draft: WorkloadDraft, from_template: bool) -> None:
         group = draft.group
         fields = draft.fields
         specs = [draft.spec] if from_template else [as_mapping(pod.get("spec")) for pod in draft.pods]
@@ -328,6 +334,9 @@ class _Converter:
                 spec, group.namespace, as_mappings(group.spec.get("volumeClaimTemplates"))
             ):
                 by_name.setdefault(claim.name, []).append(claim)
+        if group.controller in ("deployment", "statefulset") and "role" not in fields:
+            for host_path in self.storage.find_host_paths(draft.spec):
+                by_name.setdefault(host_path.name, [host_path])
         volumes = {name: self._build_volume(draft, claims, from_template) for name, claims in by_name.items()}
         if fields.get("role") == "vault":
             if "audit" in volumes:
@@ -345,9 +354,10 @@ class _Converter:
             per_pod_volumes, key=lambda volume: (volume.name == "data", volume.size), default=None
         ):
             fields |= {"storage": data_volume.size, "volume": volumes.pop(data_volume.name).type}
+            fields |= {"storage_driver": data_volume.driver, "storage_replicas": data_volume.replicas}
         fields["extra_volumes"] = tuple(volumes.values())
 
-    def _build_volume(self, draft: _WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
+    def _build_volume(self, draft: WorkloadDraft, claims: list[PodVolume], from_template: bool) -> Volume:
         largest = max(claims, key=lambda claim: claim.size)
         fields = draft.fields
         size = largest.size
@@ -379,7 +389,7 @@ class _Converter:
                 for pod_term in terms
                 for volume_term in largest.nodes
             )
-        return Volume(largest.name, size, largest.type, shared)
+        return Volume(largest.name, size, largest.type, shared, largest.driver, largest.replicas)
 
 
 def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
@@ -390,7 +400,7 @@ def _size(spec: dict[str, Any]) -> tuple[Any, ...]:
         return ()
 
 
-def _read_spec(draft: _WorkloadDraft, detail: Detail) -> None:
+def _read_spec(draft: WorkloadDraft, detail: Detail) -> None:
     unknown_reason = (
         "a kubectl table shows no requests; export with `-o json`" if detail == Detail.TABLE else ""
     )
@@ -398,12 +408,12 @@ def _read_spec(draft: _WorkloadDraft, detail: Detail) -> None:
         draft.fields |= pod_spec.requests(draft.spec)
     except UnresolvedVariableError:
         draft.fields |= pod_spec.requests({})
-        unknown_reason = f"{_UNRESOLVED_REASON}; the request is unknown"
+        unknown_reason = f"{UNRESOLVED_REASON}; the request is unknown"
     draft.gaps += [f"{name}: {unknown_reason}" for name in ("cores", "memory") if unknown_reason]
     try:
         draft.fields |= pod_spec.parse_constraints(draft.spec)
     except UnresolvedVariableError:
-        draft.gaps.append(f"affinity: {_UNRESOLVED_REASON}; scheduling constraints were not imported")
+        draft.gaps.append(f"affinity: {UNRESOLVED_REASON}; scheduling constraints were not imported")
     if detail < Detail.FULL:
         missing = (
             "affinity or topology spread"
@@ -430,51 +440,3 @@ def _read_spec(draft: _WorkloadDraft, detail: Detail) -> None:
         )
     if draft.spec.get("resourceClaims"):
         draft.gaps.append("resource-claims: dynamic resource allocation is not modelled")
-
-
-def _apply_budgets(index: Index, drafts: list[_WorkloadDraft]) -> None:
-    namespaces: dict[str, list[_WorkloadDraft]] = {}
-    for draft in drafts:
-        namespaces.setdefault(draft.group.namespace, []).append(draft)
-    for record in index.get_records("PodDisruptionBudget"):
-        with report_malformed(record):
-            try:
-                _apply_budget(record, namespaces.get(record.namespace, []), index.notes)
-            except UnresolvedVariableError:
-                index.notes.append(f"{format_location(record)}: {_UNRESOLVED_REASON}")
-    for draft in drafts:
-        owner = draft.group.owner
-        if owner and owner.kind == "Cluster" and owner.get("spec", "enablePDB") is not False:
-            # CloudNativePG protects the primary and lets one replica go at a time.
-            budget = DisruptionBudget(min_available=max(1, draft.fields["replicas"] - 1))
-            draft.fields.setdefault("disruption_budget", budget)
-
-
-def _apply_budget(record: Record, drafts: list[_WorkloadDraft], notes: list[str]) -> None:
-    limits = [require_resolved(record.get("spec", key)) for key in ("minAvailable", "maxUnavailable")]
-    if None not in limits:
-        raise ValueError("`minAvailable` and `maxUnavailable` cannot both be set")
-    selector = pod_spec.convert_selector(record.get("spec", "selector"))
-    matched = [draft for draft in drafts if matches_selector(selector, draft.labels)]
-    if not matched or record.get("spec", "selector") is None or limits == [None, None]:
-        notes.append(
-            f"{format_location(record)}: has no limit, or does not select all pods of any imported workload"
-        )
-        return
-    budget = DisruptionBudget(
-        *(v if v is None or re.fullmatch(r"\d{1,3}%", as_string(v)) else parse_count(v, 0) for v in limits)
-    )
-    if len(matched) > 1:
-        budget = DisruptionBudget(
-            max_unavailable=budget.count_allowed_evictions(sum(d.fields["replicas"] for d in matched))
-        )
-    for draft in matched:
-        if "disruption_budget" in draft.fields:
-            draft.fields["disruption_budget"] = DisruptionBudget(max_unavailable=0)
-            draft.gaps.append("overlapping-budgets: the eviction API rejects pods with more than one budget")
-        else:
-            draft.fields["disruption_budget"] = budget
-        if len(matched) > 1:
-            draft.gaps.append(
-                f"shared-budget: {normalize_name(record.name)} covers {len(matched)} workloads together"
-            )

@@ -1,0 +1,5 @@
+"""Platform software: storage drivers, replicated databases, cluster DNS and admission webhooks.
+
+`profiles` describes each kind of software as data. `platform` applies the profiles to the workloads of one cluster;
+start there. The rules for availability that use the result are in `model.serving`.
+"""
