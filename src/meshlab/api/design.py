@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from dataclasses import fields as dataclass_fields
 from dataclasses import replace
 from functools import cached_property
@@ -191,6 +192,30 @@ class Design(Topology):
         return self._with_topology(
             edits.add(self.topology, section, entry, template.name if template else None, call)
         )
+
+    def with_profiles(self, profiles: str | Path | Iterable[Mapping[str, Any]]) -> Self:
+        """Return the cluster with your own profiles of platform software. They replace yours of the same name.
+
+        Parameters
+        ----------
+        profiles
+            A YAML file that has a list under ``profiles``, or such a list. A profile with the name of a bundled one
+            changes only the keys that it states.
+
+        Raises
+        ------
+        InputError
+            The file is unreadable, or a profile is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.reference().add_workload("db", replicas=3, image="acme/db:2")
+        >>> cluster = cluster.with_profiles([{"name": "acme", "images": ["acme/db"], "quorum": "majority"}])
+        >>> cluster.pods_needed(cluster.workload("db"))
+        2
+        """
+        return self._with_topology(edits.add_profiles(self.topology, profiles))
 
     def update(self, component: str | Component, /, **fields: Any) -> Self:
         """Return the cluster with fields of one component changed.

@@ -11,7 +11,7 @@ import copy
 import ipaddress
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import timedelta
 from itertools import chain
@@ -23,6 +23,7 @@ from meshlab.model import Component, InputError, Machine, Topology, UnknownCompo
 from meshlab.model.instances import get_instance_size
 from meshlab.model.spec import build
 from meshlab.model.spec.checks import run_spec_checks
+from meshlab.model.spec.profile_file import read_profiles
 from meshlab.model.spec.repair import SchemaRecovery
 from meshlab.model.spec.source_map import YamlSourceMap
 from meshlab.model.spec.write import to_spec_dict
@@ -126,6 +127,21 @@ def add(topology: Topology, section: str, fields: Entry, template_name: str | No
         entry["group"] = "vault" if "vault" not in topology and entry["name"] != "vault" else "vault-raft"
         group = {"name": entry["group"], "engine": "hashicorp", "voters": entry.get("machines", [])}
         spec.setdefault("raft-groups", []).append(group)
+    return validate_spec(spec, context, topology.origin)
+
+
+def add_profiles(topology: Topology, profiles: str | Path | Iterable[Mapping[str, Any]]) -> Topology:
+    """Add platform profiles from a file or a list, ahead of those that the topology has."""
+    context = "with_profiles()"
+    entries = read_profiles(Path(profiles)) if isinstance(profiles, str | Path) else to_yaml_value(profiles)
+    if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
+        raise InputError.single(context, "expected a file name or a list of dicts", "pass [{'name': ...}]")
+    spec = to_spec(topology)
+    names = [entry.get("name") for entry in entries]
+    spec["profiles"] = [
+        *entries,
+        *(entry for entry in spec.get("profiles", ()) if entry["name"] not in names),
+    ]
     return validate_spec(spec, context, topology.origin)
 
 

@@ -15,6 +15,7 @@ from meshlab.model.serving import NO_SERVICES
 from meshlab.simulate.run.steady_state import (
     compute_state_with_stopped,
     compute_workload_states,
+    describe_worker_outage,
     find_unknown_services,
 )
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -65,6 +66,8 @@ class SteadyState(Result):
         For each service, the machines on which it is stopped or sealed.
     coverage
         The part of the cluster that was imported.
+    worker_outage
+        Why no worker can take pods: all are down, or cut off from the control plane. Empty if one can.
     unknown
         The services whose state could depend on a part that was not imported. Their entries in `states` hold only
         for the imported part.
@@ -80,6 +83,7 @@ class SteadyState(Result):
         states = compute_state_with_stopped(topology, self.down, self.stopped)
         self.states = {name: states[name] for name in topology.service_names}
         self._workloads = compute_workload_states(topology, self.down, self.stopped)
+        self.worker_outage = describe_worker_outage(topology, self.down)
         self.coverage = compute_scope(topology)
         self.unknown = find_unknown_services(topology, self.states, self._workloads)
 
@@ -90,7 +94,8 @@ class SteadyState(Result):
         degraded_names = [name for name, state in known_states.items() if state is State.DEGRADED]
         interrupted_names = [workload.name for workload in self._workloads if workload.interrupted]
         outages = {"unavailable": unavailable_names, "down until pods are rescheduled": interrupted_names}
-        outcome = "; ".join(f"{format_name_list(names)} {label}" for label, names in outages.items() if names)
+        phrases = [f"{format_name_list(names)} {label}" for label, names in outages.items() if names]
+        outcome = "; ".join(filter(None, (self.worker_outage, *phrases)))
         if self.coverage.missing:
             outcome = (
                 f"{outcome}; otherwise {INCOMPLETE_IMPORT_OUTCOME}" if outcome else INCOMPLETE_IMPORT_OUTCOME

@@ -2,7 +2,7 @@
 
 "X eviction delay" means that X, if it is down, failed too recently for its pods to be ready elsewhere. With
 repair time R and delay d, that holds for the share E[min(R, d)] / E[R] of X's downtime, independently of every
-other component.
+other component. "X failover delay" is the same for the promotion of a database replica.
 """
 
 from __future__ import annotations
@@ -10,10 +10,11 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING
 
-from meshlab.model.failover import find_failover_blocker
+from meshlab.model.pod_replacement import find_failover_blocker
 
 if TYPE_CHECKING:
     from meshlab.model import Distribution, Topology, Workload
+    from meshlab.model.platform.platform import ServingGroup
 
 _QUANTILES = 200
 
@@ -25,19 +26,47 @@ def _get_default_mean(parameter: str) -> float:
     return Parameters.defaults().distribution(parameter).mean
 
 
-def replacement_seconds(workload: Workload) -> int:
-    """Return the mean time from the failure of a node until a replacement pod is ready."""
-    detection_s = (
+def _get_detection_seconds() -> float:
+    """Return the mean time from the failure of a node until it is marked Unknown."""
+    return (
         _get_default_mean("node.grace")
         - _get_default_mean("node.lease-phase")
         + _get_default_mean("node.monitor")
     )
-    return round(detection_s + workload.eviction_delay + (workload.startup or _get_default_mean("pod.start")))
+
+
+def replacement_seconds(workload: Workload) -> int:
+    """Return the mean time from the failure of a node until a replacement pod is ready."""
+    startup_s = workload.startup or _get_default_mean("pod.start")
+    return round(_get_detection_seconds() + workload.eviction_delay + startup_s)
 
 
 def delay_event(component: str, seconds: int) -> str:
     """Return the name of the event. It contains spaces, so it is never the name of a component."""
     return f"{component} eviction delay ({seconds} s)"
+
+
+def promotion_seconds(group: ServingGroup) -> int:
+    """Return the mean time from the failure of a primary's node until a running operator has promoted a replica."""
+    return round(_get_detection_seconds() + (group.profile.failover if group.profile else 0.0))
+
+
+def promotion_event(component: str, seconds: int) -> str:
+    """Return the name of the event that a component failed too recently for a replica to have been promoted."""
+    return f"{component} failover delay ({seconds} s)"
+
+
+def _list_promotion_delays(topology: Topology) -> list[int]:
+    return sorted({promotion_seconds(group) for group in topology.platform.groups if group.needs_promotion})
+
+
+def list_delay_suffixes(topology: Topology) -> list[str]:
+    """Return what follows a component's name in the names of its delay events."""
+    evictions = sorted({replacement_seconds(workload) for workload in topology.applications})
+    return [
+        *(delay_event("", seconds).strip() for seconds in evictions),
+        *(promotion_event("", seconds).strip() for seconds in _list_promotion_delays(topology)),
+    ]
 
 
 def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
@@ -50,7 +79,8 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
         }
     )
     shares = {}
-    for component in topology if delays else ():
+    promotion_delays = _list_promotion_delays(topology)
+    for component in topology if delays or promotion_delays else ():
         machine_count = len(topology.machines_in(component.name))
         if machine_count and component.reliability and (repair := component.reliability.repair).mean > 0:
             zone_count = len({machine.place for machine in topology.machines_in(component.name)})
@@ -60,6 +90,11 @@ def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
             for seconds in delays:
                 shares[delay_event(component.name, seconds)] = (
                     _compute_delay_share(repair, seconds + mean_queue_wait_s),
+                    repair.mean,
+                )
+            for seconds in promotion_delays:
+                shares[promotion_event(component.name, seconds)] = (
+                    _compute_delay_share(repair, seconds),
                     repair.mean,
                 )
     return shares

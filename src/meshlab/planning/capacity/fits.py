@@ -17,6 +17,7 @@ from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.units import humanize_bandwidth, humanize_bytes
 from meshlab.planning.capacity.requirements import RequirementCalculator, ResourceRequirement
+from meshlab.planning.capacity.volume_replicas import ReplicaSpace, compute_replica_space
 from meshlab.planning.tables import UNIT_SCALE, RangeRow, load_disk_table
 from meshlab.review.disks import find_data_disks
 from meshlab.review.interface import is_specified
@@ -51,8 +52,9 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     """Check that every pod has a node, and the CPU, memory, storage, bandwidth and pod count of every machine.
 
     Pods are placed by `meshlab.model.scheduling.place`. Each uses its request or its minimum in the requirements
-    table, whichever is larger; `Fit.used` includes what the node reserves. Only local volumes use a machine's disks,
-    with data sizes projected to `day` (default: today). A cluster has at most 5,000 nodes, each with a /24 pod subnet.
+    table, whichever is larger; `Fit.used` includes what the node reserves. Local volumes use a machine's disks,
+    with data sizes projected to `day` (default: today), and so do the replicas of Longhorn and Ceph volumes.
+    A cluster has at most 5,000 nodes, each with a /24 pod subnet.
 
     Examples
     --------
@@ -82,12 +84,43 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         ]
         results += [_flag_assumed_size(machine, fit) for fit in machine_fits]
         results += _check_other_requests(machine, placement)
+    local_bytes = {
+        machine: sum(workload.local_storage(count) for workload, count in workload_counts)
+        for machine, workload_counts in workloads_by_machine.items()
+    }
     return (
         *results,
+        *map(_check_replica_space, compute_replica_space(topology, local_bytes)),
         *_check_pending_pods(topology, placement),
         *_check_network(topology, workloads_by_machine, calculator),
         *_check_node_count(topology),
     )
+
+
+def _check_replica_space(space: ReplicaSpace) -> Fit:
+    subject = f"{space.profile.name} volumes"
+    demand = (
+        f"the volumes of {first_few(space.users)} need {humanize_bytes(space.needed)} with their replicas"
+    )
+    if space.unsized:
+        missing_input = f"data disks of {first_few(space.unsized)}, where {demand}; set `disks` in the spec"
+        return Fit(subject, "storage", 0.0, 0.0, True, "", missing_input)
+    supply = f"{humanize_bytes(space.available)} on {space.nodes} storage nodes"
+    if space.unplaced:
+        reason = f"{demand}, but there is only {supply}"
+        if space.needed <= space.available:
+            reason = f"{demand}, which do not fit on separate nodes, although there is {supply}"
+        assumed = " (size assumed during import)" if space.assumed else ""
+        return Fit(subject, "storage", space.needed, space.available, False, reason + assumed)
+    advice = []
+    if space.needed > space.available * space.profile.usable_share:
+        advice.append(
+            f"{demand}, more than the default limit of {space.profile.usable_share:.0%} of {supply}"
+        )
+    if space.missing_replicas:
+        advice.append(f"volumes stay degraded: each replica needs its own node, and there are {space.nodes}")
+    missing_input = "disk sizes (assumed); set `disks` in the spec" if space.assumed else ""
+    return Fit(subject, "storage", space.needed, space.available, True, "", missing_input, "; ".join(advice))
 
 
 def _check_other_requests(machine: Machine, placement: Placement) -> Iterator[Fit]:

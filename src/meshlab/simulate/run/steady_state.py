@@ -206,6 +206,18 @@ def _is_interrupted(failures: PermanentFailures, group: ServingGroup) -> bool:
     return len(surviving_nodes) < group.count_required_pods(len(nodes))
 
 
+def describe_worker_outage(topology: Topology, down: Iterable[str]) -> str:
+    """Return why no worker is left, or an empty string. That is an outage even if the spec lists no workloads."""
+    failures = PermanentFailures(topology, down, [])
+    running = [worker.name for worker in topology.workers if failures.running(worker.name)]
+    if topology.workers and not running:
+        return "every worker is down"
+    has_control_plane = any(failures.running(node.name) for node in topology.control_plane)
+    if running and has_control_plane and not any(node_ready(failures, worker) for worker in running):
+        return "no worker reaches the control plane"
+    return ""
+
+
 def find_unknown_services(
     topology: Topology, states: Mapping[str, State], workloads: Iterable[WorkloadState]
 ) -> tuple[str, ...]:

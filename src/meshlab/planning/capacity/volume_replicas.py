@@ -1,0 +1,94 @@
+"""Check that the disks of the storage nodes can hold every replica of the Longhorn and Ceph volumes."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from meshlab.model import Machine, Topology
+from meshlab.model.components import is_specified
+from meshlab.model.platform.platform import ReplicatedStorage
+from meshlab.model.platform.profiles import PlatformProfile
+from meshlab.review.disks import find_data_disks
+
+
+@dataclass(frozen=True)
+class ReplicaSpace:
+    """The space that the volumes on one set of storage nodes take when they are full, in bytes.
+
+    Attributes
+    ----------
+    users
+        The workloads that claim the volumes.
+    claimed, needed
+        The size of the volumes, and of all their replicas.
+    available
+        The disk space that local volumes leave.
+    unplaced
+        The replicas that no node has room for, given that a node holds one replica of a volume at most.
+    missing_replicas
+        How many replicas the most replicated volume lacks, because there are too few nodes.
+    unsized, assumed
+        The nodes whose disks for this storage are not in the spec, and those whose disks an import assumed.
+    """
+
+    profile: PlatformProfile
+    nodes: int
+    users: tuple[str, ...]
+    claimed: float
+    needed: float
+    available: float
+    unplaced: int
+    missing_replicas: int
+    unsized: tuple[str, ...]
+    assumed: tuple[str, ...]
+
+
+def compute_replica_space(topology: Topology, local_bytes: Mapping[str, float]) -> Iterator[ReplicaSpace]:
+    """Yield the space of each storage system. `local_bytes` has what local volumes take on each machine."""
+    volumes_by_system: dict[tuple[object, ...], list[tuple[str, float, ReplicatedStorage]]] = {}
+    for workload in topology.all_workloads:
+        for volume in workload.claims:
+            if volume.size and (storage := topology.platform.find_storage(volume)):
+                # Ceph's block and file volumes share the same OSDs.
+                key = storage.profile.stored_on, storage.nodes[0].name, len(storage.nodes)
+                count = 1 if volume.shared else len(workload.bound)
+                volumes_by_system.setdefault(key, []).extend([(workload.name, volume.size, storage)] * count)
+    for volumes in filter(None, volumes_by_system.values()):
+        storage = volumes[0][2]
+        disk_bytes = {node.name: _sum_disk_bytes(node, storage.profile) for node in storage.nodes}
+        free_bytes = [max(0.0, size - local_bytes.get(name, 0.0)) for name, size in disk_bytes.items()]
+        sizes_and_replicas = [(size, storage.placed_replicas) for _, size, storage in volumes]
+        yield ReplicaSpace(
+            storage.profile,
+            len(storage.nodes),
+            users=tuple(dict.fromkeys(name for name, _, _ in volumes)),
+            claimed=sum(size for size, _ in sizes_and_replicas),
+            needed=sum(size * replicas for size, replicas in sizes_and_replicas),
+            available=sum(free_bytes),
+            unplaced=_count_unplaced(sizes_and_replicas, free_bytes, storage.profile.raw_devices),
+            missing_replicas=max(storage.replicas - storage.placed_replicas for _, _, storage in volumes),
+            unsized=tuple(name for name, size in disk_bytes.items() if not size),
+            assumed=tuple(node.name for node in storage.nodes if not is_specified(node, "disks")),
+        )
+
+
+def _sum_disk_bytes(node: Machine, profile: PlatformProfile) -> float:
+    return sum(disk.size for disk in find_data_disks(node) if not (profile.raw_devices and disk.system))
+
+
+def _count_unplaced(volumes: list[tuple[float, int]], free_bytes: list[float], is_striped: bool) -> int:
+    """Place the largest volumes first, on the emptiest nodes. Storage on raw devices stripes a volume over all."""
+    if is_striped:
+        claimed = sum(size for size, _ in volumes)
+        needed = sum(size * replicas for size, replicas in volumes)
+        return int(sum(min(free, claimed) for free in free_bytes) < needed)
+    heap = sorted(-free for free in free_bytes)
+    unplaced = 0
+    for size, replicas in sorted(volumes, reverse=True):
+        emptiest = [-heapq.heappop(heap) for _ in range(replicas)]
+        for free in emptiest:
+            unplaced += free < size
+            heapq.heappush(heap, -(free if free < size else free - size))
+    return unplaced
