@@ -22,9 +22,9 @@ from fakes import awslab, user_clients
 from fakes.user_clients import make_api_client, make_aws_session, make_node, make_vault_pod
 from meshlab.api.live.arguments import BindError
 from meshlab.api.live.binding import bind
+from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.discovery import bind_running_cluster, discover
 from meshlab.api.live.initial_state import observe
-from meshlab.api.live.status import build_status
 from meshlab.api.scaffold import init_from_cluster
 from meshlab.live.access.router import AccessRouter
 from meshlab.live.aws.errors import AwsError
@@ -266,7 +266,7 @@ def test_timeout_means_unreachable_only_if_peers_respond(unresponsive: int, expe
         else system_record("TalosMachine", m.name, Health("up"), "Talos", stage="running")
         for n, m in enumerate(CLUSTER.machines)
     ]
-    assert build_status(CLUSTER, Snapshot(records))["master-1"].state == expected
+    assert ClusterStatus(CLUSTER, Snapshot(records))["master-1"].state == expected
     assert observe(CLUSTER, Snapshot(records)).down == (() if expected == "unknown" else ("master-1",))
 
 

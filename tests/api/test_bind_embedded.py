@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,9 +11,11 @@ from typing import Any
 import hvac
 import pytest
 from kubernetes import config
+from typer.testing import CliRunner
 
 import meshlab
 from fakes import user_clients
+from meshlab.cli import app
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import SupervisorClient
@@ -51,6 +54,40 @@ def wait_until_up(live: Any) -> None:
     until(up, "every component to be up", pause_s=2)
 
 
+def assert_commands_agree(live: Any) -> None:
+    """Compare `status` and `drift` on the command line with Python, for a machine whose clock is ahead."""
+
+    def run(command: str, spec: str) -> Any:
+        return json.loads(CliRunner().invoke(app, [command, spec, "--json"]).stdout)
+
+    control = SupervisorClient.load(live.binding.target.directory)
+    control.call("/fault", {"fault": "skew", "component": "worker-1", "seconds": 300.0})
+    reports = []
+
+    def is_skew_reported() -> bool:
+        reports[:] = [live.status(timeout=60), run("status", live.origin)]
+        return all("worker-1" in item["clocks_ahead_s"] for item in (reports[0].to_dict(), reports[1]))
+
+    until(is_skew_reported, "the clock of worker-1")
+    status, printed = reports
+    expected = status.to_dict()
+    assert any("sync_clocks=True" in note for note in status.notes)
+    assert printed.keys() == expected.keys()
+    for document in (printed, expected):
+        assert document["clocks_ahead_s"]["worker-1"] == pytest.approx(300.0, abs=30.0)
+        assert "/var" in document["volumes_used"]["worker-1"]
+    for key in ("run", "authorities_end", "vault_certificate", "access"):
+        assert printed[key] == json.loads(json.dumps(expected[key])) and printed[key], key
+    assert printed["chains"].keys() == expected["chains"].keys() != set()
+    control.call("/fault", {"fault": "heal", "component": "worker-1"})
+
+    # Only the snapshot shows a Node's version.
+    newer = live.origin.replace(".yaml", "-newer.yaml")
+    replace(live, versions=replace(live.versions, talos="v1.13.10")).save(newer)
+    for document in (run("drift", newer), meshlab.load(newer).bind("embedded").drift(timeout=60).to_dict()):
+        assert ("worker-1", "Talos version") in [(row["step"], row["title"]) for row in document["drift"]]
+
+
 def build_user_clients(live: Any, target: Target, folder: Path) -> dict[str, Any]:
     credentials(Path(live.origin), str(target.directory / "target.json"), folder)
     return {
@@ -72,6 +109,7 @@ def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) ->
     wait_until_up(live)
     assert set(live.binding.observe(live).leaders) == {"etcd", "vault"}
     assert not live.drift(timeout=60)
+    assert_commands_agree(live)
 
     clients = build_user_clients(live, target, tmp_path)
     elsewhere = replace(target, directory=tmp_path / "elsewhere")

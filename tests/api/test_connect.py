@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import zipfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -109,6 +110,10 @@ def test_the_commands_only_read_and_keep_no_credential_or_state(api_server, tmp_
     ]
     assert not {"denied", "failed"} & set(outcomes.values())
     assert (status["components"]["web"]["state"], drift["drift"]) == ("up", [])
+    connected = replace(
+        meshlab.load(project / "cluster.yaml"), binding=meshlab.connect(api_server.reader).binding
+    )
+    assert (status, drift) == (connected.status().to_dict(), connected.drift().to_dict())
     with zipfile.ZipFile(project / "now.zip") as saved:
         written = b"".join(map(saved.read, saved.namelist())) + (project / "cluster.yaml").read_bytes()
     assert b"--name=web" in written

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from meshlab.api.live.binding import Binding, InitialClusterState
+    from meshlab.api.live.cluster_status import ClusterStatus
     from meshlab.api.live.drift import DriftReport
-    from meshlab.api.live.status import Status
     from meshlab.api.provisioning.doctor import DoctorReport
     from meshlab.api.provisioning.plans import ClusterPlan
     from meshlab.api.snapshots import Snapshot
@@ -161,15 +161,16 @@ class Cluster(Analyses):
 
             stop(self.topology, self.binding.target if self.binding else None)
 
-    def status(self, *, timeout: float = 15.0) -> Status:
+    def status(self, *, timeout: float = 15.0) -> ClusterStatus:
         """Read the state of each component: ``state``, ``source`` and ``detail``. Nothing is changed.
 
         A denied permission or an unreachable endpoint is reported in the result; the other systems still answer.
+        The notes warn about etcd alarms, clock skew, nearly full volumes and expiring credentials.
 
         Parameters
         ----------
         timeout
-            Seconds to wait for all systems together.
+            Seconds to wait for all systems together, and again for clocks, volumes and runs.
 
         Raises
         ------
@@ -182,19 +183,21 @@ class Cluster(Analyses):
         >>> meshlab.reference().emulate().status().to_frame()  # doctest: +SKIP
         """
         with explain_missing_extras():
-            from meshlab.api.live.status import build_status
+            from meshlab.api.live.cluster_status import ClusterStatus
 
             if self.captured is not None:
-                return build_status(self._validated_topology, self.captured)
+                return ClusterStatus(self._validated_topology, self.captured)
             return self._require_binding("status").status(self._validated_topology, timeout=timeout)
 
-    def drift(self, *, timeout: float = 15.0) -> DriftReport:
+    def drift(self, *, timeout: float = 15.0, mode: Mode | None = None) -> DriftReport:
         """List the differences between the live systems and the design, and the skipped checks. Nothing is changed.
 
         Parameters
         ----------
         timeout
-            Seconds to wait for all systems together.
+            Seconds to wait for all systems together. Comparing provisioned resources may take eight times as long.
+        mode
+            ``"omni"`` or ``"direct"``: what configures the machines. By default, as in the last run or the spec.
 
         Raises
         ------
@@ -211,7 +214,7 @@ class Cluster(Analyses):
 
             if self.captured is not None:
                 return detect_drift(self._validated_topology, self.captured)
-            return self._require_binding("drift").drift(self._validated_topology, timeout=timeout)
+            return self._require_binding("drift").drift(self._validated_topology, timeout=timeout, mode=mode)
 
     def snapshot(self, *, timeout: float = 120.0) -> Snapshot:
         """Read every bound system once. A denied or failed read is recorded in the snapshot's coverage.

@@ -286,3 +286,12 @@ class PlanRequest:
                 for item in value if isinstance(value, (tuple, list)) else (value,):
                     argv += [_format_flag(name)] if item is True else [_format_flag(name), str(item)]
         return shlex.join(argv)
+
+    def format_call(self) -> str:
+        """Return the call of `Cluster.plan` for this operation."""
+        options = [
+            f"{OPTION_NAMES.get(name, name)}={str(value) if isinstance(value, Path) else value!r}"
+            for name, value in asdict(self).items()
+            if value
+        ]
+        return f"plan({', '.join(options)}).apply(...)"

@@ -124,7 +124,6 @@ def resume_via_status(
     target_path = folder / "target.json"
     spec.write_text(data_file("reference.yaml").read_text())
     target.save(target_path)
-    monkeypatch.setattr(status, "_read_blockchain_lag", lambda *_: {})
     resumed: list[Plan] = []
 
     def capture_plan(plan: Plan, *_: object) -> None:
@@ -317,7 +316,7 @@ def test_drift_summarizes_unchecked_dependents(
         drift.drift(data_file("reference.yaml"), target_file)
     assert getattr(caught.value, "exit_code", None) == 1
     output = capsys.readouterr().out
-    assert output.startswith("1 difference\n") and output.count("not checked") == 0
+    assert output.startswith("1 difference\n") and "vault/h" not in output
     assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d …" in output
 
 

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from datetime import timedelta
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from fakes.talos_site import shared_bundle
-from meshlab.commands.bringup.node_warnings import format_node_warnings
-from meshlab.commands.bringup.status import _format_ca_warnings
+from meshlab.api.live.status_warnings import format_ca_warnings, format_node_warnings
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.systems.talos.calls import VersionReply, explain_unreachable
 from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport
@@ -43,7 +41,7 @@ def test_only_nearly_full_volumes_are_reported() -> None:
 
 def test_expiring_ca_is_reported() -> None:
     expiry_dates = {"talos": "2020-01-01", "kubernetes": "2999-01-01"}
-    (warning,) = _format_ca_warnings(expiry_dates, Path("a.yaml"), "embedded")
+    (warning,) = format_ca_warnings(expiry_dates, lambda request: request.format_command("a.yaml"))
     assert "`meshlab apply a.yaml --rotate-ca talos`" in warning
 
 

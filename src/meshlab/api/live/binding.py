@@ -15,11 +15,12 @@ from meshlab.api.live import arguments
 from meshlab.api.live.assessment import STATUS_KINDS, TIMEOUT_S
 from meshlab.api.live.capture.cluster import open_connections, take_snapshot
 from meshlab.api.live.capture.parallel import Progress
+from meshlab.api.live.cluster_status import ClusterStatus
 from meshlab.api.live.drift import DriftReport, detect_drift
 from meshlab.api.live.initial_state import InitialClusterState, observe
 from meshlab.api.live.inventory import Inventory
 from meshlab.api.live.machine import BoundMachine
-from meshlab.api.live.status import Status, build_status
+from meshlab.api.live.managed_state import read_managed_state
 from meshlab.importers import from_snapshot
 from meshlab.importers.extend import with_workload_gaps
 from meshlab.live.clients import SYSTEMS, Clients
@@ -29,11 +30,14 @@ from meshlab.model import LiveError, MeshlabError, Topology, extras
 from meshlab.model.snapshot import Snapshot
 from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, WORKLOAD_KINDS
 from meshlab.model.suggestions import suggest_names
+from meshlab.provision.plan.builder import Mode
 from meshlab.review.interface import is_specified
 
 __all__ = ["Binding", "InitialClusterState", "bind"]
 
 WORKLOADS_TIMEOUT_S = 60.0
+RESOURCES_TIMEOUT_FACTOR = 8
+"""The timeout multiplier for comparing every provisioned resource, which takes many more calls than a snapshot."""
 
 
 @dataclass(frozen=True, repr=False, eq=False)
@@ -84,18 +88,30 @@ class Binding:
         """Read the part of a snapshot that `status` and `drift` need."""
         return self.snapshot(topology, timeout=timeout, kinds=STATUS_KINDS)
 
-    def status(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Status:
-        """Read the state of every machine, Raft group, service and workload."""
-        return build_status(topology, self.read_state(topology, timeout=timeout))
+    def status(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> ClusterStatus:
+        """Read the state of every component. Clocks, volumes and runs are read next, with a timeout of their own."""
+        snapshot = self.read_state(topology, timeout=timeout)
+        if not self.stored_credentials:
+            return ClusterStatus(topology, snapshot)
+        return ClusterStatus(topology, snapshot, read_managed_state(topology, self.target, snapshot, timeout))
 
     def machine(self, topology: Topology, name: str) -> BoundMachine:
         """Return a machine of the topology with a `status` method. Makes no call."""
         return BoundMachine.from_topology(topology, name, self.snapshot)
 
-    def drift(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> DriftReport:
-        """Compare the spec with the live systems."""
+    def drift(
+        self,
+        topology: Topology,
+        *,
+        timeout: float = TIMEOUT_S,
+        mode: Mode | None = None,
+        resources_timeout_s: float | None = None,
+    ) -> DriftReport:
+        """Compare the spec with the live systems. `mode` and `resources_timeout_s` apply to provisioned resources."""
         snapshot = self.read_state(topology, timeout=timeout)
-        return detect_drift(topology, snapshot, self.target if self.stored_credentials else None, timeout)
+        target = self.target if self.stored_credentials else None
+        timeout_s = resources_timeout_s or timeout * RESOURCES_TIMEOUT_FACTOR
+        return detect_drift(topology, snapshot, target, timeout_s, mode)
 
     def workloads(self, topology: Topology, *, timeout: float = WORKLOADS_TIMEOUT_S) -> Topology:
         """Return the topology with the workloads that run in the cluster."""

@@ -1,4 +1,4 @@
-"""Detect drift, the differences between a cluster's spec and its live systems, for `Cluster.drift`.
+"""Compare a cluster's spec with its live systems, for `Cluster.drift` and `meshlab drift`.
 
 A "pod set" is the running pods of one controller. Its "variants" are the applications of the spec that describe
 it: there are several if its pods have different resource requests.
@@ -8,24 +8,28 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from meshlab.api.live.addresses import get_addresses
 from meshlab.api.live.applications import CONTROLLER_KINDS, count_desired_pods
 from meshlab.api.live.assessment import Assessment
-from meshlab.api.live.capture.parallel import ParallelReads
+from meshlab.api.live.capture.parallel import BackgroundRead
 from meshlab.api.live.inventory import Inventory, get_node_addresses
+from meshlab.api.live.managed_state import is_managed
 from meshlab.api.result import Table, build_frame, format_name_list
 from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.live.target import Target
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.parsing.coercion import as_mapping, as_mappings, as_string
 from meshlab.model.snapshot import Snapshot
-from meshlab.provision.state.connections import KUBECONFIG, Connections
+from meshlab.provision.observed_state import observe_cluster
+from meshlab.provision.plan.builder import Mode
 from meshlab.review.interface import is_specified
 
-RESOURCES_TIMEOUT_FACTOR = 8
-"""The timeout multiplier for comparing every provisioned resource, which takes many more calls than a snapshot."""
+if TYPE_CHECKING:
+    from meshlab.provision.bringup import Drift, DriftEntry
+
 _CONTROL_PLANE_LABELS = {
     f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master")
 }
@@ -55,18 +59,30 @@ class DriftReport(Table):
         The comparisons that differ, and those that could not be made. The report is false only if both are empty.
     """
 
-    def __init__(self, cluster: str, comparisons: list[FieldComparison], notes: Iterable[str]) -> None:
+    def __init__(
+        self,
+        cluster: str,
+        comparisons: list[FieldComparison],
+        notes: Iterable[str],
+        resources: Drift | None = None,
+    ) -> None:
+        """`resources` is the comparison of the resources that meshlab provisions, if it was made."""
+        self._read_notes = tuple(notes)
+        self._reasons: dict[FieldComparison, str] = {}
+        self._blocked: set[FieldComparison] = set()
+        comparisons = [*(self._convert_resources(resources) if resources else ()), *comparisons]
         self.differences = tuple(
             comparison for comparison in comparisons if comparison.actual not in (None, comparison.expected)
         )
         self.unchecked = tuple(comparison for comparison in comparisons if comparison.actual is None)
         count = len(self.differences)
+        notes = self._read_notes
         title = f"{cluster}: {count or 'no'} difference{'' if count == 1 else 's'} from the spec"
         if self.unchecked:
             if not count:
                 title = f"{cluster}: no differences in what was read"
             title += f"; {len(self.unchecked)} not checked"
-            if len(self.unchecked) == len(comparisons):
+            if len(self.unchecked) == len(comparisons) and resources is None:
                 title = f"{cluster}: nothing could be compared with the spec"
             notes = (
                 f"Not checked: {format_name_list(f'{c.component} {c.field}' for c in self.unchecked)}.",
@@ -79,11 +95,59 @@ class DriftReport(Table):
     def __bool__(self) -> bool:
         return bool(self.differences or self.unchecked)
 
+    def to_dict(self) -> dict[str, list[Any]]:
+        """Return the document that `meshlab drift --json` prints.
+
+        ``unseen`` could not be read. ``below`` was not checked because it depends on a missing resource.
+        """
+        document: dict[str, list[Any]] = {
+            "drift": [],
+            "unseen": [],
+            "below": [],
+            "notes": list(self._read_notes),
+        }
+        for comparison in self.differences:
+            difference = comparison.actual
+            if comparison.source != "plan":
+                difference = f"{comparison.actual}; expected {comparison.expected}"
+            document["drift"].append(
+                {"step": comparison.component, "title": comparison.field, "difference": difference}
+            )
+        for comparison in self.unchecked:
+            reason = self._reasons.get(comparison, "not observed")
+            document["below" if comparison in self._blocked else "unseen"].append(
+                {"step": comparison.component, "title": comparison.field, "reason": reason}
+            )
+        return document
+
+    def _convert_resources(self, resources: Drift) -> list[FieldComparison]:
+        """Return one comparison per plan step, and record why the unchecked steps were skipped."""
+
+        def convert(entry: DriftEntry, actual: str | None) -> FieldComparison:
+            return FieldComparison(entry.step, entry.title, "as planned", actual, "plan")
+
+        comparisons = [convert(entry, entry.text) for entry in resources.differences]
+        for entry in (*resources.unreachable, *resources.missing_prerequisites):
+            comparisons.append(convert(entry, None))
+            self._reasons[comparisons[-1]] = entry.text
+        self._blocked.update(convert(entry, None) for entry in resources.missing_prerequisites)
+        return comparisons
+
 
 def detect_drift(
-    topology: Topology, snapshot: Snapshot, target: Target | None = None, timeout_s: float = 0.0
+    topology: Topology,
+    snapshot: Snapshot,
+    target: Target | None = None,
+    timeout_s: float = 0.0,
+    mode: Mode | None = None,
 ) -> DriftReport:
-    """Compare a snapshot with the spec and, if meshlab manages the cluster on `target`, every provisioned resource."""
+    """Compare a snapshot with the spec and, if meshlab manages the cluster on `target`, every provisioned resource.
+
+    Raises
+    ------
+    CannotPlan
+        The cluster was created in another `mode`.
+    """
     assessment = Assessment(topology, snapshot)
     comparisons = [
         comparison
@@ -91,19 +155,25 @@ def detect_drift(
         for comparison in _compare_machine(assessment.inventory, machine)
     ]
     comparisons += _compare_cluster(assessment)
-    comparisons += compare_applications(assessment.inventory)
+    comparisons += _compare_applications(assessment.inventory)
     notes = list(assessment.notes)
     if not topology.applications and assessment.other_applications:
         notes.append("The spec lists no applications, so none were compared. `import_workloads()` adds them.")
-    resources, failure = (
-        _compare_resources_with_timeout(topology, target, timeout_s) if target else (None, "")
-    )
+    resources = None
+    failure = ""
+    if target is not None:
+        if mode is not None:
+            with observe_cluster(topology, target) as observed:
+                observed.resolve_mode(mode)
+        read = BackgroundRead(partial(_compare_resources, topology, target, mode), timeout_s)
+        resources = read.wait()
+        failure = read.failure
     if failure:
         comparisons.append(FieldComparison(topology.name, "resources", "as planned", None, "plan"))
-        notes.append(f"The resources that meshlab provisioned could not be compared: {failure}")
+        notes.insert(0, f"The resources that meshlab provisioned could not be compared: {failure}")
     elif resources is None:
         notes.append(_LIMITED_COMPARISON_NOTE)
-    return DriftReport(topology.name, comparisons + (resources or []), notes)
+    return DriftReport(topology.name, comparisons, notes, resources)
 
 
 def _compare_machine(inventory: Inventory, machine: Machine) -> Iterator[FieldComparison]:
@@ -189,7 +259,7 @@ def _compare_cluster(assessment: Assessment) -> Iterator[FieldComparison]:
         )
 
 
-def compare_applications(inventory: Inventory) -> Iterator[FieldComparison]:
+def _compare_applications(inventory: Inventory) -> Iterator[FieldComparison]:
     """Compare the applications of the spec with the running ones. Jobs come and go, so they are skipped."""
     matcher = inventory.applications
     variants: dict[int, list[Workload]] = {}
@@ -275,40 +345,8 @@ def _find_unlisted_applications(inventory: Inventory) -> Iterator[FieldCompariso
         yield FieldComparison(inventory.topology.name, "other applications", "absent", None, "kubernetes")
 
 
-def _compare_resources_with_timeout(
-    topology: Topology, target: Target, timeout_s: float
-) -> tuple[list[FieldComparison] | None, str]:
-    """Return the result of `_compare_resources`, and the reason if it failed or timed out."""
-    results = []
-
-    def compare() -> tuple[()]:
-        results.append(_compare_resources(topology, target))
-        return ()
-
-    reads = ParallelReads(timeout_s * RESOURCES_TIMEOUT_FACTOR)
-    reads.start("resources", "", compare)
-    failure = reads.finish()[0].why_unread("resources")
-    return (None, failure) if failure else (results[0], "")
-
-
-def _compare_resources(topology: Topology, target: Target) -> list[FieldComparison] | None:
-    """Compare as `meshlab drift` does. Return None for a cluster without stored state, since planning would
-    create it.
-    """
-    with Connections.read_only(target, topology.name) as connections:
-        if KUBECONFIG not in connections.secret_store or connections.is_foreign_cluster:
-            return None
+def _compare_resources(topology: Topology, target: Target, mode: Mode | None) -> Drift | None:
+    """Compare every step of the bring-up with the live systems. Return None for a cluster that is not managed."""
     from meshlab.provision import bringup
 
-    result = bringup.detect_drift(topology, target)
-    return [
-        FieldComparison(
-            difference.step,
-            difference.title,
-            "as planned",
-            difference.text if difference in result.differences else None,
-            "plan",
-        )
-        for difference in (*result.differences, *result.unreachable, *result.missing_prerequisites)
-        if difference.action != "extra"  # the inventory has reported these
-    ]
+    return bringup.detect_drift(topology, target, mode) if is_managed(topology, target) else None

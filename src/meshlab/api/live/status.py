@@ -1,18 +1,15 @@
-"""The result of `Cluster.status`: the current state of each component, as read from the live systems."""
+"""A table of live states, which the status of a cluster and that of one machine share."""
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from meshlab.api.live.assessment import Assessment
 from meshlab.api.live.readings import UNKNOWN, HealthReading
 from meshlab.api.result import Table, build_frame, finish_plot, shorten
 from meshlab.model.extras import require_modules
-from meshlab.model.snapshot import Snapshot
 from meshlab.model.states import State
-from meshlab.model.topology import Topology, UnknownComponent
+from meshlab.model.topology import UnknownComponent
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -75,14 +72,3 @@ class Status(Table):
         axes.tick_params(length=0)
         axes.set_title(self.title, loc="left")
         return finish_plot(figure, ax, self.title)
-
-
-def build_status(topology: Topology, snapshot: Snapshot) -> Status:
-    """Return the state of every machine, Raft group, service, workload and running application."""
-    assessment = Assessment(topology, snapshot)
-    readings = assessment.all_readings
-    counts = Counter(reading.state for reading in readings.values())
-    summary = ", ".join(f"{count} {state}" for state, count in counts.most_common())
-    if not snapshot.covers("Pod"):
-        summary += "; not all pods were read"
-    return Status(f"{topology.name}: {summary}", readings, assessment.notes)

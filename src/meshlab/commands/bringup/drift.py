@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import Any
 
 import typer
 
@@ -13,7 +12,6 @@ from meshlab.commands.output import (
     Spec,
     TargetName,
     load_topology,
-    print_notice,
     print_result,
     resolve_target,
     show_activity,
@@ -21,12 +19,10 @@ from meshlab.commands.output import (
 )
 from meshlab.commands.snapshot import FromCluster, Kubeconfig, read_state
 from meshlab.model.errors import CheckFailed, LiveError
+from meshlab.model.extras import require_modules
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from meshlab.api.live.drift import FieldComparison
-    from meshlab.provision.bringup import Drift
+RESOURCES_TIMEOUT_S = 3600.0
+"""A large cluster behind a slow tunnel takes minutes to compare, and the user can interrupt the command."""
 
 
 def drift(
@@ -40,81 +36,41 @@ def drift(
     """Compare the live systems with the spec. Example: `meshlab drift cluster.yaml`
 
     Exits with 1 if they differ, or with 3 if no difference was found but something could not be checked.
-    With `--from-cluster`, only Nodes and workloads are compared.
+    With `--from-cluster`, unchecked systems other than Kubernetes do not affect the exit code.
     """
-    from meshlab.api.live import drift as live_drift
     from meshlab.api.live.binding import Binding
-    from meshlab.api.live.inventory import Inventory
-    from meshlab.provision import bringup
+    from meshlab.api.live.drift import detect_drift
 
     topology = load_topology(spec)
     if from_cluster is not None or kubeconfig is not None:
-        report = live_drift.detect_drift(topology, read_state(topology, kubeconfig, from_cluster, target))
-        comparisons = (
-            comparison
-            for comparison in (*report.differences, *report.unchecked)
-            if comparison.source == "kubernetes"
-        )
-        result = _add_comparisons(bringup.Drift((), ()), comparisons)
-        print_notice("Comparing only Nodes and workloads")
+        report = detect_drift(topology, read_state(topology, kubeconfig, from_cluster, target))
+        is_incomplete = any(comparison.source == "kubernetes" for comparison in report.unchecked)
     else:
-        live_target = resolve_target(target, topology)
-        with show_activity(f"comparing {live_target.name} with {spec.name}"):
-            result = bringup.detect_drift(topology, live_target, mode)
-            if topology.applications:
-                snapshot = Binding(live_target).read_state(topology)
-                result = _add_comparisons(
-                    result, live_drift.compare_applications(Inventory(topology, snapshot))
-                )
-    document = {
-        "drift": [
-            {"step": entry.step, "title": entry.title, "difference": entry.text}
-            for entry in result.differences
-        ],
-        "unseen": [
-            {"step": entry.step, "title": entry.title, "reason": entry.text} for entry in result.unreachable
-        ],
-        "below": [
-            {"step": entry.step, "title": entry.title, "reason": entry.text}
-            for entry in result.missing_prerequisites
-        ],
-    }
-    print_result(document, as_json, _format_drift(result))
-    if result:
-        raise typer.Exit(CheckFailed.exit_code if result.differences else LiveError.exit_code)
+        binding = Binding(resolve_target(target, topology))
+        require_modules("boto3", "grpc")
+        with show_activity(f"comparing {binding.target.name} with {spec.name}"):
+            report = binding.drift(topology, mode=mode, resources_timeout_s=RESOURCES_TIMEOUT_S)
+        is_incomplete = bool(report.unchecked)
+    document = report.to_dict()
+    print_result(document, as_json, _format_drift(document))
+    if report.differences:
+        raise typer.Exit(CheckFailed.exit_code)
+    if is_incomplete:
+        raise typer.Exit(LiveError.exit_code)
 
 
-def _add_comparisons(result: Drift, comparisons: Iterable[FieldComparison]) -> Drift:
-    """Add the comparisons that differ or could not be made."""
-    from meshlab.provision.bringup import DriftEntry
-
-    differences = list(result.differences)
-    unchecked_entries = list(result.unreachable)
-    for comparison in comparisons:
-        if comparison.actual is None:
-            unchecked_entries.append(
-                DriftEntry(comparison.component, comparison.field, "unreachable", "not observed")
-            )
-        elif comparison.actual != comparison.expected:
-            text = f"{comparison.actual}; expected {comparison.expected}"
-            differences.append(DriftEntry(comparison.component, comparison.field, "change", text))
-    return replace(result, differences=tuple(differences), unreachable=tuple(unchecked_entries))
-
-
-def _format_drift(result: Drift) -> str:
-    if not result:
-        return "no drift"
-    rows = [[entry.step, entry.title, entry.text] for entry in result.differences]
-    count = len(rows)
-    lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
-    if rows:
-        lines = [table(lines[0], ["step", "description", "difference"], rows)]
-    if result.missing_prerequisites:
-        names = ", ".join(entry.step for entry in result.missing_prerequisites[:4]) + (
-            " …" if len(result.missing_prerequisites) > 4 else ""
-        )
-        lines.append(f"{len(result.missing_prerequisites)} dependent steps could not be checked: {names}")
-    if result.unreachable:
-        rows = [[entry.step, entry.title, entry.text] for entry in result.unreachable]
-        lines.append(table("not checked", ["step", "description", "reason"], rows))
-    return "\n".join(lines)
+def _format_drift(document: dict[str, list[Any]]) -> str:
+    differences = [list(entry.values()) for entry in document["drift"]]
+    unseen = [list(entry.values()) for entry in document["unseen"]]
+    blocked_steps = [entry["step"] for entry in document["below"]]
+    if differences:
+        title = f"{len(differences)} difference{'' if len(differences) == 1 else 's'}"
+        lines = [table(title, ["step or component", "description", "difference"], differences)]
+    else:
+        lines = ["no differences found" if unseen else "no drift"]
+    if blocked_steps:
+        names = ", ".join(blocked_steps[:4]) + (" …" if len(blocked_steps) > 4 else "")
+        lines.append(f"{len(blocked_steps)} dependent steps could not be checked: {names}")
+    if unseen:
+        lines.append(table("not checked", ["step or component", "description", "reason"], unseen))
+    return "\n".join([*lines, *document["notes"]])

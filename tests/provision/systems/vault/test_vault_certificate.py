@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from meshlab.commands.bringup.expiry import read_vault_certificate_dates
+from meshlab.api.live.expiry import read_vault_certificate_dates
 from meshlab.live import kubernetes_streams
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki

@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
 from meshlab.live import permission
 from meshlab.live.clients import SYSTEMS, describe_client_error, without_userinfo
@@ -18,6 +19,7 @@ from meshlab.model.sanitize import sanitize_text
 from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot
 from meshlab.model.snapshot.kinds import get_reporting_system
 
+ValueT = TypeVar("ValueT")
 Progress = Callable[[int, int, str], None]
 """Called with the number of finished reads, the number of all reads, and the current activity."""
 _PROGRESS_INTERVAL_S = 0.2
@@ -93,6 +95,28 @@ class ParallelReads:
         with self._condition:
             entry.result = result
             self._condition.notify_all()
+
+
+class BackgroundRead(Generic[ValueT]):
+    """One read that returns any value instead of records. It starts at once and has its own deadline."""
+
+    def __init__(self, read: Callable[[], ValueT], timeout_s: float) -> None:
+        self.failure = ""
+        """After `wait`, why the read raised or timed out."""
+        self._value: ValueT | None = None
+        self._reads = ParallelReads(timeout_s)
+
+        def run() -> tuple[()]:
+            self._value = read()
+            return ()
+
+        self._reads.start("value", "", run)
+
+    def wait(self) -> ValueT | None:
+        """Return the value, or None if the read failed."""
+        (snapshot,) = self._reads.finish()
+        self.failure = snapshot.why_unread("value")
+        return None if self.failure else self._value
 
 
 def describe_failed_read(kind: str, scope: str, error: Exception) -> Coverage:

@@ -1,4 +1,4 @@
-"""Expiry and renewal dates of a cluster's certificates and credentials, for `meshlab status`."""
+"""Expiry and renewal dates of a cluster's certificates and credentials, for status reports."""
 
 from __future__ import annotations
 

@@ -1,0 +1,117 @@
+"""The result of `Cluster.status` and `meshlab status`."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Sequence
+
+from meshlab.api.live.assessment import Assessment
+from meshlab.api.live.managed_state import ManagedState
+from meshlab.api.live.readings import HealthReading
+from meshlab.api.live.status import Status
+from meshlab.api.live.status_warnings import format_warnings
+from meshlab.model.snapshot import Snapshot
+from meshlab.model.topology import Topology
+from meshlab.provision.request import PlanRequest
+
+
+class ClusterStatus(Status):
+    """The state of every machine, Raft group, service, workload and running application.
+
+    `notes` starts with the warnings about etcd alarms, clocks, volumes and expiry dates.
+
+    Attributes
+    ----------
+    machines
+        By machine, the state of its Talos API and of its Raft members. None if Talos was not contacted.
+    alarms
+        The active alarms, by etcd group.
+    managed
+        Runs, clocks, volumes, blockchain lag and expiry dates. None for a saved snapshot and after `meshlab.connect`.
+    coverage_notes
+        The notes on what could not be read.
+    """
+
+    def __init__(self, topology: Topology, snapshot: Snapshot, managed: ManagedState | None = None) -> None:
+        assessment = Assessment(topology, snapshot)
+        readings = assessment.all_readings
+        counts = Counter(reading.state for reading in readings.values())
+        summary = ", ".join(f"{count} {state}" for state, count in counts.most_common())
+        if not snapshot.covers("Pod"):
+            summary += "; not all pods were read"
+        self.machines = _summarize_machines(assessment)
+        self.alarms = _find_etcd_alarms(assessment)
+        self.managed = managed
+        self.coverage_notes = (*assessment.notes, *(managed.notes if managed else ()))
+        warnings = self.format_warnings(PlanRequest.format_call)
+        if warnings:
+            summary += f"; {len(warnings)} warning{'' if len(warnings) == 1 else 's'}"
+        super().__init__(f"{topology.name}: {summary}", readings, (*warnings, *self.coverage_notes))
+
+    def format_warnings(self, format_request: Callable[[PlanRequest], str]) -> Sequence[str]:
+        """Return each warning with its fix. `format_request` returns the command or call that plans a fix."""
+        return list(format_warnings(self.alarms, self.managed or ManagedState(), format_request))
+
+    def to_dict(self) -> dict[str, object]:
+        """Return the document that `meshlab status --json` prints."""
+        document: dict[str, object] = {
+            "components": {name: self[name]._asdict() for name in self},
+            "notes": list(self.coverage_notes),
+        }
+        managed = self.managed
+        if managed is None:
+            return document
+        return {
+            "run": managed.run.to_dict() if managed.run else None,
+            "machines": self.machines,
+            **document,
+            "alarms": self.alarms,
+            "at_work_elsewhere": managed.remote_run or None,
+            "chains": {
+                pod: {"behind_s": sync.lag_s, "left_s": sync.remaining_s}
+                for pod, sync in managed.chain_sync.items()
+            },
+            "clocks_ahead_s": {
+                name: health.clock_offset_s
+                for name, health in managed.node_health.items()
+                if health.clock_offset_s is not None
+            },
+            "volumes_used": {name: health.volume_usage for name, health in managed.node_health.items()},
+            "authorities_end": managed.ca_expiry_dates,
+            "vault_certificate": managed.vault_certificate_dates,
+            "access": managed.credential_dates,
+        }
+
+
+def _summarize_machines(assessment: Assessment) -> dict[str, dict[str, str]] | None:
+    """Return, by machine, the state of its Talos API and of its Raft members; None without Talos credentials."""
+    inventory = assessment.inventory
+    if "talos" not in inventory.contacted_systems:
+        return None
+    states = {}
+    for name in assessment.machines:
+        responds = inventory.snapshot.covers("TalosMachine", name)
+        states[name] = {"talos": "up" if responds else "unreachable"}
+        for group, state in assessment.groups.items():
+            states[name][group] = _describe_participation(state.members.get(name), responds)
+    return states
+
+
+def _describe_participation(member: HealthReading | None, machine_responds: bool) -> str:
+    """Return a Raft member's state: ``no part`` if it has failed, and empty if the machine is not a member."""
+    if member is None:
+        return ""
+    if not machine_responds:
+        return "unknown"
+    return "no part" if member.failed else member.state
+
+
+def _find_etcd_alarms(assessment: Assessment) -> dict[str, list[str]]:
+    """Return the active alarms by etcd group."""
+    inventory = assessment.inventory
+    errors = " ".join(member.health.message for member in inventory.snapshot.get_records("EtcdMember"))
+    alarms = sorted(set(re.findall(r"alarm:(\w+)", errors)))
+    return {
+        group.name: alarms for group in inventory.topology.raft_groups if alarms and group.engine == "etcd"
+    }

@@ -1,0 +1,140 @@
+"""Read the parts of a status report that a snapshot lacks: runs, clocks, volumes, blockchain lag and expiry dates.
+
+A "run" is the execution of a provisioning plan.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TypeVar
+
+from meshlab.api.live import expiry
+from meshlab.api.live.capture.parallel import BackgroundRead
+from meshlab.api.result import format_name_list
+from meshlab.live.target import Target
+from meshlab.model import Machine, MeshlabError, Topology
+from meshlab.model.snapshot import Snapshot
+from meshlab.provision.observed_state import query_each
+from meshlab.provision.run.remote_runs import describe_remote_run
+from meshlab.provision.run.status import RunStatus, read_run_status
+from meshlab.provision.state.connections import KUBECONFIG, Connections
+from meshlab.provision.systems.chains.pods import list_chain_pods
+from meshlab.provision.systems.chains.sync_status import ChainSyncStatus, measure_sync_status
+from meshlab.provision.systems.session import open_context
+from meshlab.provision.systems.talos.maintenance.node_health import NodeHealthReport, read_node_health
+
+ValueT = TypeVar("ValueT")
+
+
+@dataclass(frozen=True)
+class ManagedState:
+    """What the cluster's journal, secret store and machines report. Whatever was not read is absent."""
+
+    run: RunStatus | None = None
+    """The unfinished run in the local journal, or else the latest one."""
+    remote_run: str = ""
+    """The description of a run on another computer."""
+    node_health: dict[str, NodeHealthReport] = field(default_factory=dict)
+    """The clock offset and volume usage, by machine."""
+    chain_sync: dict[str, ChainSyncStatus] = field(default_factory=dict)
+    """The lag of each blockchain pod behind its network."""
+    ca_expiry_dates: dict[str, str] = field(default_factory=dict)
+    """By system: ``talos`` and ``kubernetes``."""
+    vault_certificate_dates: dict[str, str] | None = None
+    """The expiry date (``ends``), and the date from which a bring-up renews it (``renewed_from``)."""
+    credential_dates: dict[str, str] | None = None
+    """The same dates for the first Talos or Kubernetes credential to expire."""
+    notes: tuple[str, ...] = ()
+    """The reads that failed."""
+    local_error: MeshlabError | None = None
+    """Why the journal or the secret store could not be opened. It is also among the notes."""
+
+
+def is_managed(topology: Topology, target: Target) -> bool:
+    """Return whether meshlab's state on a target describes the cluster that the target reaches.
+
+    The user's own clients may belong to a cluster that meshlab did not create. They may also lack the permissions
+    for provisioned resources, so they count only if the cluster's credentials are stored.
+    """
+    if target.clients is None:
+        return True
+    with Connections.read_only(target, topology.name) as connections:
+        return KUBECONFIG in connections.secret_store and not connections.is_foreign_cluster
+
+
+def read_managed_state(
+    topology: Topology, target: Target, snapshot: Snapshot, timeout_s: float
+) -> ManagedState:
+    """Read the state within one deadline. Only the machines that responded in `snapshot` are contacted."""
+    notes: list[str] = []
+
+    def finish(subject: str, read: BackgroundRead[ValueT]) -> ValueT | None:
+        value = read.wait()
+        if read.failure:
+            notes.append(f"{subject} could not be read: {read.failure}")
+        return value
+
+    machines = [machine for machine in topology.machines if snapshot.covers("TalosMachine", machine.name)]
+    node_read = BackgroundRead(partial(_read_nodes, topology, target, machines), timeout_s)
+    try:
+        has_state = is_managed(topology, target)
+    except MeshlabError:  # the snapshot's notes say that the stored credentials cannot be read
+        has_state = False
+    remote_run = None
+    chain_sync = None
+    if has_state:
+        lease_read = BackgroundRead(partial(describe_remote_run, topology, target), timeout_s)
+        chain_read = BackgroundRead(partial(_read_chain_sync, topology, target), timeout_s)
+        remote_run = finish("Runs on other computers", lease_read)
+        chain_sync = finish("The lag of the blockchain nodes", chain_read)
+    node_health = finish("Clocks and volumes", node_read) or {}
+    unread_machines = [machine.name for machine in machines if machine.name not in node_health]
+    if unread_machines and not node_read.failure:
+        notes.append(f"The clocks and volumes of {format_name_list(unread_machines)} could not be read.")
+    state = ManagedState(
+        remote_run=remote_run or "", node_health=node_health, chain_sync=chain_sync or {}, notes=tuple(notes)
+    )
+    try:
+        return _add_local_state(state, topology, target) if has_state else state
+    except MeshlabError as error:
+        return replace(
+            state, notes=(f"The local state could not be read: {error}", *notes), local_error=error
+        )
+
+
+def _add_local_state(state: ManagedState, topology: Topology, target: Target) -> ManagedState:
+    return replace(
+        state,
+        run=read_run_status(target, topology.name),
+        ca_expiry_dates=expiry.read_ca_expiry_dates(topology, target),
+        vault_certificate_dates=expiry.read_vault_certificate_dates(topology, target),
+        credential_dates=expiry.read_credential_dates(topology, target),
+    )
+
+
+def _read_nodes(
+    topology: Topology, target: Target, machines: Sequence[Machine]
+) -> dict[str, NodeHealthReport]:
+    if not machines:
+        return {}
+    with open_context(target, topology.name) as context:
+        reports = query_each(lambda machine: read_node_health(context, machine.address), machines)
+    return {
+        machine.name: report for machine, report in zip(machines, reports, strict=True) if report is not None
+    }
+
+
+def _read_chain_sync(topology: Topology, target: Target) -> dict[str, ChainSyncStatus]:
+    """Return the lag by pod; empty without credentials or a ready Kubernetes API."""
+    role_by_pod = {
+        pod: workload.role
+        for workload in topology.workloads
+        if workload.is_blockchain
+        for pod in list_chain_pods(workload)
+    }
+    with Connections.read_only(target, topology.name) as connections:
+        if role_by_pod and "kubernetes" in connections.systems and connections.kubernetes.ready():
+            return measure_sync_status(connections.kubernetes, role_by_pod)
+    return {}
