@@ -124,6 +124,26 @@ def test_text_diff_masks_removed_lines() -> None:
     ]
 
 
+def test_deleted_false_is_drift_only_where_unset_means_true() -> None:
+    pod = {"hostNetwork": False, "automountServiceAccountToken": False, "securityContext": {"runAsUser": 0}}
+    desired = {"spec": pod}
+    assert not list(diff_manifest(desired, desired))
+    assert [diff.path for diff in diff_manifest(desired, {"spec": {"securityContext": {}}})] == [
+        "spec.automountServiceAccountToken",
+        "spec.securityContext.runAsUser",
+    ]
+
+
+def test_deleted_limit_on_ephemeral_growth_is_drift() -> None:
+    def build_config(setting: str) -> Secret[str]:
+        text = f"kind: VolumeConfig\nname: EPHEMERAL\nprovisioning: {{maxSize: 9GiB, {setting}}}\n"
+        return Secret(text, name="config")
+
+    (diff,) = diff_machine_config(build_config("grow: false"), build_config(""))
+    assert (diff.current, diff.desired) == (None, False)
+    assert not diff_machine_config(build_config(""), build_config("grow: true"))
+
+
 def test_kubernetes_secret_values_are_masked() -> None:
     desired = {"kind": "Secret", "data": {"tls.key": f"{CANARY}1", "new": f"{CANARY}2"}}
     edits = list(diff_manifest(desired, {"data": {"tls.key": f"{CANARY}3"}}))

@@ -34,6 +34,18 @@ _FREE_FORM_PATH_PATTERN = re.compile(
     r"^(data|stringData)\.|\.(env\[\d+\]\.value|args\[\d+\]|command\[\d+\])$"
 )
 """Fields that may contain passwords. A diff masks their live values."""
+_EXPLICIT_ZERO_FIELDS = frozenset(
+    {
+        "allowPrivilegeEscalation",
+        "automountServiceAccountToken",
+        "enableServiceLinks",
+        "hostUsers",
+        "runAsUser",
+        "runAsGroup",
+        "fsGroup",
+    }
+)
+"""Optional pod fields that the server stores even if they are false or 0, and that mean something else when unset."""
 _NOT_OBSERVED_MESSAGE = "the controller has not observed the latest generation yet"
 APPLY_VERBS = "get patch create"
 """RBAC verbs to read and apply an object. Server-side apply is a patch that also needs `create` for new objects."""
@@ -186,7 +198,8 @@ def diff_manifest(desired: Mapping[str, Any], live: Mapping[str, Any]) -> Iterat
 
 def _diff_values(desired: Any, live: Any, path: str, *, secret: bool) -> Iterator[FieldDiff]:
     if live is None:
-        if desired not in (None, "", [], {}, False, 0):  # the server omits empty values
+        is_explicit = desired is not None and path.rpartition(".")[2] in _EXPLICIT_ZERO_FIELDS
+        if is_explicit or desired not in (None, "", [], {}, False, 0):  # the server omits other empty values
             yield FieldDiff(path, None, _mask(desired) if secret else desired)
     elif isinstance(desired, Mapping) and isinstance(live, Mapping):
         for key, value in desired.items():

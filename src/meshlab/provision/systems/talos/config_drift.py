@@ -21,6 +21,8 @@ _IN_PLACE_PATH_PATTERN = re.compile(
     r"|machine\.kubelet\.extraConfig\b|cluster\.(?:etcd\.extraArgs|allowSchedulingOnControlPlanes)\b"
     r"|(?:User)?VolumeConfig [^:]+:provisioning\b"
 )
+_TRUE_BY_DEFAULT_PATHS = ("VolumeConfig EPHEMERAL:provisioning.grow",)
+"""Settings that meshlab sets to false, and that are true when unset."""
 _VOLUME_DOCUMENTS = ("document UserVolumeConfig ", "document VolumeConfig ")
 
 
@@ -95,6 +97,9 @@ def _diff_values(desired: Any, live: Any, path: str, secret: bool = False) -> It
             yield from _diff_values(
                 desired.get(key), live.get(key), child_path, secret or key in _SECRET_KEYS
             )
+    elif path in _TRUE_BY_DEFAULT_PATHS:
+        if (desired is False) != (live is False):
+            yield FieldDiff(path, live, desired)
     elif desired != live and not (_is_empty(desired) and _is_empty(live)):
         if _is_empty(live):
             shown_live = None
