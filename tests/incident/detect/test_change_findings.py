@@ -40,6 +40,28 @@ def test_read_only_commands_are_ignored() -> None:
     assert list_changes({"paste.txt": typed}) == ["somebody typed: kubectl delete pod vault-0"]
 
 
+def test_journal_steps_are_one_change_unless_nothing_was_done() -> None:
+    def list_journal_changes(*records: tuple[str, str]) -> list[str]:
+        lines = (
+            json.dumps(
+                {"run": "c0dc5391", "step": step, "kind": kind, "time": 1777690800.0 + number, "text": ""}
+            )
+            for number, (step, kind) in enumerate(records)
+        )
+        return list_changes({"journal.json": "\n".join(lines) + "\n"})
+
+    read_only = [("aws/vpc", "adopted"), ("verify/claims", "intent"), ("verify/claims", "result")]
+    assert list_journal_changes(*read_only) == []
+    (change,) = list_journal_changes(
+        *read_only,
+        ("talos/upgrade-a", "intent"),
+        ("talos/upgrade-a", "result"),
+        ("talos/upgrade-b", "intent"),
+    )
+    assert "talos/upgrade-a" in change and "talos/upgrade-b" in change and "c0dc5391" in change
+    assert "aws/vpc" not in change
+
+
 def test_member_and_instance_changes_are_listed() -> None:
     removed = {"level": "info", "ts": "2026-05-02T03:00:05Z", "msg": "removed member"}
     log = json.dumps({**removed, "removed-remote-peer-id": "2bf21d07e5a84c22"})

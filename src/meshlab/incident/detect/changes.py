@@ -7,7 +7,12 @@ from itertools import pairwise
 
 from meshlab.incident.detect.bursts import build_finding, get_subject, group_bursts, group_by
 from meshlab.incident.detect.etcd import members
-from meshlab.incident.detect.formatting import format_occurrences, get_first_clause, shorten_text
+from meshlab.incident.detect.formatting import (
+    format_occurrences,
+    get_first_clause,
+    shorten_text,
+    summarize_names,
+)
 from meshlab.incident.detect.interface import Evidence, IncidentFinding, cite_rows
 from meshlab.incident.detect.machines import instances
 
@@ -23,6 +28,7 @@ def detect_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     """
     for detect in (
         _detect_logged_changes,
+        _detect_plan_runs,
         _detect_instance_changes,
         _detect_member_changes,
         _detect_upgrades,
@@ -37,9 +43,9 @@ def _detect_logged_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
     """
     change_rows = (
         row
-        for row in evidence.select("change", "deleted", "command", "step")
+        for row in evidence.select("change", "deleted", "command")
         if row.kind != "command" or row.keys.get("changes")
-        if (row.kind != "step" or row.keys.get("became") == "done") and row.actor != "autoscaling"
+        if row.actor != "autoscaling"
     )
     for _, rows in group_bursts(
         change_rows, lambda row: (row.component, row.actor, row.keys.get("event") or row.text)
@@ -54,6 +60,24 @@ def _detect_logged_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
             shorten_text(text, MAX_TEXT_LENGTH) + (f" ({format_occurrences(count)})" if count > 1 else ""),
             rows,
         )
+
+
+def _detect_plan_runs(evidence: Evidence) -> Iterator[IncidentFinding]:
+    """Yield one change for each burst of steps in meshlab's journal.
+
+    A step counts from its intent record, because one that failed or hung may also have had an effect. A step that
+    was already satisfied has no such record.
+    """
+    step_rows = (
+        row
+        for row in evidence.select("step")
+        if row.keys.get("became") in ("intent", "result")
+        and not str(row.keys.get("step")).startswith("verify/")
+    )
+    for run, rows in group_bursts(step_rows, lambda row: str(row.keys.get("run") or "")):
+        steps = list(dict.fromkeys(str(row.keys.get("step")) for row in rows))
+        text = f"meshlab ran {summarize_names(steps)}" + (f" in run {run}" if run else "")
+        yield build_finding("change", CHANGES_COMPONENT, shorten_text(text, MAX_TEXT_LENGTH), rows)
 
 
 def _detect_instance_changes(evidence: Evidence) -> Iterator[IncidentFinding]:
