@@ -57,6 +57,18 @@ def test_controller_identifies_external_service(
     assert (finding.kind, finding.component) == ("provider-away", service)
 
 
+def test_missing_ipv6_route_is_not_a_silent_destination() -> None:
+    def detect(error: str) -> list[str]:
+        log = "".join(make_talos_line(second, "network.Other", "request failed", error) for second in (1, 9))
+        findings = run_detectors(connectivity.detect_unreachable_destinations, {"dmesg.txt": log})
+        return [finding.text for finding in findings]
+
+    assert detect("dial udp [2001:db8::1]:53: connect: network is unreachable") == []
+    (unrouted,) = detect("dial tcp [2001:db8::1]:443: connect: network is unreachable")
+    (silent,) = detect("dial tcp [2001:db8::1]:443: i/o timeout")
+    assert "no IPv6 route" in unrouted and "no IPv6 route" not in silent
+
+
 def test_missing_route_differs_from_service_outage() -> None:
     error = "lookup time.example on 192.0.2.53:53: dial udp {}:53: connect: network is unreachable"
     lost = make_talos_line(1, "time.SyncController", "failed looking up", error.format("192.0.2.53"))

@@ -11,6 +11,9 @@ from meshlab.incident.detect.interface import Evidence, IncidentFinding, dedupli
 from meshlab.incident.detect.row_fields import collect_values, get_float
 
 _NO_ROUTE_PATTERN = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
+_NO_IPV6_ROUTE_PATTERN = re.compile(
+    r"dial (?P<protocol>tcp|udp)6? \[\S+\]:\d+: connect: network is unreachable"
+)
 BOOT_GRACE_S = 60.0
 """A machine that has no address this long after booting will not get one without intervention."""
 OMNI_DISCONNECT_DELAY_S = 275.0
@@ -35,7 +38,11 @@ def detect_missing_routes(evidence: Evidence) -> Iterator[IncidentFinding]:
 
 
 def detect_unreachable_destinations(evidence: Evidence) -> Iterator[IncidentFinding]:
-    """Destinations to which connections repeatedly fail. etcd and Vault have their own rules."""
+    """Destinations to which connections repeatedly fail. etcd and Vault have their own rules.
+
+    A missing IPv6 route is ignored for UDP, because DNS and NTP clients log each server that they try, even if
+    another one responds. For TCP, Go reports it only after every address has failed.
+    """
     failure_rows = (
         row
         for row in deduplicate_rows(evidence.select("timeout", "refused"))
@@ -45,6 +52,7 @@ def detect_unreachable_destinations(evidence: Evidence) -> Iterator[IncidentFind
         row
         for row in failure_rows
         if row.actor not in ("etcd", "vault") and not _NO_ROUTE_PATTERN.search(row.text)
+        if _get_unrouted_ipv6_protocol(row.text) != "udp"
     )
     for (address, kind), rows in group_bursts(
         failure_rows, lambda row: (str(row.keys.get("peer") or ""), row.kind)
@@ -58,11 +66,19 @@ def detect_unreachable_destinations(evidence: Evidence) -> Iterator[IncidentFind
         callers = summarize_names(sorted({row.actor for row in rows} - {""}))
         text = f"connections{f' from {callers}' * bool(callers)} to {address}"
         text += "" if target in address else f" on {target}"
-        text += (
-            f" {'were refused' if kind == 'refused' else 'got no response'} ({format_occurrences(len(rows))})"
-        )
+        if all(_get_unrouted_ipv6_protocol(row.text) for row in rows):
+            outcome = "failed because the caller has no IPv6 route"
+        else:
+            outcome = "were refused" if kind == "refused" else "got no response"
+        text += f" {outcome} ({format_occurrences(len(rows))})"
         details = {"host": host, "port": port} if port.isdecimal() and not is_local else {}
         yield build_finding("no-answer", target, text, rows, kind=kind, count=len(rows), details=details)
+
+
+def _get_unrouted_ipv6_protocol(text: str) -> str:
+    """Return ``tcp`` or ``udp`` if a line reports a missing IPv6 route, and "" otherwise."""
+    match = _NO_IPV6_ROUTE_PATTERN.search(text)
+    return match["protocol"] if match else ""
 
 
 def detect_lost_omni_links(evidence: Evidence) -> Iterator[IncidentFinding]:
