@@ -126,6 +126,8 @@ for gate in c.gates:
         output = m.true
         for a in args:
             output &= a
+    elif gate.op == "xor":
+        output = m.apply("xor", *args)
     else:
         row = [m.true] + [m.false] * gate.k
         for a in args:

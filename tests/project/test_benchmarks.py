@@ -12,6 +12,8 @@ from types import ModuleType
 
 import pytest
 
+from support import needs
+
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "benchmarks"
 NAMES = sorted(path.stem for path in FOLDER.glob("*.py") if path.stem not in ("__main__", "common"))
@@ -53,6 +55,23 @@ def test_benchmark_reports_valid_rows(name: str, runner: ModuleType) -> None:
                 assert any(word in row.note for word in ("budget", "target", "missing")), row
             else:
                 assert row.ratio is not None and row.ratio > 0
+
+
+def test_cudd_baseline_evaluates_xor(
+    runner: ModuleType, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    needs.package("dd.cudd", "dd with CUDD")
+    benchmark = importlib.import_module("availability")
+    events = "".join(
+        f'<define-basic-event name="{name}"><float value="{probability}"/></define-basic-event>'
+        for name, probability in (("a", 0.1), ("b", 0.2))
+    )
+    gate = '<define-gate name="top"><xor><basic-event name="a"/><basic-event name="b"/></xor></define-gate>'
+    (tmp_path / "xor.xml").write_text(
+        f'<opsa-mef><define-fault-tree name="t">{gate}{events}</define-fault-tree></opsa-mef>'
+    )
+    monkeypatch.setattr(benchmark, "DATA", tmp_path)
+    assert benchmark.run_cudd("xor", 600)["p"] == pytest.approx(0.1 * 0.8 + 0.9 * 0.2)
 
 
 def test_summary_includes_machine_and_load() -> None:
