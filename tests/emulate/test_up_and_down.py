@@ -20,7 +20,7 @@ from meshlab.api import embedded
 from meshlab.commands.emulate import app
 from meshlab.emulate import lifecycle, running
 from meshlab.emulate.aws.instances import EmulatedInstance
-from meshlab.emulate.cluster import EmulatedCluster
+from meshlab.emulate.cluster import EmulatedCluster, _build_hardware
 from meshlab.emulate.control import EmulatorNotRunningError, SupervisorClient
 from meshlab.emulate.processes import binaries
 from meshlab.live.talos.client import TalosClient
@@ -84,6 +84,13 @@ def test_aws_region_follows_spec(tmp_path: Path) -> None:
     """Planning a cluster outside us-east-1 needs the zones of its own region."""
     site = Site(name="frankfurt", place="aws-region", region="eu-central-1")
     assert EmulatedCluster(Topology("x", [site]), tmp_path).cloud.settings.region == "eu-central-1"
+
+
+def test_new_instance_has_the_disk_size_of_its_launch(spec: Path) -> None:
+    topology = load(spec)
+    instance = EmulatedInstance("i-1", "a", f"{RACKS}.0.11", {}, b"", root_volume_bytes=200 * 2**30)
+    (disk,) = _build_hardware(topology, topology.machine("rack-1"), instance).disks
+    assert disk.size == 200 * 2**30
 
 
 def test_private_instance_is_unreachable_without_vpn(tmp_path: Path) -> None:

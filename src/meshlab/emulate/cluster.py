@@ -421,10 +421,12 @@ def _build_hardware(
     volume_bytes = sum(sum(w.volumes.values()) for w in topology.workloads if machine_spec.name in w.machines)
     default_size_bytes = 50 * 2**30 if instance else 100e9 + volume_bytes
     system_disk = next((disk for disk in machine_spec.disks if disk.system), Disk("xvda", 0))
+    # The launch request has the current size; the spec is the one that the emulator started with.
+    launched_bytes = instance.root_volume_bytes if instance else None
     disks = tuple(
         DiskSpec(
             disk.name,
-            int(disk.size or default_size_bytes),
+            int((launched_bytes if disk is system_disk else None) or disk.size or default_size_bytes),
             "sata" if disk.medium in ("ssd", "hdd") and not instance else "nvme",
             serial=f"EMU{digest[21:24].hex().upper()}{number}",
             rotational=disk.medium == "hdd",

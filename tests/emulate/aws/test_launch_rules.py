@@ -147,6 +147,7 @@ def test_launch_template_fills_unset_parameters(make_lab: Callable[..., AwsLab])
     assert [(i.private_ip, i.zone, i.user_data) for i in started] == [
         ("10.20.1.11", "us-east-1a", b"machine config")
     ]
+    assert started[0].root_volume_bytes == 50 * 2**30
 
 
 def test_template_user_data_must_be_base64(lab: AwsLab) -> None:

@@ -326,8 +326,8 @@ def test_clock_skew_on_two_nodes(harness: ClusterHarness) -> None:
 
 
 def test_control_plane_disk_resize(harness: ClusterHarness) -> None:
-    # No later test may replace this node: a new emulated instance gets its disk size from the original spec.
-    node = harness.spec.machine("master-1")
+    # A later test replaces this node, whose new instance must have the larger disk.
+    node = harness.spec.machine("master-2")
     larger = replace(node.disks[0], size=2 * node.disks[0].size)
     harness.spec = harness.spec.with_component(replace(node, disks=(larger,)))
     harness.run()

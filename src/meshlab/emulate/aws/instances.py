@@ -48,6 +48,8 @@ class EmulatedInstance:
     """The KMS key for its EBS volumes. None if the launch named no key."""
     talos: str = ""
     """The Talos version of the AMI. Empty for other images."""
+    root_volume_bytes: int | None = None
+    """The size of the root volume at launch. None if the launch stated no size."""
 
 
 MAX_CONSOLE_BYTES = 64 * 1024

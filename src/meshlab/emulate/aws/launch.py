@@ -108,9 +108,11 @@ async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
     type_response = await call_moto("ec2", "DescribeInstanceTypes", InstanceTypes=[instance_type])
     vcpus = int(type_response["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"])
     profile = call.params.get("IamInstanceProfile") or {}
-    kms_key_ids = [
-        mapping.get("Ebs", {}).get("KmsKeyId") for mapping in call.params.get("BlockDeviceMappings") or []
-    ]
+    volumes = {
+        mapping.get("DeviceName"): mapping.get("Ebs", {})
+        for mapping in call.params.get("BlockDeviceMappings") or []
+    }
+    kms_key_ids = [volume.get("KmsKeyId") for volume in volumes.values()]
     for row in result["Instances"]:
         instance_id = row["InstanceId"]
         for parameter in ("DisableApiTermination", "DisableApiStop"):
@@ -123,6 +125,7 @@ async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
             if specification["ResourceType"] == "network-interface" and interfaces:
                 await call_moto("ec2", "CreateTags", Resources=list(interfaces), Tags=specification["Tags"])
         images = (await call_moto("ec2", "DescribeImages", ImageIds=[row["ImageId"]]))["Images"]
+        root_volume_gib = volumes.get(images[0].get("RootDeviceName"), {}).get("VolumeSize")
         instance = EmulatedInstance(
             id=instance_id,
             zone=row["Placement"]["AvailabilityZone"],
@@ -133,6 +136,7 @@ async def launch(call: AwsRequest, context: RuleContext) -> wire.AwsResponse:
             subnet=row.get("SubnetId", ""),
             vcpus=vcpus,
             talos=parse_talos_version(images[0]["Name"]),
+            root_volume_bytes=int(root_volume_gib) * 2**30 if root_volume_gib else None,
             disk_key=next(filter(None, kms_key_ids), None),
             profile=profile.get("Name") or str(profile.get("Arn", "")).rpartition("/")[2] or None,
         )
