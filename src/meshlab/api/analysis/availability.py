@@ -16,6 +16,7 @@ from meshlab.availability.exact.services import (
 )
 from meshlab.model import Topology
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.omissions import list_omissions
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.scope import (
     PARTIAL_RESULT,
@@ -75,6 +76,7 @@ class Availability(Result):
             *availability_notes(self.services),
             *(failover_assumptions(self._topology) if self.includes_applications else self.coverage.notes),
             *self.coverage.not_ready_notes("assumed to be repaired"),
+            *list_omissions(self._topology, "availability"),
         )
 
     @property

@@ -10,6 +10,7 @@ from meshlab.api.arguments import Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, State, Topology
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.model.serving import NO_SERVICES
 from meshlab.simulate.run.steady_state import (
@@ -111,6 +112,7 @@ class SteadyState(Result):
             *(self._observed.notes if self._observed else ()),
             *self.coverage.not_ready_notes(),
             *(failover_assumptions(self._topology) if self.states else (NO_SERVICES,)),
+            *list_omissions(self._topology, "fail"),
         )
 
     def workloads(self) -> pd.DataFrame:

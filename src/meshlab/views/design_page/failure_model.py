@@ -56,6 +56,7 @@ def _describe_machine(topology: Topology, machine: Machine) -> dict[str, Any]:
         "name": machine.name,
         "site": machine.site,
         "zone": machine.zone,
+        "is_worker": machine.role == "worker",
         "about": " · ".join(filter(None, hardware)),
         "runs": services,
     }

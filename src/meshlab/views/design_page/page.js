@@ -95,7 +95,11 @@ function updateAvailability() {
   const lost = services.filter((service) => !service.available).map((service) => service.name);
   const scenario = down.size ? `Without ${formatNames([...down])}` : "With nothing down";
   const verb = lost.length > 1 ? "are" : "is";
-  const outcome = lost.length ? `✖ ${formatNames(lost)} ${verb} unavailable` : "● all services are available";
+  const outages = lost.length ? [`${formatNames(lost)} ${verb} unavailable`] : [];
+  const workers = model.machines.filter((machine) => machine.is_worker);
+  const isDown = (machine) => [machine.name, machine.zone, machine.site].some((name) => failed.has(name));
+  if (workers.length && workers.every(isDown)) outages.unshift("every worker is down");
+  const outcome = outages.length ? `✖ ${outages.join("; ")}` : "● all services are available";
   document.getElementById("verdict").textContent = `${scenario}: ${outcome}.`;
 }
 

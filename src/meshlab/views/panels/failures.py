@@ -12,10 +12,12 @@ from typing import TYPE_CHECKING, Any
 from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
 from meshlab.model.components import LoadBalancer
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.omissions import list_omissions
 from meshlab.reporting.html import html_table
 from meshlab.simulate.run.steady_state import (
     compute_state_with_stopped,
     compute_workload_states,
+    describe_worker_outage,
     find_unknown_services,
 )
 from meshlab.views.panels.components.background import LatestRequestWorker
@@ -157,7 +159,10 @@ class FailurePanel(Panel):
         service_states = ", ".join(
             f"{name} {STATE_SYMBOLS[state]} {state.value}" for name, state, _ in self._select_most_affected()
         )
-        return f"With {failed} down: {service_states}"
+        return f"With {failed} down: {'; '.join(filter(None, (self._describe_workers(), service_states)))}"
+
+    def _describe_workers(self) -> str:
+        return describe_worker_outage(self.topology, self._failed_components)
 
     def _get_diagram_states(self) -> dict[str, State]:
         states = dict(self.states)
@@ -174,11 +179,12 @@ class FailurePanel(Panel):
             (name, "unknown" if name in unknown else make_state_cell(state), margin)
             for name, state, margin in self._select_most_affected()
         ]
-        caption = f"With {failed} down: steady state after failover"
+        caption = f"With {failed} down: {self._describe_workers() or 'steady state after failover'}"
         columns = ["service", "state", "quorum or pods" if self._workload_states else "quorum"]
         notes = [
             *describe_omitted(len(self.states) - len(rows), ".verdicts()"),
             *failover_assumptions(self.topology),
+            *list_omissions(self.topology, "fail"),
         ]
         return html_table("meshlab-verdicts", caption, columns, rows) + "".join(
             f"<p>{escape(note)}</p>" for note in notes

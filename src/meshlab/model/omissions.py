@@ -1,0 +1,180 @@
+"""Name the values of a spec that would matter to a failure analysis, but that it does not model.
+
+Each `Omission` has a threshold, so that a note appears only where the value could change the answer.
+``tests/api/test_no_ignored_input.py`` checks that every other number changes the results that it bears on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Literal
+
+from meshlab.model.sanitize import join_truncated
+from meshlab.model.topology import Topology
+
+Analysis = Literal["fail", "simulate", "availability"]
+_ALL: tuple[Analysis, ...] = ("fail", "simulate", "availability")
+_STEADY: tuple[Analysis, ...] = ("fail", "availability")
+
+_HIGH_LOSS = 0.01
+_LOW_BANDWIDTH_BPS = 10e6
+_SLOW_LINK_S = 0.25
+_DEFAULT_ETCD_QUOTA = 2 * 2**30
+_MIN_CONTROL_PLANE_MEMORY = 2 * 2**30
+_MIN_CONTROL_PLANE_CORES = 2
+_VXLAN_OVERHEAD = 50
+
+
+@dataclass(frozen=True)
+class Omission:
+    """A spec key that some analyses ignore. `find` yields the components in which its value is suspect."""
+
+    key: str
+    analyses: tuple[Analysis, ...]
+    find: Callable[[Topology], Iterable[str]]
+    consequence: str
+
+
+def _find_lossy_links(topology: Topology) -> Iterable[str]:
+    return (link.name for link in topology.links if _HIGH_LOSS <= link.loss < 1)
+
+
+def _find_slow_links(topology: Topology) -> Iterable[str]:
+    return (link.name for link in topology.links if link.latency.mean >= _SLOW_LINK_S)
+
+
+def _find_narrow_links(topology: Topology) -> Iterable[str]:
+    return (link.name for link in topology.links if 0 < link.bandwidth < _LOW_BANDWIDTH_BPS)
+
+
+def _find_narrow_interfaces(topology: Topology) -> Iterable[str]:
+    return (machine.name for machine in topology.machines if 0 < machine.network_rate < _LOW_BANDWIDTH_BPS)
+
+
+def _find_small_mtus(topology: Topology) -> Iterable[str]:
+    """With an overlay, a link that is too narrow already counts as down."""
+    return (link.name for link in topology.links if link.mtu < 1500 and topology.overlay is None)
+
+
+def _find_oversized_pod_mtu(topology: Topology) -> Iterable[str]:
+    path_mtu = (
+        topology.overlay.mtu if topology.overlay else min((link.mtu for link in topology.links), default=1500)
+    )
+    return ["networks"] if topology.networks.pod_mtu > path_mtu - _VXLAN_OVERHEAD else []
+
+
+def _find_slow_voter_disks(topology: Topology) -> Iterable[str]:
+    for group in topology.raft_groups:
+        yield from (voter for voter in group.voters if topology.machine(voter).fsync.mean > group.heartbeat)
+
+
+def _find_short_election_timeouts(topology: Topology) -> Iterable[str]:
+    for group in topology.raft_groups:
+        links = (topology.link_between(a, b) for a in group.voters for b in group.voters if a != b)
+        round_trip_s = 2 * max((link.latency.mean for link in links if link), default=0.0)
+        if group.election < max(group.heartbeat, 2 * round_trip_s) or 0 < group.lease < 2 * round_trip_s:
+            yield group.name
+
+
+def _find_full_databases(topology: Topology) -> Iterable[str]:
+    etcd_groups = (group for group in topology.raft_groups if group.engine == "etcd")
+    return (
+        group.name for group in etcd_groups if group.database_size >= (group.quota or _DEFAULT_ETCD_QUOTA)
+    )
+
+
+def _find_small_control_plane_nodes(topology: Topology) -> Iterable[str]:
+    for node in topology.control_plane:
+        if 0 < node.memory < 0.9 * _MIN_CONTROL_PLANE_MEMORY or 0 < node.cores < _MIN_CONTROL_PLANE_CORES:
+            yield node.name
+
+
+def _find_overcommitted_nodes(topology: Topology) -> Iterable[str]:
+    from meshlab.model.scheduling import place
+
+    return (machine for machine, _ in place(topology).overcommitted) if topology.all_workloads else ()
+
+
+def _find_overfull_disks(topology: Topology) -> Iterable[str]:
+    claimed: dict[str, float] = {}
+    for workload in topology.all_workloads:
+        for machine in workload.machines:
+            claimed[machine] = claimed.get(machine, 0.0) + workload.local_storage()
+    for name, size in claimed.items():
+        if 0 < sum(disk.size for disk in topology.machine(name).disks) < size:
+            yield name
+
+
+def _find_overcommitted_hosts(topology: Topology) -> Iterable[str]:
+    for host in topology.hosts:
+        if 0 < host.memory < sum(machine.memory for machine in topology.machines_in(host.name)):
+            yield host.name
+
+
+def _find_autoscaled_workloads(topology: Topology) -> Iterable[str]:
+    return (workload.name for workload in topology.all_workloads if workload.max_replicas > workload.replicas)
+
+
+def _find_removing_autopilots(topology: Topology) -> Iterable[str]:
+    return (group.name for group in topology.raft_groups if group.dead_server_after)
+
+
+_SEE_LATENCY = "traffic is assumed to get through; see `latency`"
+_SEE_CAPACITY = "see `capacity`"
+OMISSIONS = (
+    Omission("`loss`", _STEADY, _find_lossy_links, _SEE_LATENCY),
+    Omission("`loss`", ("simulate",), _find_lossy_links, "it delays only Raft messages; see `latency`"),
+    Omission("`latency`", _STEADY, _find_slow_links, "no request or heartbeat times out; see `latency`"),
+    Omission("`latency`", ("simulate",), _find_slow_links, "it delays only Raft messages; see `latency`"),
+    Omission("`bandwidth`", _ALL, _find_narrow_links, _SEE_LATENCY),
+    Omission("`network-rate`", _ALL, _find_narrow_interfaces, _SEE_LATENCY),
+    Omission("`mtu`", _ALL, _find_small_mtus, "path MTU discovery is assumed to work"),
+    Omission(
+        "`pod-mtu`", _ALL, _find_oversized_pod_mtu, "large packets are assumed to get through; see `review`"
+    ),
+    Omission(
+        "`fsync`", _STEADY, _find_slow_voter_disks, "the Raft leader is assumed to be stable; see `simulate`"
+    ),
+    Omission(
+        "`election`, `heartbeat` and `lease`",
+        _STEADY,
+        _find_short_election_timeouts,
+        "the Raft leader is assumed to be stable; see `simulate`",
+    ),
+    Omission(
+        "`dead-server-after`", _STEADY, _find_removing_autopilots, "failed voters count towards the quorum"
+    ),
+    Omission("`quota` and `database-size`", _ALL, _find_full_databases, "etcd is assumed to accept writes"),
+    Omission(
+        "`cores` and `memory`",
+        _ALL,
+        _find_small_control_plane_nodes,
+        f"the control plane is assumed to run below the Talos minimum; {_SEE_CAPACITY}",
+    ),
+    Omission(
+        "`cores`, `memory`, `max-pods` and other allocatable amounts",
+        _ALL,
+        _find_overcommitted_nodes,
+        f"pods run on their stated machine although they do not fit; {_SEE_CAPACITY}",
+    ),
+    Omission("`memory`", _ALL, _find_overcommitted_hosts, "its machines are assumed to get all of theirs"),
+    Omission("disk `size`", _ALL, _find_overfull_disks, f"the volumes are assumed to fit; {_SEE_CAPACITY}"),
+    Omission("`max-replicas`", _ALL, _find_autoscaled_workloads, f"autoscalers add no pods; {_SEE_CAPACITY}"),
+)
+
+
+def list_omissions(topology: Topology, analysis: Analysis) -> tuple[str, ...]:
+    """Return a note for each suspect value that an analysis ignores.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> list_omissions(reference(), "fail")
+    ()
+    """
+    notes = []
+    for omission in OMISSIONS:
+        if analysis in omission.analyses and (names := dict.fromkeys(omission.find(topology))):
+            notes.append(f"Not modelled: {omission.key} of {join_truncated(names)}; {omission.consequence}.")
+    return tuple(notes)
