@@ -1,4 +1,4 @@
-"""etcd, kube-apiserver and kube-scheduler on loopback, without kubelets or controllers."""
+"""etcd, kube-apiserver, kube-scheduler and optionally kube-controller-manager on loopback, without kubelets."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -58,6 +58,24 @@ class ControlPlane:
         context = ssl.create_default_context(cadata=ca_pem)
         self.connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=120)
         self._token = token
+        self._ca_pem = ca_pem
+
+    def connect(self) -> ControlPlane:
+        """Return a client with its own connection, for another thread."""
+        return ControlPlane(self.connection.port, self._ca_pem, self._token)
+
+    def watch(self, path: str) -> Iterator[tuple[str, Object]]:
+        """Yield the type and the object of each change, until the server stops. This occupies the connection."""
+        self.connection.timeout = None
+        headers = {"Authorization": f"Bearer {self._token}"}
+        self.connection.request(
+            "GET", f"{path}?watch=true&resourceVersion=0&timeoutSeconds=86400", headers=headers
+        )
+        for line in self.connection.getresponse():
+            event = json.loads(line)
+            if event.get("type", "ERROR") == "ERROR":
+                raise RuntimeError(f"WATCH {path}: {event}")
+            yield event["type"], event["object"]
 
     def call(self, method: str, path: str, body: Object | None = None) -> Any:
         """Send one request and return the decoded response. A relative path is below /api/v1."""
@@ -110,8 +128,13 @@ class ControlPlane:
 
 
 @contextmanager
-def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> Iterator[ControlPlane]:
-    """Run the servers for the duration of the block. Requests by ``reader`` are written to `audit_log`."""
+def control_plane(
+    *, scheduler: bool = True, audit_log: Path | None = None, controller_flags: Sequence[str] = ()
+) -> Iterator[ControlPlane]:
+    """Run the servers for the duration of the block.
+
+    Requests by ``reader`` are written to `audit_log`. kube-controller-manager runs if it is given flags.
+    """
     with TemporaryDirectory() as folder, ExitStack() as stack:
 
         def write(name: str, text: str) -> str:
@@ -182,16 +205,17 @@ def control_plane(*, scheduler: bool = True, audit_log: Path | None = None) -> I
         plane.kubeconfigs = {
             user: write(user, _render_kubeconfig(server, user_token)) for user, user_token in tokens.items()
         }
+        client_flags = (
+            f"--kubeconfig={plane.kubeconfigs['admin']}",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--kube-api-qps=5000",
+            "--kube-api-burst=5000",
+        )
         if scheduler:
-            pid = start(
-                "kube-scheduler",
-                f"--kubeconfig={plane.kubeconfigs['admin']}",
-                "--leader-elect=false",
-                "--secure-port=0",
-                "--kube-api-qps=5000",
-                "--kube-api-burst=5000",
-            )
-            plane.scheduler = psutil.Process(pid)
+            plane.scheduler = psutil.Process(start("kube-scheduler", *client_flags))
+        if controller_flags:
+            start("kube-controller-manager", *client_flags, *controller_flags)
         yield plane
 
 
