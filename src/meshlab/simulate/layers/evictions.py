@@ -60,19 +60,13 @@ class Refusal:
     valid_until: float
 
 
-def index_budgets(topology: Topology) -> dict[str, Budget]:
-    """Return the budget of each workload that has one."""
-    groups: dict[tuple[str, str, str], tuple[DisruptionBudget, list[Workload]]] = {}
-    for workload in topology.all_workloads:
-        limit = workload.disruption_budget or (VAULT_BUDGET if workload.role == "vault" else None)
-        if limit:
-            key = (workload.namespace, "", workload.name)
-            groups.setdefault(key, (limit, []))[1].append(workload)
-    return {
-        workload.name: Budget(f"{namespace}/{name or owner}", limit, tuple(workloads))
-        for (namespace, name, owner), (limit, workloads) in groups.items()
-        for workload in workloads
-    }
+def find_budget(topology: Topology, workload: Workload) -> Budget | None:
+    """Return the budget that selects a workload's pods. One without a name is named after the workload."""
+    limit = workload.disruption_budget or (VAULT_BUDGET if workload.role == "vault" else None)
+    if limit is None:
+        return None
+    members = tuple(topology.platform.list_budget_members(workload))
+    return Budget(f"{workload.namespace}/{limit.name or workload.name}", limit, members)
 
 
 class EvictionApi:
@@ -82,7 +76,6 @@ class EvictionApi:
         self._infrastructure = infrastructure
         self._pods = pods
         self._loop = loop
-        self._budgets = index_budgets(infrastructure.topology)
 
     def list_pods(self, machine: str) -> list[NodePod]:
         """Return the pods that a drain evicts: all but those of DaemonSets and static pods."""
@@ -108,7 +101,7 @@ class EvictionApi:
     def find_refusal(self, target: NodePod) -> Refusal | None:
         """Return why the pod's budget refuses its eviction now, or None if it may be evicted."""
         now = self._loop.now
-        budget = self._budgets.get(target.workload.name)
+        budget = find_budget(self._infrastructure.topology, target.workload)
         if budget is None or (target.binding and target.binding.started_at > now):
             return None
         tracks = {
@@ -120,7 +113,7 @@ class EvictionApi:
         healthy = sum(track.at(now) for track in tracks.values())
         desired = expected - budget.limit.count_allowed_evictions(expected)
         is_ready = tracks[target.pod or _get_process(target)].at(now)
-        if healthy > desired or (not is_ready and (healthy >= desired > 0)):
+        if healthy > desired or (not is_ready and (budget.limit.evicts_unhealthy or healthy >= desired > 0)):
             return None
         change_times = (time for track in tracks.values() for time in track.times if time > now)
         detail = f"{healthy} of {expected} pods ready, {desired} required"

@@ -130,7 +130,7 @@ class PodSimulation(PodHistory):
 
     def create_pod(self, workload: Workload, on_created: Action) -> None:
         """Call `on_created` once a new pod of a workload has passed its admission webhooks."""
-        if self._list_webhook_servers(workload):
+        if self._topology.admission_webhooks_of(workload):
             self._admission.request_pod(workload.name, on_created)
         else:
             on_created(self._loop.now)
@@ -228,7 +228,7 @@ class PodSimulation(PodHistory):
         self._state.remove(pod)
         self._stop(pod, stopped_at, cause)
         self.terminating.setdefault(machine, []).append((workload, min(exited_at, orphaned_at)))
-        if workload.mobility == "zone":
+        if workload.has_attached_volume:
             released_at = min(exited_at, orphaned_at + self._parameters.value("volume.force-detach"))
             # A pod that never got the volume cannot release it.
             self._volume_release_times[pod] = max(released_at, self._volume_release_times.get(pod, 0.0))
@@ -254,13 +254,10 @@ class PodSimulation(PodHistory):
         self._pending.add(pod)
         self._schedule_from(now)
 
-    def _list_webhook_servers(self, workload: Workload) -> tuple[str, ...]:
-        return ()
-
     def _admit(self, name: str, now: float) -> bool:
         """Return whether the webhooks admit a pod of a workload. The first of a series of rejections is an event."""
-        servers = self._list_webhook_servers(self._topology.workload(name))
-        blocker = next((server for server in servers if not self._has_reachable_pod(server, now)), "")
+        servers = self._topology.admission_webhooks_of(self._topology.workload(name))
+        blocker = next((server for server in servers if not self._is_webhook_serving(server, now)), "")
         if not blocker:
             self._rejections.pop(name, None)
         elif name not in self._rejections:
@@ -269,13 +266,17 @@ class PodSimulation(PodHistory):
             self._loop.announce_change()
         return not blocker
 
-    def _has_reachable_pod(self, name: str, now: float) -> bool:
-        for pod in self.list_pods(self._topology.workload(name)):
-            if self.build_ready_track(pod).at(now):
-                contact = self._control.contact.get(self.get_bindings(pod)[-1].machine)
-                if contact is None or contact.at(now):
-                    return True
-        return False
+    def _is_webhook_serving(self, server: str, now: float) -> bool:
+        group = self._topology.platform.get_group(server)
+        pods = (pod for member in group.members for pod in self.list_pods(member))
+        return sum(self._is_reachable(pod, now) for pod in pods) >= group.min_ready
+
+    def _is_reachable(self, pod: Pod, now: float) -> bool:
+        """Return whether a pod is ready and the API server can call it."""
+        if not self.build_ready_track(pod).at(now):
+            return False
+        contact = self._control.contact.get(self.get_bindings(pod)[-1].machine)
+        return contact is None or contact.at(now)
 
     def _find_creation_time(self, time: float) -> float:
         can_create_pods = subtract_track(self._control.responding, self._control.no_pods)

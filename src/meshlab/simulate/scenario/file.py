@@ -7,10 +7,11 @@ from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.model.data_files import data_file
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.formats import check_format
 from meshlab.model.parsing import YAML_LIMITS, parse_yaml, read_text
-from meshlab.model.spec.bundled import data_file, file_or_bundled
+from meshlab.model.spec.bundled import file_or_bundled
 from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UnitError, humanize_duration, parse_with_unit
 from meshlab.simulate.scenario.checks import ScenarioIssue, check_faults, check_initial_leaders
