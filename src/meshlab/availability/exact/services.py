@@ -31,7 +31,7 @@ from meshlab.availability.exact.importance import Importance, compute_importance
 from meshlab.availability.exact.mission import Mission, analyse_mission, outages_per_second
 from meshlab.availability.exact.shapes import ShapeCompiler
 from meshlab.availability.exact.structure import control_plane_formula, structure
-from meshlab.availability.trees.delays import delay_event, replacement_seconds
+from meshlab.availability.trees.delays import list_delay_suffixes
 from meshlab.availability.trees.formula import Formula, find_single_points, list_events, to_failure_circuit
 from meshlab.availability.trees.rates import (
     SAMPLES,
@@ -267,12 +267,8 @@ class _ServiceSolver:
             name for kind in ("site", "zone") for name in shared_components if topology[name].kind == kind
         ]
         trailing_components = [name for name in shared_components if name not in leading_components]
-        delays = sorted({replacement_seconds(workload) for workload in topology.applications})
         return ShapeCompiler(
-            leading_components,
-            trailing_components,
-            len(topology.components),
-            [delay_event("", d).strip() for d in delays],
+            leading_components, trailing_components, len(topology.components), list_delay_suffixes(topology)
         )
 
     def _find_shape(self, service: str, formula: Formula) -> tuple[Formula, dict[str, str]]:
