@@ -48,6 +48,7 @@ nav:
       - python.md
       - capacity-planning.md
       - latency.md
+      - platform.md
       - bring-up.md
       - bind.md
       - post-mortem.md

@@ -84,6 +84,11 @@ SHAPES = {
     "full": lambda: make_rack(
         make_app("large", "w0", 10), make_app("larger", "w1", 11, priority=1), make_app("small", "w2", 3)
     ),
+    "database": lambda: make_rack(
+        make_app("pg", "w0 w1", controller="statefulset", software="cloudnative-pg"),
+        make_app("operator", "w2", software="cloudnative-pg-operator"),
+        make_app("shop", "w1 w2", needs=("pg",)),
+    ),
     "hypervisors": lambda: make_rack(
         make_app("pair", "w0 w1"),
         make_app("single", "w2"),
@@ -188,7 +193,7 @@ def test_mesh_is_down_when_a_site_is_cut_off(name: str, down: tuple[str, ...], s
     )
 
 
-@pytest.mark.parametrize("name", ["workloads", "full", "hypervisors"])
+@pytest.mark.parametrize("name", ["workloads", "full", "hypervisors", "database"])
 def test_engines_agree_on_workload_downtime(name: str) -> None:
     topology = build_shape(name)
     exact = availability(topology)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+import meshlab
 from fakes.platform_exports import (
     import_cluster,
     make_ceph,
@@ -96,6 +97,47 @@ def test_ceph_blocks_below_min_size_but_longhorn_needs_one_replica(tmp_path):
     assert cluster.fail("wk-1", "wk-2").workloads().loc["on-ceph", "cause"] == "storage"
     downtime_s = simulate_downtime_s(cluster, "wk-1", "wk-2")
     assert downtime_s["on-ceph"] > HOUR_S and downtime_s["two"] > HOUR_S and downtime_s["three"] == 0
+
+
+@pytest.mark.parametrize(
+    ("gib", "count", "replicas", "is_enough", "has_advice"),
+    [
+        (400, 3, "3", False, False),
+        (400, 3, "1", True, True),
+        (100, 3, "3", True, False),
+        (300, 2, "2", False, False),
+    ],
+)
+def test_replicas_take_disk_space_on_separate_nodes(tmp_path, gib, count, replicas, is_enough, has_advice):
+    pods = make_pods("db", " ".join(["wk-1"] * count), "StatefulSet", claims=True)
+    cluster = import_cluster(
+        tmp_path, *pods, *make_volumes("db", LONGHORN, count, gib, numberOfReplicas=replicas)
+    )
+    [fit] = (fit for fit in fits(cluster) if fit.machine == "longhorn volumes")
+    assert (fit.used, fit.fits, bool(fit.advice)) == (
+        gib * count * int(replicas) * 2**30,
+        is_enough,
+        has_advice,
+    )
+
+
+def test_ceph_space_is_unknown_until_its_devices_are_stated(tmp_path):
+    wiki = [*make_pods("wiki", "wk-3", claims=True), *make_volumes("wiki", RBD, gib=150)]
+    cluster = import_cluster(tmp_path, *make_ceph(), *wiki)
+    [fit] = (fit for fit in fits(cluster) if fit.machine == "ceph-rbd volumes")
+    assert fit.unknown
+    for worker in cluster.workers:
+        disks = [{"name": "sda", "size": "1TiB", "system": True}, {"name": "sdb", "size": "100GiB"}]
+        cluster = cluster.update(worker, disks=disks)
+    [fit] = (fit for fit in fits(cluster) if fit.machine == "ceph-rbd volumes")
+    assert (fit.fits, fit.used, fit.available) == (False, 450 * 2**30, 300 * 2**30)
+
+
+def test_budget_of_the_osds_lets_one_node_drain(tmp_path):
+    spec = {"selector": {"matchLabels": {"app": "rook-ceph-osd"}}, "maxUnavailable": 1}
+    budget = make_object("policy/v1", "PodDisruptionBudget", "rook-ceph-osd", "rook-ceph", spec=spec)
+    cluster = import_cluster(tmp_path, *make_ceph(osd_nodes="wk-1 wk-1 wk-2 wk-3"), budget)
+    assert cluster.workload("rook-ceph-osd-3").disruption_budget == DisruptionBudget(None, 2, "ceph-osd")
 
 
 def test_per_node_instance_managers_are_one_service(tmp_path):
@@ -205,6 +247,14 @@ def test_fail_closed_webhook_blocks_the_pods_that_it_checks(tmp_path, owner, set
     server = make_pods("guard", "wk-1", owner, "policy")
     cluster = import_cluster(tmp_path, *server, *make_pods("web", "wk-1"), *make_webhook("guard", **settings))
     assert cluster.fail("wk-1").workloads().loc["web", "cause"] == ("webhook" if is_blocked else "")
+
+
+def test_webhook_url_is_not_kept(tmp_path):
+    configuration, _ = make_webhook("guard", clientConfig={"url": "https://hooks.example/s3cr3t"})
+    cluster = import_cluster(tmp_path, configuration)
+    [record] = meshlab.load_snapshot(tmp_path / "cluster.json").get_records("ValidatingWebhookConfiguration")
+    assert "s3cr3t" not in f"{record.data}{dump(cluster)}"
+    assert any("webhookconfiguration" in line.lower() for line in cluster.left_out)
 
 
 def test_webhook_without_its_service_is_matched_by_name(tmp_path):

@@ -37,7 +37,7 @@ class Omission:
 
 
 def _find_lossy_links(topology: Topology) -> Iterable[str]:
-    return (link.name for link in topology.links if _HIGH_LOSS <= link.loss < 1)
+    return (link.name for link in topology.links if link.loss >= _HIGH_LOSS)
 
 
 def _find_slow_links(topology: Topology) -> Iterable[str]:
@@ -159,7 +159,12 @@ OMISSIONS = (
         f"pods run on their stated machine although they do not fit; {_SEE_CAPACITY}",
     ),
     Omission("`memory`", _ALL, _find_overcommitted_hosts, "its machines are assumed to get all of theirs"),
-    Omission("disk `size`", _ALL, _find_overfull_disks, f"the volumes are assumed to fit; {_SEE_CAPACITY}"),
+    Omission(
+        "`storage` and disk `size`",
+        _ALL,
+        _find_overfull_disks,
+        f"the volumes are assumed to fit; {_SEE_CAPACITY}",
+    ),
     Omission("`max-replicas`", _ALL, _find_autoscaled_workloads, f"autoscalers add no pods; {_SEE_CAPACITY}"),
 )
 

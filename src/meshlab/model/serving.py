@@ -112,7 +112,7 @@ def path_components(topology: Topology, a: str, b: str) -> tuple[Component, ...]
     links = tuple({link.name: link for link in directions if link}.values())
     if can_never_connect(topology, source, target) or not (links or same_site):
         return None
-    if any(link.loss >= 1 or exceeds_mtu(topology, link) for link in links):
+    if any(exceeds_mtu(topology, link) for link in links):
         return None
     overlay = topology.overlay
     return links if overlay is None or (same_site and overlay.allow_down_peer_bypass) else (*links, overlay)

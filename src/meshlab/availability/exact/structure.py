@@ -9,9 +9,11 @@ from collections.abc import Iterable, Sequence
 from functools import cached_property
 
 from meshlab.availability.exact.rescheduling import Rescheduling
-from meshlab.availability.trees.formula import AllOf, Formula, Works, all_of, at_least
+from meshlab.availability.trees.delays import promotion_event, promotion_seconds
+from meshlab.availability.trees.formula import AllOf, Formula, Works, all_of, any_of, at_least
 from meshlab.model import Component, MachineGroup, Overlay, RaftGroup, Service, Topology, Workload
 from meshlab.model.components import LoadBalancer
+from meshlab.model.platform.platform import ServingGroup
 from meshlab.model.serving import (
     Conditions,
     control_plane_available,
@@ -68,6 +70,15 @@ class _FormulaBuilder(Conditions[Formula]):
         if workload.is_managed:
             return super().pods_ready(workload, count)
         return self._rescheduling.pods_ready(workload, count)
+
+    def promotion_time_passed(self, machine: str, group: ServingGroup) -> Formula:
+        fallible_domains = (
+            name for name in self._list_failure_domains(machine) if self.topology[name].reliability
+        )
+        seconds = promotion_seconds(group)
+        return all_of(
+            any_of([Works(name), Works(promotion_event(name, seconds))]) for name in fallible_domains
+        )
 
     def all_of(self, parts: Iterable[Formula]) -> Formula:
         return all_of(parts)

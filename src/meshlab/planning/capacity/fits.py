@@ -91,10 +91,30 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
     return (
         *results,
         *map(_check_replica_space, compute_replica_space(topology, local_bytes)),
+        *_check_hosts(topology),
         *_check_pending_pods(topology, placement),
         *_check_network(topology, workloads_by_machine, calculator),
         *_check_node_count(topology),
     )
+
+
+def _check_hosts(topology: Topology) -> Iterator[Fit]:
+    """Compare each hypervisor's size with its machines'. Overcommitting is usual, up to the size of one machine."""
+    for host in topology.hosts:
+        machines = topology.machines_in(host.name)
+        for resource in ("cores", "memory"):
+            available = float(getattr(host, resource))
+            sizes = [float(getattr(machine, resource)) for machine in machines]
+            if not available or sum(sizes) <= available:
+                continue
+            message = (
+                f"the machines on {host.name} have {format_resource_amount(resource, sum(sizes))}, "
+                f"but it has {format_resource_value(resource, available)}"
+            )
+            if max(sizes) > available:
+                yield Fit(host.name, resource, sum(sizes), available, False, message)
+            else:
+                yield Fit(host.name, resource, sum(sizes), available, True, "", advice=message)
 
 
 def _check_replica_space(space: ReplicaSpace) -> Fit:
@@ -115,7 +135,7 @@ def _check_replica_space(space: ReplicaSpace) -> Fit:
     advice = []
     if space.needed > space.available * space.profile.usable_share:
         advice.append(
-            f"{demand}, more than the default limit of {space.profile.usable_share:.0%} of {supply}"
+            f"{demand}, more than the `usable-share` of {space.profile.usable_share:.0%} of {supply}"
         )
     if space.missing_replicas:
         advice.append(f"volumes stay degraded: each replica needs its own node, and there are {space.nodes}")
