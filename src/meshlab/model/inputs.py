@@ -63,6 +63,8 @@ class Measurement:
     source: str
     times: tuple[float, ...] = field(default=(), repr=False, compare=False)
     values: tuple[float, ...] = field(default=(), repr=False, compare=False)
+    spec_machines: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+    """The machines of the spec when the series was read. Any other machine was added later."""
 
 
 @dataclass(frozen=True)

@@ -43,13 +43,13 @@ def shared_server_url(tmp_path_factory):
         yield url
 
 
-def check_forecast(result):
+def check_forecast(result, n_plus_one_days=150):
     assert {key: days_left(result)[key] for key in EXPECTED_DAYS} == pytest.approx(EXPECTED_DAYS, rel=0.02)
     peak = result.usage()["peak"]
     assert [peak["web", "memory"], peak["web", "cores"], peak["wk-1", "cores"]] == pytest.approx(
         [2 * GIB, 0.25, 0.7]
     )
-    assert result.headroom.days == pytest.approx(150, abs=3)
+    assert result.headroom.days == pytest.approx(n_plus_one_days, abs=3)
 
 
 def collect_last_hour(server, folder):
@@ -71,7 +71,8 @@ def test_a_shared_server_needs_a_selector(shared_server_url):
 
 @pytest.mark.long
 def test_a_snapshot_selects_the_cluster_that_has_its_nodes(shared_server_url):
-    check_forecast(analyse_capacity(usage=read_usage(snapshot(), None, shared_server_url)))
+    # The snapshot adds the current use of two nodes: 17 GiB in all, which grows by 0.1 GiB a day.
+    check_forecast(analyse_capacity(usage=read_usage(snapshot(), None, shared_server_url)), 130)
 
 
 @pytest.mark.long

@@ -69,7 +69,9 @@ def test_command_uses_measured_usage_and_limits(tmp_path):
     assert use["web", "memory"] == (3 * GIB, 2 * GIB)
     assert use["web", "cores"] == pytest.approx((0.5, 0.25))
     assert output["headroom"]["days"] == pytest.approx(150, abs=1)  # three pods of 5 GiB fill a node
-    assert output["headroom"]["date"] in CliRunner().invoke(app, arguments).stdout.splitlines()[0]
+    first, second = CliRunner().invoke(app, arguments).stdout.splitlines()[:2]
+    assert "data-db-0" in first  # the volume runs out before N+1 ends
+    assert output["headroom"]["date"] in second
 
 
 @pytest.mark.parametrize(

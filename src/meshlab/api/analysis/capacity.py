@@ -7,9 +7,10 @@ resource is exhausted.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import asdict
-from datetime import date
+from datetime import date, timedelta
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -18,12 +19,15 @@ from meshlab.api import arguments
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import Topology
 from meshlab.model.errors import LiveError
-from meshlab.model.scheduling import n_plus_one
+from meshlab.model.scheduling.excepted_pods import PINNED
 from meshlab.model.scope import compute_scope
 from meshlab.model.topology import UnknownComponent
 from meshlab.planning.capacity import fits, list_workload_sizes, recoveries, summarise_capacity
+from meshlab.planning.capacity.checks import ClusterDemand
+from meshlab.planning.capacity.demand import RESOURCES
+from meshlab.planning.capacity.end_dates import format_amount
 from meshlab.planning.capacity.forecast import iter_sampled_forecasts
-from meshlab.planning.capacity.projection import Headroom, n_plus_one_date, project_topology
+from meshlab.planning.capacity.projection import SINGLE_NODE, find_headroom
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.cost.price_notes import list_bill_notes
 from meshlab.planning.inputs import describe_unused_inputs
@@ -42,8 +46,14 @@ if TYPE_CHECKING:
 
     from meshlab.live.aws.session import AwsSession
     from meshlab.model.scheduling.redundancy import Loss
+    from meshlab.planning.capacity.headroom import Headroom
+    from meshlab.planning.explore.sizing import Sizing
+    from meshlab.planning.progress import Progress
     from meshlab.planning.tables import RangeRow
     from meshlab.views.panels.whatif import WhatIfPanel
+
+MAX_MACHINES_WITH_FIX = 100
+"""For a larger cluster, the search for a fix takes longer than the forecast, so only `size_workers` runs it."""
 
 
 class Capacity(Result):
@@ -54,12 +64,21 @@ class Capacity(Result):
     """
 
     def __init__(
-        self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
+        self,
+        topology: Topology,
+        horizon: float,
+        growth: float,
+        day: date,
+        *,
+        samples: int,
+        seed: int,
+        progress: Progress | None = None,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
         self._topology = topology
         self._horizon_s = horizon
         self._growth_factor = growth
+        self._progress = progress
         self.coverage = compute_scope(topology)
         self._samples = samples
         self._seed = seed
@@ -80,21 +99,32 @@ class Capacity(Result):
         self._fit_summary = summarise_capacity(self._fits, self._resources)
 
     @cached_property
-    def headroom(self) -> Headroom:
-        """The date on which the cluster stops surviving the loss of a node, host or zone."""
-        with NotebookProgressBar("Finding the N+1 date") as bar:
-            return n_plus_one_date(
-                self._topology,
-                horizon=self._horizon_s,
-                day=self._day,
-                growth=self._growth_factor,
-                progress=bar.update,
-            )
+    def _demand(self) -> ClusterDemand:
+        return ClusterDemand(self._topology, self._day, self._growth_factor)
 
     @cached_property
+    def headroom(self) -> Headroom:
+        """The date on which the first node pool stops surviving the loss of a node, host or zone."""
+        with NotebookProgressBar("Finding the N+1 date") as bar:
+            return find_headroom(self._demand, self._horizon_s, progress=self._progress or bar.update)
+
+    @cached_property
+    def _sizing(self) -> Sizing | None:
+        """The fix for each pool; None if no pool needs one, or if the cluster is too large."""
+        headroom = self.headroom
+        needs_fix = any(pool.date or pool.status == SINGLE_NODE for pool in headroom.pools)
+        if not needs_fix or len(self._topology.machines) > MAX_MACHINES_WITH_FIX:
+            return None
+        from meshlab.planning.explore.sizing import size_pools
+
+        with NotebookProgressBar("Sizing the workers") as bar:
+            progress = self._progress or bar.update
+            return size_pools(self._demand, headroom, self._horizon_s, seed=self._seed, progress=progress)
+
+    @property
     def _losses(self) -> tuple[Loss, ...]:
         """The effect of losing each node, host and zone on the first day of the forecast."""
-        return n_plus_one(project_topology(self._topology, self._day, day=self._day))
+        return self._demand.get_losses()
 
     @property
     def fits(self) -> bool | None:
@@ -105,30 +135,79 @@ class Capacity(Result):
 
     @property
     def title(self) -> str:
-        if self._fit_summary.short:
-            return f"Does not fit: {self._fit_summary.short[0]}. {self.headroom.summary}"
-        reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
-        fit_text = "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
-        summary = f"{self.headroom.summary}. {fit_text}"
-        # DAYS is days per year. A "generic" size is a default estimate, not this cluster's.
-        first_runout = next(
-            (
-                runout
-                for runout in self._runouts
-                if runout.p50 < MOST_YEARS * DAYS and not runout.resource.generic
-            ),
-            None,
-        )
-        if first_runout is None:
-            return summary
-        subject = f"{first_runout.resource.resource} of {first_runout.resource.subject}"
-        return f"{summary}. First to run out: {subject}, in {years(first_runout.p50)}"
+        return ". ".join(self._list_findings())
+
+    def _list_findings(self) -> list[str]:
+        """Return the answer, one sentence each: whatever fails first, and then the rest."""
+        headroom = self.headroom
+        findings = [(headroom.days, headroom.summary)]
+        if shortages := self._list_shortages():
+            findings.append((0.0, f"Does not fit: {shortages[0]}"))
+        if runout := self._find_first_runout():
+            resource = runout.resource
+            when = f"in {years(runout.p50)}"
+            if runout.p50 <= (date.max - self._day).days:
+                when += f", around {self._day + timedelta(runout.p50)}"
+            sentence = f"First to run out: {resource.resource} of {resource.subject}, {when}"
+            # Beyond the horizon, a runout does not limit the answer.
+            is_within_horizon = runout.p50 <= self._horizon_s / 86_400
+            if is_within_horizon and runout.p50 < headroom.days:
+                sentence += f"; then {resource.consequence}"
+            if runout.p50 < headroom.days or headroom.days == math.inf:
+                findings.append((runout.p50 if is_within_horizon else math.inf, sentence))
+        sentences = [sentence for _, sentence in sorted(findings, key=lambda finding: finding[0])]
+        if not self._fit_summary.short and headroom.status != "lost":
+            reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
+            sentences.append(
+                "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
+            )
+        return sentences
+
+    def _list_shortages(self) -> list[str]:
+        """Return what does not fit today, without the Pending pods that are exceptions."""
+        excepted = {pods.workload for pods in self.headroom.exceptions if pods.kind != PINNED}
+        reasons = {fit.reason for fit in self._fits if fit.machine in excepted}
+        return [text for text in self._fit_summary.short if text not in reasons]
+
+    def _find_first_runout(self) -> Runout | None:
+        """Return the resource that runs out first. The measured CPU and memory of nodes are part of the N+1 date."""
+        dated_nodes = {name for pool in self.headroom.pools if pool.date for name in pool.machines}
+        for runout in self._runouts:
+            resource = runout.resource
+            # DAYS is days per year. A "generic" size is a default estimate, not this cluster's.
+            if runout.p50 >= max(MOST_YEARS * DAYS, self._horizon_s / 86_400):
+                break
+            is_dated = (
+                resource.subject in dated_nodes
+                and resource.resource in RESOURCES
+                and resource.rests_on == "measured"
+            )
+            if resource.fits and not resource.generic and not is_dated:
+                return runout
+        return None
+
+    def _list_fix_lines(self) -> list[str]:
+        if self._sizing:
+            return [*self._sizing.fix_lines, *self._sizing.pool_lines]
+        if self.headroom.date:
+            return ["For the fix and its price, run `meshlab explore` or size_workers()"]
+        return []
+
+    def _describe_verdict(self) -> str:
+        """Return whether everything fits today. That is not claimed beside a lack of N+1 capacity."""
+        if self.headroom.status == "lost" and not self._fit_summary.short:
+            return "no N+1 capacity today"
+        return self._fit_summary.verdict
 
     @property
     def notes(self) -> Sequence[str]:
+        maxima = self.headroom.maxima
         return (
+            *self._list_fix_lines(),
             *self.coverage.notes,
-            *(f"Does not fit: {text}" for text in self._fit_summary.short[1:]),
+            *self.headroom.exception_lines,
+            *([maxima.summary] if maxima and not self.headroom.autoscaling else []),
+            *(f"Does not fit: {text}" for text in self._list_shortages()[1:]),
             *(f"Unknown: {text}" for text in self._fit_summary.unknown),
             *(f"Warning: {text}" for text in self._collect_warnings()),
             *self._collect_notes(),
@@ -154,8 +233,11 @@ class Capacity(Result):
             *describe_unused_inputs(self._topology),
             *usage_notes(self._usage, self._day, self._horizon_s / 86_400),
         ]
-        if "measured on nodes" in self.headroom.basis:
-            notes.append("requests are assumed to grow at the rate measured on the nodes")
+        if unexplained := [format_amount(*pair) for pair in self.headroom.unexplained]:
+            notes.append(
+                f"the nodes use {' and '.join(unexplained)} beyond their pods' series and requests; "
+                "this is assumed to move with the pods"
+            )
         if self.headroom.basis and self.headroom.without_growth:
             notes.append(
                 f"no CPU or memory growth data, held constant: {format_name_list(self.headroom.without_growth)}"
@@ -180,13 +262,19 @@ class Capacity(Result):
         """Return the JSON document of ``meshlab capacity``."""
         at_risk = self.headroom.date or self.headroom.quorum_lost or self.headroom.autoscaling
         recovery = recoveries(self._topology, samples=self._samples, seed=self._seed)
+        headroom = self.headroom.to_dict()
+        if self._sizing:
+            headroom["pools"] = [pool.to_dict() for pool in self._sizing.pools]
         return {
+            "answer": self._list_findings(),
+            "fix": self._sizing and self._sizing.fix and self._sizing.fix.to_dict(),
+            "advice": self._list_fix_lines(),
             "day": self._day.isoformat(),
             "horizon_s": self._horizon_s,
             "worlds": self._samples,
             "seed": self._seed,
-            "headroom": self.headroom.to_dict(),
-            "verdict": self._fit_summary.verdict,
+            "headroom": headroom,
+            "verdict": self._describe_verdict(),
             "does_not_fit": [asdict(fit) for fit in self._fits if not fit.fits],
             "shortages": list(self._fit_summary.short),
             "not_known": list(self._fit_summary.unknown),
@@ -203,6 +291,36 @@ class Capacity(Result):
             "resources": [resource.to_dict() for resource in self._resources],
             "recoveries": [estimate.to_dict() for estimate in recovery],
         }
+
+    def pools(self) -> pd.DataFrame:
+        """Return one row per node pool, earliest first: when its N+1 capacity ends, why, and the fix."""
+        advice = {pool.headroom.name: pool.advice for pool in self._sizing.pools} if self._sizing else {}
+        rows = (
+            (
+                pool.name,
+                len(pool.machines),
+                pool.status,
+                pool.date,
+                pool.resource,
+                pool.limited_by,
+                advice.get(pool.name, ""),
+            )
+            for pool in self.headroom.pools
+        )
+        columns = {
+            "nodes": int,
+            "status": str,
+            "date": "datetime64[s]",
+            "resource": str,
+            "limited_by": str,
+            "fix": str,
+        }
+        return build_frame(rows, {"pool": str, **columns})
+
+    def exceptions(self) -> pd.DataFrame:
+        """Return the pods that N+1 leaves out because they are pinned, already Pending or expendable."""
+        rows = ((pods.workload, pods.kind, pods.pods, pods.reason) for pods in self.headroom.exceptions)
+        return build_frame(rows, {"workload": str, "kind": str, "pods": int, "reason": str})
 
     def n_plus_one(self) -> pd.DataFrame:
         """Return, for the loss of each node, host and zone today, how many pods move or stay Pending, and why."""

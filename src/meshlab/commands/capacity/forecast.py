@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import date, timedelta
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -80,7 +79,8 @@ def capacity(
     if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
         raise InputError.single(plot, "unknown image format", "use .png, .svg or .pdf")
     ensure_writable(plot)
-    topology = load_topology(spec)
+    with show_activity("reading the spec"):
+        topology = load_topology(spec)
     day = parse_date_option("--on", on)
     horizon_s = parse_horizon(horizon)
     history_s = parse_duration_option("--history", history, "for example 90d")
@@ -99,8 +99,10 @@ def capacity(
                 day=day,
                 progress=progress,
             )
-    with errors_as_options(), show_activity("forecasting"):
-        result = Capacity(topology, horizon_s, 1.0, day or today(), samples=samples, seed=seed)
+    with errors_as_options(), progress_bar("forecasting") as progress:
+        result = Capacity(
+            topology, horizon_s, 1.0, day or today(), samples=samples, seed=seed, progress=progress
+        )
         document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
     if plot:
         figure: Any = result.plot()
@@ -130,20 +132,17 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
     listed_resources = [
         resource for resource in resources if verbose or _get_days_left(resource)[0] <= cutoff_days
     ]
-    yield headline
-    yield from [f"does not fit: {problem}" for problem in forecast["shortages"]] or [forecast["verdict"]]
-    # A "generic" size is a default estimate, not this cluster's.
-    non_generic_resources = [resource for resource in listed_resources if not resource["generic"]]
-    if non_generic_resources:
-        runout = non_generic_resources[0]
-        median_days = _get_days_left(runout)[1]
-        start = date.fromisoformat(forecast["day"])
-        if median_days <= min(cutoff_days, (date.max - start).days):
-            runout_date = start + timedelta(median_days)
-            time_left = _format_time_left(runout)
-            yield f"first to run out: {runout['resource']} of {runout['subject']}, {time_left}, around {runout_date}"
+    yield from _format_answer(forecast)
     for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
         yield from (f"{label}: {text}" for text in forecast[key] if text != headline)
+    yield from format_section(
+        "N+1 by node pool", ["pool", "nodes", "N+1", "limited by"], _list_pool_rows(forecast)
+    )
+    rows = [
+        [pods["workload"], str(pods["pods"]), pods["kind"], pods["reason"]]
+        for pods in forecast["headroom"]["exceptions"]
+    ]
+    yield from format_section("exceptions to N+1", ["workload", "pods", "kind", "reason"], rows)
     columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]
     rows = [
         [
@@ -193,6 +192,39 @@ def _format_forecast(forecast: Document, horizon: str, verbose: bool) -> Iterato
         for resource in forecast["recoveries"]
     ]
     yield from format_section("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)
+
+
+def _format_answer(forecast: Document) -> Iterator[str]:
+    """Yield whatever fails first, the fix, and then the other findings."""
+    first_finding, *other_findings = forecast["answer"]
+    headline = forecast["headroom"]["summary"]
+    if first_finding != headline:
+        yield from (first_finding, headline)
+    else:
+        yield headline
+    yield from forecast["advice"]
+    yield from (finding for finding in other_findings if finding != headline)
+    mentioned = " ".join(forecast["answer"])
+    yield from (f"does not fit: {text}" for text in forecast["shortages"] if text not in mentioned)
+    if (maxima := forecast["headroom"]["maxima"]) and maxima["summary"] not in mentioned:
+        yield maxima["summary"]
+
+
+def _list_pool_rows(forecast: Document) -> list[list[str]]:
+    """Return a row per pool, or none if the headline describes the only one."""
+    pools = forecast["headroom"]["pools"]
+    results = {"lost": "lost today", "no-growth-data": "holds today", "single-node": "single node"}
+    return [
+        [
+            pool["name"],
+            str(len(pool["machines"])),
+            f"ends on {pool['date']}"
+            if pool["status"] == "ends"
+            else results.get(pool["status"], pool["status"]),
+            f"{pool['resource'] or 'placement rules'} ({pool['limited_by']})" if pool["date"] else "-",
+        ]
+        for pool in (pools if len(pools) > 1 else ())
+    ]
 
 
 def _format_usage_row(row: Document) -> list[str]:

@@ -47,6 +47,7 @@ IMPORT_GAP_DESCRIPTIONS = {
     NODE_STATES: "node conditions that the import could not read",
     WORKLOADS: "workloads that the import could not read",
 }
+DEFAULT_SPREAD_WEIGHT = 0.5
 _PLACEMENT_KEYS = ("cores", "memory", "replicas", "volume", "affinity")
 _DAEMON_TOLERATIONS = tuple(
     f"node.kubernetes.io/{name}"
@@ -418,17 +419,15 @@ class CompiledCluster:
                     term.honor_taints and not workload.tolerates_lost_node,
                 )
             )
-        if (
-            not workload.spread
-            and workload.replicas > 1
-            and workload.controller in ("deployment", "statefulset")
-        ):
-            # kube-scheduler's built-in constraints prefer other nodes and zones for the pods of one controller.
-            for domains in (self.domains("node"), self.domains("zone")):
-                if domains.size > 1:
-                    template.preferences.append(
-                        (self._register_group(frozenset((workload_index,))), domains, 0.5)
-                    )
+        for domains in self.list_default_spread(workload) if workload.replicas > 1 else ():
+            group = self._register_group(frozenset((workload_index,)))
+            template.preferences.append((group, domains, DEFAULT_SPREAD_WEIGHT))
+
+    def list_default_spread(self, workload: Workload) -> list[Domains]:
+        """Return the domains over which kube-scheduler's built-in constraints prefer to spread a workload's pods."""
+        if workload.spread or workload.controller not in ("deployment", "statefulset"):
+            return []
+        return [domains for domains in (self.domains("node"), self.domains("zone")) if domains.size > 1]
 
 
 def _validate_scale(scale: Scale, topology: Topology) -> None:

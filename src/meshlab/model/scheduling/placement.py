@@ -28,11 +28,12 @@ CAUSES = {
     "insufficient-cores": "with insufficient CPU",
     "insufficient-pods": "at the pod limit",
 }
-_PINNED_REASONS = {
+PINNED_REASONS = {
     "local-volume": "its local volume is on a lost node",
     "zonal-volume": "its volume is in a zone with no node left",
     "no-controller": "no controller recreates it",
     "not-evicted": "it tolerates an unreachable node indefinitely",
+    "selected-nodes-lost": "its node selector, affinity or device matches only lost nodes",
 }
 
 
@@ -43,6 +44,15 @@ class Move(NamedTuple):
     replica: int
     source: str
     target: str
+
+
+class UnscheduledPod(NamedTuple):
+    """A pod that no node accepts, by the indices of its workload and of its last node (`UNBOUND`: it had none)."""
+
+    workload: int
+    home: int
+    insufficient: tuple[str, ...]
+    """The resources that otherwise suitable nodes lack."""
 
 
 @dataclass(frozen=True)
@@ -57,12 +67,12 @@ class Pending:
     @property
     def insufficient(self) -> tuple[str, ...]:
         """The resources that otherwise suitable nodes lack."""
-        return tuple(c.removeprefix("insufficient-") for c, _ in self.causes if c.startswith("insufficient-"))
+        return _list_insufficient(cause for cause, _ in self.causes)
 
     @property
     def pinned(self) -> bool:
         """Whether the pods are tied to lost nodes, so that spare capacity would not help."""
-        return any(cause in _PINNED_REASONS for cause, _ in self.causes)
+        return any(cause in PINNED_REASONS for cause, _ in self.causes)
 
     def __str__(self) -> str:
         return f"{self.pods} {'pod' if self.pods == 1 else 'pods'} of {self.workload} ({self.reason})"
@@ -93,6 +103,11 @@ class Placement:
         running = sum(map(len, self._state.pods))
         pending = sum(group.pods for group in self.pending)
         return f"<Placement: {running} pods running, {pending} Pending>"
+
+    @property
+    def cluster(self) -> CompiledCluster:
+        """The nodes and pod templates by index."""
+        return self._cluster
 
     def scheduler(self) -> Scheduler:
         """Return a mutable copy of the state."""
@@ -145,6 +160,18 @@ class Placement:
             )
             for (w, cause_counts), pods in counts.items()
         )
+
+    def list_unscheduled(self) -> list[UnscheduledPod]:
+        """Return the pods that the last step tried to schedule in vain."""
+        state = self._state
+        insufficient: dict[tuple[int, int], tuple[str, ...]] = {}
+        pods = []
+        for pod in sorted(self._previous_nodes):
+            if pod in state.homes and pod not in self._pinned_causes:
+                if (key := state.get_equivalence_key(pod)) not in insufficient:
+                    insufficient[key] = _list_insufficient(state.causes(pod))
+                pods.append(UnscheduledPod(pod[0], state.homes[pod], insufficient[key]))
+        return pods
 
     @cached_property
     def unknown(self) -> tuple[str, ...]:
@@ -276,9 +303,13 @@ def _lookup_index(index_by_name: Mapping[str, int], name: str) -> int:
     return index_by_name[name]
 
 
+def _list_insufficient(causes: Iterable[str]) -> tuple[str, ...]:
+    return tuple(cause.removeprefix("insufficient-") for cause in causes if cause.startswith("insufficient-"))
+
+
 def _describe_causes(causes: tuple[tuple[str, int], ...], node_count: int) -> str:
-    if causes and causes[0][0] in _PINNED_REASONS:
-        return _PINNED_REASONS[causes[0][0]]
+    if causes and causes[0][0] in PINNED_REASONS:
+        return PINNED_REASONS[causes[0][0]]
     descriptions = (
         f"{count} {CAUSES.get(cause) or 'with ' + cause.replace('-', ' ', 1)}"
         for cause, count in reversed(causes)
@@ -314,24 +345,26 @@ def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -
     ('', 'master-2', 'master-3')
     """
     if scale != 1.0:
-        return _place(CompiledCluster(topology, scale), reschedule)
+        return place_compiled(CompiledCluster(topology, scale), reschedule)
     if id(topology) not in _PLACEMENT_CACHE:
-        _PLACEMENT_CACHE[id(topology)] = _place(CompiledCluster(topology), False)
+        _PLACEMENT_CACHE[id(topology)] = place_compiled(CompiledCluster(topology), False)
         weakref.finalize(topology, _PLACEMENT_CACHE.pop, id(topology), None)
     cached = _PLACEMENT_CACHE[id(topology)]
-    return _place(CompiledCluster(topology), True) if reschedule and cached.overcommitted else cached
+    return place_compiled(CompiledCluster(topology), True) if reschedule and cached.overcommitted else cached
 
 
 def place_on_ready_nodes(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
     """Return the result of `place` with the NotReady nodes lost and their pods rescheduled."""
     if not topology.not_ready:
         return place(topology, scale, reschedule=reschedule)
-    return _place(CompiledCluster(topology, scale), reschedule, topology.not_ready).after_loss(
-        topology.not_ready
-    )
+    cluster = CompiledCluster(topology, scale)
+    return place_compiled(cluster, reschedule, topology.not_ready).after_loss(topology.not_ready)
 
 
-def _place(cluster: CompiledCluster, reschedule: bool, unavailable_machines: Iterable[str] = ()) -> Placement:
+def place_compiled(
+    cluster: CompiledCluster, reschedule: bool, unavailable_machines: Iterable[str] = ()
+) -> Placement:
+    """Place every pod as `place` does. Unavailable machines keep their stated pods and accept no others."""
     scheduler = Scheduler(cluster)
     templates = cluster.templates
     scheduler.open[[cluster.node_index[name] for name in unavailable_machines]] = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -10,6 +11,7 @@ from typing import Any
 from meshlab.model.components import is_specified
 from meshlab.model.errors import MeshlabError
 from meshlab.model.scheduling.compiled import Scale
+from meshlab.model.scheduling.excepted_pods import ALREADY_PENDING, EXPENDABLE, PINNED, ExceptionRules
 from meshlab.model.scheduling.placement import Pending, Placement, place_on_ready_nodes
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.topology import Topology
@@ -27,10 +29,12 @@ class Loss:
     moved
         How many pods run again on another node.
     pending
-        Pods that no remaining node accepts, including those that were Pending before.
-    pinned
-        Pods tied to the lost nodes, for example by a local volume. They do not affect `survives`, because no spare
-        capacity would help them.
+        Pods that no remaining node accepts, including those that were Pending before for lack of capacity.
+    pinned, already_pending, expendable
+        The exceptions, which do not affect `survives`: pods tied to the lost nodes, such as by a local volume or a
+        hostname selector; pods that were Pending before for another reason; and Pending pods of negative priority.
+    overloaded
+        The resources whose measured use does not fit on the remaining nodes. Only capacity forecasts set it.
     below_minimum, unavailable
         Workloads left with too few pods to serve; the latter adds those that depend on them.
     quorum
@@ -55,13 +59,16 @@ class Loss:
     may_rebind: tuple[str, ...] = ()
     below_minimum: tuple[str, ...] = ()
     all_nodes_known: bool = True
+    already_pending: tuple[Pending, ...] = ()
+    expendable: tuple[Pending, ...] = ()
+    overloaded: tuple[str, ...] = ()
 
     @property
     def survives(self) -> bool | None:
         """Whether etcd keeps its quorum and every pod that can move runs again; None if that is unknown."""
         if not self.all_nodes_known:
             return None
-        if self.pending or not self.quorum:
+        if self.pending or self.overloaded or not self.quorum:
             return False
         return None if self.unknown or self.may_rebind else True
 
@@ -71,7 +78,7 @@ class Loss:
         lacks_capacity = any(
             pods.insufficient or pods.workload in self.below_minimum for pods in self.pending
         )
-        if lacks_capacity and self.all_nodes_known:
+        if (lacks_capacity or self.overloaded) and self.all_nodes_known:
             return False
         return None if self.unknown else True
 
@@ -81,7 +88,10 @@ class Loss:
         parts = [] if self.quorum else ["etcd loses quorum, so no pod is rescheduled"]
         for label, items in (
             ("Pending", self.pending),
+            ("insufficient at measured use", self.overloaded),
             ("cannot move", self.pinned),
+            ("already Pending", self.already_pending),
+            ("expendable", self.expendable),
             ("unavailable", self.unavailable),
             ("unknown", self.unknown),
             ("may be bound to a lost node again", self.may_rebind),
@@ -93,9 +103,13 @@ class Loss:
     def to_dict(self) -> dict[str, Any]:
         """Return the row as JSON data."""
         data = {key: list(value) if isinstance(value, tuple) else value for key, value in vars(self).items()}
-        for key in ("pending", "pinned"):
+        for key in ("pending", "pinned", "already_pending", "expendable"):
             data[key] = [vars(pods) | {"causes": dict(pods.causes)} for pods in data[key]]
         return data | {"survives": self.survives, "has_capacity": self.has_capacity, "reason": self.reason}
+
+
+# Keyed by identity, because hashing a large topology is slow.
+_TABLE_CACHE: dict[int, tuple[Loss, ...]] = {}
 
 
 def first_few(items: Sequence[object], limit: int = 3) -> str:
@@ -105,8 +119,8 @@ def first_few(items: Sequence[object], limit: int = 3) -> str:
     )
 
 
-def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> Iterator[Loss]:
-    """Yield the rows of `n_plus_one` one at a time."""
+def group_by_domain(topology: Topology, domains: Sequence[str]) -> dict[tuple[str, str], list[str]]:
+    """Return the machines of each failure domain, by its kind and name."""
     members: dict[tuple[str, str], list[str]] = defaultdict(list)
     for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
         if domain not in _MACHINE_FIELD_BY_DOMAIN:
@@ -116,6 +130,26 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
         for machine in topology.machines:
             if name := getattr(machine, _MACHINE_FIELD_BY_DOMAIN[domain]):
                 members[domain, name].append(machine.name)
+    return dict(members)
+
+
+def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> Iterator[Loss]:
+    """Yield the rows of `n_plus_one` one at a time."""
+    is_default_table = tuple(domains) == DOMAINS and scale == 1.0
+    if is_default_table and id(topology) in _TABLE_CACHE:
+        yield from _TABLE_CACHE[id(topology)]
+        return
+    losses = []
+    for loss in _compute_losses(topology, domains, scale):
+        losses.append(loss)
+        yield loss
+    if is_default_table:
+        _TABLE_CACHE[id(topology)] = tuple(losses)
+        weakref.finalize(topology, _TABLE_CACHE.pop, id(topology), None)
+
+
+def _compute_losses(topology: Topology, domains: Sequence[str], scale: Scale) -> Iterator[Loss]:
+    members = group_by_domain(topology, domains)
     initial_placement = place_on_ready_nodes(topology, scale, reschedule=True)
     dependents = defaultdict(list)
     for name, dependencies in (
@@ -130,6 +164,8 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
         topology, initial_placement, {pods.workload for pods in initial_placement.pending}
     )
     all_nodes_known = not compute_scope(topology).reasons(NODES)
+    rules = ExceptionRules.from_placement(topology, initial_placement)
+    initial_pods = rules.classify_initial(initial_placement.pending, already_down)
     for (domain, name), machines in members.items():
         failed_machines = {*machines, *topology.not_ready}
         placement = initial_placement.after_loss(machines)
@@ -144,20 +180,29 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
         failed_etcd_groups = {group.name for group in groups_without_quorum if group.engine == "etcd"}
         below_minimum = already_down | _find_workloads_below_minimum(topology, placement, affected_workloads)
         unavailable_names = _with_dependents(below_minimum | failed_etcd_groups, dependents)
+        pods = initial_pods + rules.classify(
+            placement.pending[len(initial_placement.pending) :], failed_machines
+        )
         yield Loss(
             domain,
             name,
             tuple(machines),
             moved=sum(bool(move.target) for move in placement.moves),
-            pending=tuple(pods for pods in placement.pending if not pods.pinned),
-            pinned=tuple(pods for pods in placement.pending if pods.pinned),
+            pending=_select_kind(pods, ""),
+            pinned=_select_kind(pods, PINNED),
             unavailable=tuple(sorted(unavailable_names & workloads)),
             below_minimum=tuple(sorted(below_minimum & workloads)),
             quorum=not failed_etcd_groups,
             unknown=placement.unknown + (unknown_hosts if domain == "host" else ()),
             may_rebind=placement.may_rebind,
             all_nodes_known=all_nodes_known,
+            already_pending=_select_kind(pods, ALREADY_PENDING),
+            expendable=_select_kind(pods, EXPENDABLE),
         )
+
+
+def _select_kind(classified_pods: list[tuple[str, Pending]], wanted_kind: str) -> tuple[Pending, ...]:
+    return tuple(pods for kind, pods in classified_pods if kind == wanted_kind)
 
 
 def _find_workloads_below_minimum(topology: Topology, placement: Placement, names: set[str]) -> set[str]:

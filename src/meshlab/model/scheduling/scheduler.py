@@ -19,7 +19,7 @@ from meshlab.model.scheduling.compiled import Array, CompiledCluster, PodTemplat
 Pod = tuple[int, int]
 """Workload index and replica number."""
 UNBOUND = -1
-_MAX_NODES_FOR_VICTIM_COMPARISON = 20
+MAX_NODES_FOR_VICTIM_COMPARISON = 20
 """In larger clusters, preemption takes the first node with victims of the lowest priority."""
 
 
@@ -228,7 +228,7 @@ class Scheduler:
         for node in nodes[fits_by_tier[:, nodes].argmax(axis=0).argsort(kind="stable")].tolist():
             if victims := self._select_victims(pod, node):
                 options.append((templates[victims[0][0]].tier, len(victims), node, victims))
-                if len(self.open) > _MAX_NODES_FOR_VICTIM_COMPARISON:
+                if len(self.open) > MAX_NODES_FOR_VICTIM_COMPARISON:
                     break
         if not options:
             return []

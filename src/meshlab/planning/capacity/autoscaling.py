@@ -1,38 +1,80 @@
-"""Check whether the cluster has capacity for its autoscaled workloads at their maximum size.
-
-The criterion is N+1 capacity: all pods still fit after the loss of any one failure domain (node, host or zone).
-"""
+"""Check whether the cluster has capacity for its autoscaled workloads at their maximum size."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
 
-from meshlab.model import Topology
 from meshlab.model.sanitize import join_truncated
 
+if TYPE_CHECKING:
+    from meshlab.planning.capacity.checks import CapacityCheck, ClusterDemand
 
-def check_autoscaling_capacity(topology: Topology, domains: Sequence[str]) -> str:
-    """Return a sentence if N+1 capacity is lost with every autoscaler at its maximum; otherwise an empty string."""
-    from meshlab.model.scheduling import survives
 
-    max_pods = sum(machine.max_pods for machine in topology.machines)
-    scaled_workloads = {}
-    for workload in topology.applications:
-        added_replicas = min(workload.max_replicas - workload.replicas, max_pods)
-        if added_replicas > 0:
-            replicas = workload.replicas + added_replicas
-            unscheduled = workload.unscheduled + added_replicas
-            scaled_workloads[workload.name] = replace(workload, replicas=replicas, unscheduled=unscheduled)
-    if not scaled_workloads:
-        return ""
-    scaled_topology = replace(
-        topology, components=tuple(scaled_workloads.get(component.name, component) for component in topology)
+@dataclass(frozen=True)
+class AutoscalerMaxima:
+    """Today's capacity with every autoscaled workload at its ``max-replicas``.
+
+    `workloads` holds the name, the current and the maximum replicas of each. `fits` tells whether all pods can be
+    scheduled without a loss, and `n_plus_one` after any single loss. Each is None if it is unknown.
+    """
+
+    workloads: tuple[tuple[str, int, int], ...]
+    fits: bool | None
+    n_plus_one: bool | None
+
+    @property
+    def summary(self) -> str:
+        """The result as a sentence."""
+        maxima = join_truncated((f"{maximum} replicas of {name}" for name, _, maximum in self.workloads), 3)
+        condition = f"if the autoscalers reach their maximum ({maxima})"
+        if self.fits is False:
+            return f"There is no N+1 capacity {condition}, and the pods do not fit even without a loss"
+        if self.n_plus_one is False:
+            return f"There is no N+1 capacity {condition}" + (
+                ", but the pods fit without a loss" if self.fits else ""
+            )
+        if self.n_plus_one is None:
+            return f"It is unknown whether the pods fit {condition}"
+        return f"N+1 capacity also holds today {condition}"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        keys = ("workload", "replicas", "max_replicas")
+        return {
+            "workloads": [dict(zip(keys, workload, strict=True)) for workload in self.workloads],
+            "fits": self.fits,
+            "n_plus_one": self.n_plus_one,
+            "summary": self.summary,
+        }
+
+
+def check_autoscaler_maxima(
+    demand: ClusterDemand, check: CapacityCheck, *, proves_capacity: bool, proves_shortage: bool
+) -> AutoscalerMaxima | None:
+    """Schedule the maximum replicas at today's requests and measured use. Return None if nothing can scale up.
+
+    The last two arguments tell whether the spec is complete enough for either verdict.
+    """
+    import numpy as np
+
+    from meshlab.planning.capacity.checks import MEDIAN
+
+    workloads = demand.topology.all_workloads
+    autoscaled = tuple((w.name, w.replicas, w.max_replicas) for w in workloads if w.max_replicas > w.replicas)
+    if not autoscaled:
+        return None
+    max_pods = sum(machine.max_pods for machine in demand.topology.machines)
+    added_replicas = np.array(
+        [min(max(w.max_replicas - w.replicas, 0), max_pods) for w in workloads], np.int64
     )
-    if survives(scaled_topology, domains, capacity_only=True) is not False:
-        return ""
-    maxima = join_truncated(
-        (f"{component.max_replicas} replicas of {component.name}" for component in scaled_workloads.values()),
-        3,
-    )
-    return f"There is no N+1 capacity if the autoscalers reach their maximum ({maxima})"
+    shortfalls = []
+    for basis in demand.get_growth(MEDIAN).bases:
+        sizes = check.get_sizes(basis, MEDIAN, 0)._replace(added_replicas=added_replicas)
+        shortfalls += [check.pods.find_shortfall(sizes), check.find_shortfall(basis, MEDIAN, 0)]
+
+    def judge(is_short: bool) -> bool | None:
+        return not is_short if (proves_shortage if is_short else proves_capacity) else None
+
+    fits = judge(any(shortfall and not shortfall.domain for shortfall in shortfalls))
+    return AutoscalerMaxima(autoscaled, fits, judge(any(shortfalls)))

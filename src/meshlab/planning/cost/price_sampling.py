@@ -62,11 +62,23 @@ class PriceSampler:
 
     def format_price_source(self, item: str, region: str = "") -> str:
         """Return the source of a price, with a note if it is a fallback from the default region."""
-        key = self._resolve_price_key(item, region)
-        is_fallback = key != make_price_key(item, region) and not self.has_user_price(item, region)
-        return self.format_sources("price", key) + (
-            f"; {DEFAULT_PRICE_REGION} price used for {region}" if is_fallback else ""
+        return self.format_sources("price", self._resolve_price_key(item, region)) + (
+            f"; {DEFAULT_PRICE_REGION} price used for {region}"
+            if self.is_fallback_price(item, region)
+            else ""
         )
+
+    def is_fallback_price(self, item: str, region: str) -> bool:
+        """Return whether an item has only the bundled price of `DEFAULT_PRICE_REGION`, and `region` is another."""
+        return (
+            self.has_price(item, region)
+            and self._resolve_price_key(item, region) != make_price_key(item, region)
+            and not self.has_user_price(item, region)
+        )
+
+    def list_items(self) -> set[str]:
+        """Return the items that have a price in any region."""
+        return {key.split()[0] for key in self._tables["price"]}
 
     def _resolve_price_key(self, item: str, region: str) -> str:
         item = normalize_column_name(item)

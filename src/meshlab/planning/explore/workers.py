@@ -5,22 +5,27 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import cache
+from ipaddress import ip_address, ip_network
+from itertools import count
 from typing import Any
 
-from meshlab.model import Firewall, InputError, Machine, MachineGroup, Topology
+from meshlab.model import Component, Firewall, InputError, Machine, MachineGroup, Topology
 from meshlab.model.components import is_specified
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.instances import InstanceType, instance_type, instance_types
 from meshlab.model.scheduling import place
+from meshlab.model.scheduling.nodes import CONTROL_PLANE
 from meshlab.model.scheduling.placement import place_on_ready_nodes
-from meshlab.planning.explore.control_plane import find_free_address, find_unused_name, insert_machine
+from meshlab.planning.cost.instance_choices import get_series
 
 MAX_WORKERS = 1_000
 _FACTOR_PATTERN = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
-_SERIES_PATTERN = re.compile(r"[^.]+\.|.+-|[a-z]+")
-"""The part of an instance type's name that its sizes share: ``m6i.``, ``n2-standard-``, ``cx``."""
+_INSTANCE_TYPE_LABELS = ("node.kubernetes.io/instance-type", "beta.kubernetes.io/instance-type")
+_OWN_LABELS = (TOPOLOGY_KEYS["node"], CONTROL_PLANE, "node-role.kubernetes.io/master")
+"""The labels that a new worker does not take over from the machine that it copies."""
 
 
 def list_schedulable_machines(topology: Topology) -> tuple[Machine, ...]:
@@ -28,7 +33,7 @@ def list_schedulable_machines(topology: Topology) -> tuple[Machine, ...]:
     return topology.machines if topology.settings.allow_scheduling else topology.workers
 
 
-def group_into_pools(machines: Iterable[Machine]) -> list[list[Machine]]:
+def group_by_size(machines: Iterable[Machine]) -> list[list[Machine]]:
     """Group machines by size and taints, untainted and large pools first."""
     groups: dict[object, list[Machine]] = {}
     for machine in machines:
@@ -38,37 +43,105 @@ def group_into_pools(machines: Iterable[Machine]) -> list[list[Machine]]:
     return sorted(groups.values(), key=lambda pool: (bool(pool[0].taints), -len(pool), -pool[0].memory))
 
 
-def pick_least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
-    """Return the candidate whose zone, and then whose host, has the fewest schedulable nodes."""
-    count = Counter(name for m in list_schedulable_machines(topology) for name in (m.place, m.host))
-    return min(candidates, key=lambda m: (count[m.place], count[m.host]))
+def pick_least_crowded(topology: Topology, candidates: Iterable[Machine], worker_count: int) -> list[Machine]:
+    """Choose a template for each new worker: that whose zone, and then whose host, has the fewest schedulable nodes."""
+    node_counts = Counter(name for m in list_schedulable_machines(topology) for name in (m.place, m.host))
+    by_location: dict[tuple[str, str], Machine] = {}
+    for machine in candidates:
+        by_location.setdefault((machine.place, machine.host), machine)
+    templates = []
+    for _ in range(worker_count):
+        location = min(by_location, key=lambda location: (node_counts[location[0]], node_counts[location[1]]))
+        node_counts.update(location)
+        templates.append(by_location[location])
+    return templates
 
 
 def add_worker(topology: Topology, template: Machine) -> tuple[Topology, str]:
     """Add a copy of `template` as a worker, and return its name too. If the host is full, it is copied as well."""
-    stem = template.name.rstrip("0123456789") if template.role == "worker" else ""
-    name = find_unused_name(topology, stem or "worker-")
-    subnet = next((zone.subnet for zone in topology.zones if zone.name == template.zone), "")
-    new_worker = replace(
-        template,
-        name=name,
-        role="worker",
-        address=find_free_address(topology, template, subnet),
-        other_addresses=(),
-        unschedulable=False,
-        not_ready=False,
-        labels=tuple(pair for pair in template.labels if pair[0] != TOPOLOGY_KEYS["node"]),
-    )
-    variant = insert_machine(topology, new_worker, after=(topology.workers or topology.machines)[-1].name)
-    if template.host in _find_overcommitted_hosts(variant):
-        host = replace(
-            topology[template.host], name=find_unused_name(topology, template.host.rstrip("0123456789"))
-        )
-        variant = variant.with_component(host).with_component(replace(new_worker, host=host.name))
-    for group in topology if template.role == "worker" else ():
-        if isinstance(group, MachineGroup | Firewall) and template.name in group.machines:
-            variant = variant.with_component(replace(group, machines=(*group.machines, name)))
+    variant, [name] = add_workers(topology, [template])
     return variant, name
+
+
+def add_workers(topology: Topology, templates: Sequence[Machine]) -> tuple[Topology, list[str]]:
+    """Add a worker for each template, as `add_worker` does. The workers join their template's groups and firewalls."""
+    if not templates:
+        return topology, []
+    allocator = _NameAllocator(topology)
+    host_memory = {
+        host.name: sum(m.memory for m in topology.machines_in(host.name)) for host in topology.hosts
+    }
+    hosts = {host.name: host for host in topology.hosts}
+    new_workers = []
+    new_hosts = []
+    copies: dict[str, list[str]] = {}
+    for template in templates:
+        stem = template.name.rstrip("0123456789") if template.role == "worker" else ""
+        worker = replace(
+            template,
+            name=allocator.take_name(stem or "worker-"),
+            role="worker",
+            address=allocator.take_address(template),
+            other_addresses=(),
+            unschedulable=False,
+            not_ready=False,
+            labels=_relabel(template, topology),
+        )
+        if (host := hosts.get(template.host)) and host.memory:
+            if host_memory[host.name] + worker.memory > host.memory:
+                new_hosts.append(replace(host, name=allocator.take_name(host.name.rstrip("0123456789"))))
+                worker = replace(worker, host=new_hosts[-1].name)
+            else:
+                host_memory[host.name] += worker.memory
+        new_workers.append(worker)
+        if template.role == "worker":
+            copies.setdefault(template.name, []).append(worker.name)
+    last_machine = (topology.workers or topology.machines)[-1]
+    components: list[Component] = []
+    for component in topology:
+        if isinstance(component, MachineGroup | Firewall):
+            members = (name for member in component.machines for name in copies.get(member, ()))
+            component = replace(component, machines=(*component.machines, *members))
+        components += [component, *new_workers] if component is last_machine else [component]
+    return replace(topology, components=(*components, *new_hosts)), [worker.name for worker in new_workers]
+
+
+def _relabel(template: Machine, topology: Topology) -> tuple[tuple[str, str], ...]:
+    """Return the labels of a new worker. If it is in another zone than the machine it copies, so is its zone label."""
+    has_moved = template.name in topology and topology.machine(template.name).zone != template.zone
+    zone_label = TOPOLOGY_KEYS["zone"]
+    return tuple(
+        (key, template.zone if has_moved and key == zone_label else value)
+        for key, value in template.labels
+        if key not in _OWN_LABELS
+    )
+
+
+class _NameAllocator:
+    """Hands out unused names and addresses. Each search continues where the last one with the same start ended."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._used = {component.name for component in topology} | {m.address for m in topology.machines}
+        self._subnets = {zone.name: ip_network(zone.subnet) for zone in topology.zones if zone.subnet}
+        self._candidates: dict[object, Iterator[str]] = {}
+
+    def _take(self, start: object, candidates: Iterator[str]) -> str:
+        free = next(text for text in self._candidates.setdefault(start, candidates) if text not in self._used)
+        self._used.add(free)
+        return free
+
+    def take_name(self, stem: str) -> str:
+        """Return the first unused one of stem1, stem2, ..."""
+        return self._take(stem, (f"{stem}{number}" for number in count(1)))
+
+    def take_address(self, machine: Machine) -> str:
+        """Return the first free address, starting at the machine's, or at host 11 if that is outside its subnet."""
+        if not machine.address:
+            return ""
+        start = ip_address(machine.address)
+        if (subnet := self._subnets.get(machine.zone)) and start not in subnet:
+            start = subnet[11]
+        return self._take(start, (str(start + offset) for offset in count()))
 
 
 def _find_overcommitted_hosts(topology: Topology) -> list[str]:
@@ -103,16 +176,17 @@ def is_valid_count(value: str) -> bool:
 def with_worker_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> Topology:
     """Return the topology with this many workers.
 
-    New workers follow `like`, and then copy the main pool across its zones and hosts. Workers that hold local data or
-    a Raft voter are never removed.
+    New workers copy the machines in `like` at their present size, and then the main pool across its zones and hosts.
+    Workers that hold local data or a Raft voter are never removed.
     """
     delta = int(value) - len(topology.workers)
-    pool = group_into_pools(list_schedulable_machines(topology))[0]
-    for template in like[: max(delta, 0)]:
-        current = topology.machine(template.name) if template.name in topology else template
-        topology, _ = add_worker(topology, replace(current, zone=template.zone, host=template.host))
-    for _n in range(delta - len(like)):
-        topology, _ = add_worker(topology, pick_least_crowded(topology, pool))
+    pool = group_by_size(list_schedulable_machines(topology))[0]
+    templates = [
+        replace(topology.machine(m.name), zone=m.zone, host=m.host) if m.name in topology else m
+        for m in like[: max(delta, 0)]
+    ]
+    topology, _ = add_workers(topology, templates)
+    topology, _ = add_workers(topology, pick_least_crowded(topology, pool, delta - len(like)))
     stateful_workloads = (
         w for w in topology.all_workloads if w.is_managed or any(c.type == "local" for c in w.claims)
     )
@@ -123,9 +197,9 @@ def with_worker_count(topology: Topology, value: str, like: Sequence[Machine] = 
         if not removable_workers:
             message = f"{len(topology.workers)} workers hold local data and cannot be removed"
             raise InputError.single(f"workers={value}", message, "use a higher count")
-        count = Counter(m.place for m in topology.workers)
+        node_counts = Counter(m.place for m in topology.workers)
         topology = topology.without(
-            max(group_into_pools(removable_workers)[0], key=lambda m: count[m.place]).name
+            max(group_by_size(removable_workers)[0], key=lambda m: node_counts[m.place]).name
         )
     return topology
 
@@ -160,7 +234,7 @@ def with_worker_size(topology: Topology, value: str, only: Collection[str] = ())
         return topology
     names = set(only) or {m.name for m in topology.workers or list_schedulable_machines(topology)}
     components = (
-        _resize_machine(component, value)
+        resize_machine(component, value)
         if isinstance(component, Machine) and component.name in names
         else component
         for component in topology
@@ -176,7 +250,8 @@ def with_worker_size(topology: Topology, value: str, only: Collection[str] = ())
     return variant
 
 
-def _resize_machine(machine: Machine, value: str) -> Machine:
+def resize_machine(machine: Machine, value: str) -> Machine:
+    """Return a machine resized by a factor or to an instance type; raise `InputError` if there is no such size."""
     current_type = instance_type(machine.instance_type)
     new_type = instance_type(value)
     fields: dict[str, Any]
@@ -196,21 +271,21 @@ def _resize_machine(machine: Machine, value: str) -> Machine:
             return machine
         # A node reports less memory than its instance type has; keep that ratio.
         memory = new_type.memory * min(1.0, machine.memory / current_type.memory)
-        fields = {"instance_type": new_type.name, "cores": new_type.cores, "memory": memory}
+        labels = tuple(
+            (key, new_type.name if key in _INSTANCE_TYPE_LABELS else text) for key, text in machine.labels
+        )
+        fields = {"instance_type": new_type.name, "cores": new_type.cores, "memory": memory, "labels": labels}
     return replace(machine, monthly_cost=None, **fields)
 
 
-def _get_series(name: str) -> str:
-    return match[0] if (match := _SERIES_PATTERN.match(name)) else name
-
-
+@cache
 def _find_scaled_type(
     current_type: InstanceType, cpu_factor: float, memory_factor: float
 ) -> InstanceType | None:
     series = (
         candidate
         for candidate in instance_types(current_type.provider)
-        if _get_series(candidate.name) == _get_series(current_type.name)
+        if get_series(candidate.name) == get_series(current_type.name)
     )
     return next(
         (
@@ -227,7 +302,7 @@ def list_larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
     current_type = instance_type(machines[0].instance_type)
     if current_type is None or any(m.instance_type != machines[0].instance_type for m in machines):
         return "1.5x-memory", "2x-memory", "2x-cpu", "1.5x", "2x", "4x"
-    series = _get_series(current_type.name)
+    series = get_series(current_type.name)
     # EC2's compute, general and memory series of one generation differ only in memory per vCPU.
     related_series = (
         {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}
@@ -235,7 +310,7 @@ def list_larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
     larger_types = [
         candidate.name
         for candidate in instance_types(current_type.provider)
-        if _get_series(candidate.name) in related_series
+        if get_series(candidate.name) in related_series
         and candidate != current_type
         and candidate.cores >= current_type.cores
         and candidate.memory >= current_type.memory

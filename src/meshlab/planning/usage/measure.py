@@ -45,6 +45,7 @@ def measure(
             unused_series.setdefault((time_series.file, str(reason)), []).append(time_series)
     measurements = []
     steps = StepCounter(len(groups), progress)
+    spec_machines = frozenset(machine.name for machine in topology.machines)
     mounts: dict[tuple[str, str], str] = {}
     # Within each (subject, resource), the shortest mount point comes first, so it wins over its bind mounts.
     for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
@@ -54,7 +55,8 @@ def measure(
         if device and mounts.setdefault((target.subject, device), target.part) != target.part:
             continue  # a bind mount of a file system that is already measured
         try:
-            measurements.append(_build_measurement(topology, target, _prefer_history(group)))
+            measurement = _build_measurement(topology, target, _prefer_history(group))
+            measurements.append(replace(measurement, spec_machines=spec_machines))
         except UnusableSeriesError as reason:
             unused_series.setdefault((first_series.file, str(reason)), []).append(first_series)
     steps.end()

@@ -1,0 +1,186 @@
+"""Test N+1 capacity on any day, for requests and for measured use, in a cluster or in a variant of it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import date
+from functools import cache, cached_property, partial
+from typing import NamedTuple
+
+from meshlab.model import Topology
+from meshlab.model.scheduling import Loss, Placement, n_plus_one
+from meshlab.model.scheduling.compiled import CompiledCluster
+from meshlab.model.scheduling.excepted_pods import ExceptionRules
+from meshlab.model.scheduling.placement import place_on_ready_nodes
+from meshlab.model.scheduling.pools import infer_pools
+from meshlab.model.scheduling.redundancy import DOMAINS, group_by_domain
+from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, Demand, DemandSources, SizeProjection
+from meshlab.planning.capacity.node_use import NodeUse, NodeUseModel
+from meshlab.planning.capacity.shortfalls import FailureDomains, PodCheck, Shortfall, UseCheck
+from meshlab.planning.capacity.trials import WorkloadSizes
+
+MEDIAN = 0.5
+
+
+class Growth(NamedTuple):
+    """All demand, with every growth rate at one quantile of its distribution."""
+
+    requests: tuple[Demand, ...]
+    pod_use: tuple[Demand, ...]
+    node_use: tuple[NodeUse, ...]
+
+    @property
+    def bases(self) -> tuple[str, ...]:
+        """What there is to check: the requests, and the measured use if there is any."""
+        return (REQUESTS, MEASURED_USE) if self.pod_use or self.node_use else (REQUESTS,)
+
+
+class ClusterDemand:
+    """The pools, exceptions and demand of a cluster, from `day` on. Growth rates are multiplied by `growth_factor`."""
+
+    def __init__(self, topology: Topology, day: date, growth_factor: float = 1.0) -> None:
+        self.topology = topology
+        self.day = day
+        self.growth_factor = growth_factor
+        self.pools = infer_pools(topology)
+        self.pool_by_machine = {name: pool.name for pool in self.pools for name in pool.machines}
+        self.placement: Placement = place_on_ready_nodes(topology, reschedule=True)
+        self.rules = ExceptionRules.from_placement(topology, self.placement)
+        self._sources = DemandSources(topology, day)
+        self._node_use = NodeUseModel(topology, self.placement, self.rules, day)
+        self._growth: dict[float, Growth] = {}
+        self._checks: dict[tuple[str, ...], CapacityCheck] = {}
+        self._losses: dict[tuple[str, ...], tuple[Loss, ...]] = {}
+
+    def get_growth(self, quantile: float) -> Growth:
+        """Return the demand with every growth rate at a quantile."""
+        if quantile not in self._growth:
+            pod_use = tuple(self._sources.iter_measured_use(quantile))
+            node_use = tuple(
+                self._node_use.attribute(
+                    resource,
+                    quantile,
+                    pod_use,
+                    cache(partial(self._sources.get_relative_growth, resource=resource, quantile=quantile)),
+                )
+                for resource in self._node_use.resources
+            )
+            pod_use += tuple(demand for use in node_use for demand in use.iter_pod_demands())
+            self._growth[quantile] = Growth(tuple(self._sources.iter_requests(quantile)), pod_use, node_use)
+        return self._growth[quantile]
+
+    def get_check(self, domains: Sequence[str] = DOMAINS) -> CapacityCheck:
+        """Return the check of the cluster itself, for these kinds of loss."""
+        key = tuple(dict.fromkeys(domain for domain, _ in group_by_domain(self.topology, domains)))
+        if key not in self._checks:
+            self._checks[key] = CapacityCheck(
+                self, self.topology, self.placement.cluster, self.pool_by_machine, key
+            )
+        return self._checks[key]
+
+    def check_variant(
+        self, variant: Topology, domains: Sequence[str], new_machine_pools: Mapping[str, str] | None = None
+    ) -> CapacityCheck:
+        """Return the check of a changed cluster. By default, a new machine joins the pool of the nodes like it."""
+        if variant is self.topology:
+            return self.get_check(domains)
+        pool_by_machine = {**self.pool_by_machine, **(new_machine_pools or {})}
+        if any(machine.name not in pool_by_machine for machine in variant.machines):
+            for pool in infer_pools(variant):
+                known_pools = (pool_by_machine[name] for name in pool.machines if name in pool_by_machine)
+                pool_by_machine = (
+                    dict.fromkeys(pool.machines, next(known_pools, self.pools[0].name)) | pool_by_machine
+                )
+        return CapacityCheck(self, variant, CompiledCluster(variant), pool_by_machine, domains)
+
+    def get_losses(self, domains: Sequence[str] = DOMAINS) -> tuple[Loss, ...]:
+        """Return the N+1 table for today's requests, with the losses marked that measured use does not survive."""
+        key = tuple(domains)
+        if key not in self._losses:
+            check = self.get_check(domains)
+            losses = n_plus_one(check.get_sizes(REQUESTS, MEDIAN, 0).apply(self.topology), domains)
+            self._losses[key] = self._mark_overloaded(losses, check) if self.has_measurements else losses
+        return self._losses[key]
+
+    @cached_property
+    def has_measurements(self) -> bool:
+        """Whether the CPU or memory use of any workload or node was measured."""
+        return MEASURED_USE in self.get_growth(MEDIAN).bases
+
+    def _mark_overloaded(self, losses: Sequence[Loss], check: CapacityCheck) -> tuple[Loss, ...]:
+        resources: dict[tuple[str, str], set[str]] = {}
+        for shortfall in check.iter_shortfalls(MEASURED_USE, MEDIAN, 0):
+            resources.setdefault((shortfall.domain, shortfall.name), set()).update(shortfall.resources)
+        without_loss = resources.get(("", ""), set())
+        return tuple(
+            replace(
+                loss, overloaded=tuple(sorted(resources.get((loss.domain, loss.name), set()) | without_loss))
+            )
+            for loss in losses
+        )
+
+
+class CapacityCheck:
+    """Finds the shortfalls of one topology under a cluster's demand. An empty `pool` stands for all pools."""
+
+    def __init__(
+        self,
+        demand: ClusterDemand,
+        topology: Topology,
+        cluster: CompiledCluster,
+        pool_by_machine: Mapping[str, str],
+        domains: Sequence[str],
+    ) -> None:
+        self.topology = topology
+        self.cluster = cluster
+        self._demand = demand
+        self._losses = FailureDomains(topology, pool_by_machine, domains)
+        rules = ExceptionRules.from_cluster(topology, cluster, demand.rules.stuck)
+        self.pods = PodCheck(topology, cluster, self._losses, rules)
+        self._projections: dict[tuple[str, float], SizeProjection] = {}
+        self._use_checks: dict[float, list[UseCheck]] = {}
+        self._results: dict[tuple[str, bytes], Shortfall | None] = {}
+
+    def get_sizes(self, basis: str, quantile: float, days: float) -> WorkloadSizes:
+        """Return the workloads' sizes after some days. At measured use, an unmeasured workload uses its request."""
+        if (basis, quantile) not in self._projections:
+            growth = self._demand.get_growth(quantile)
+            demands = (*growth.requests, *(growth.pod_use if basis == MEASURED_USE else ()))
+            self._projections[basis, quantile] = SizeProjection(self.topology, demands)
+        return self._projections[basis, quantile].get_sizes(days * self._demand.growth_factor)
+
+    def iter_shortfalls(
+        self, basis: str, quantile: float, days: float, pool: str = ""
+    ) -> Iterator[Shortfall]:
+        """Yield all shortfalls after some days; those of pods come in the order of the N+1 table."""
+        yield from self._iter_node_shortfalls(basis, quantile, days, pool, rebalanced=False)
+        yield from self.pods.iter_shortfalls(self.get_sizes(basis, quantile, days), pool)
+
+    def find_shortfall(
+        self, basis: str, quantile: float, days: float, pool: str = "", *, rebalanced: bool = False
+    ) -> Shortfall | None:
+        """Return whichever shortfall is quickest to find. See `UseCheck.iter_exhausted_nodes` for `rebalanced`."""
+        if shortfall := next(self._iter_node_shortfalls(basis, quantile, days, pool, rebalanced), None):
+            return shortfall
+        sizes = self.get_sizes(basis, quantile, days)
+        key = (pool, b"".join(column.tobytes() for column in sizes))
+        if key not in self._results:
+            self._results[key] = self.pods.find_shortfall(sizes, pool)
+        return self._results[key]
+
+    def _iter_node_shortfalls(
+        self, basis: str, quantile: float, days: float, pool: str, rebalanced: bool
+    ) -> Iterator[Shortfall]:
+        if basis != MEASURED_USE:
+            return
+        if quantile not in self._use_checks:
+            self._use_checks[quantile] = [
+                UseCheck(self.topology, self.cluster, self._losses, use)
+                for use in self._demand.get_growth(quantile).node_use
+            ]
+        growth_days = days * self._demand.growth_factor
+        for check in self._use_checks[quantile]:
+            yield from check.iter_shortfalls(growth_days, pool)
+        for check in self._use_checks[quantile]:
+            yield from check.iter_exhausted_nodes(growth_days, pool, rebalanced=rebalanced)

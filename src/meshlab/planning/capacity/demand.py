@@ -1,0 +1,142 @@
+"""How the workloads' requests and measured use grow. Growth is linear, and nothing shrinks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import date
+from functools import cache
+from typing import NamedTuple
+
+import numpy as np
+
+from meshlab.model import Topology, Workload
+from meshlab.model.scheduling import place
+from meshlab.planning import tables
+from meshlab.planning.capacity.requirements import RequirementCalculator
+from meshlab.planning.capacity.trials import WorkloadSizes
+from meshlab.planning.clients import build_row_selector
+from meshlab.planning.sampling import triangular_quantile
+from meshlab.planning.table_validation import RELATIVE_GROWTH_UNIT, UNIT_SCALE
+from meshlab.planning.tables import RangeRow
+from meshlab.planning.usage.sampling import evaluate_trend, quantile_to_score
+
+REQUESTS = "requests"
+MEASURED_USE = "measured use"
+RESOURCES = ("cores", "memory")
+
+
+class Demand(NamedTuple):
+    """A workload's ``replicas``, or its ``cores`` or ``memory`` per pod: today's level and the growth per day.
+
+    ``basis`` names the origin of the growth rate, such as ``measured`` or ``bundled``; it is empty if there is none.
+    """
+
+    workload: str
+    resource: str
+    level: float
+    daily_growth: float
+    basis: str
+
+
+class DemandSources:
+    """The growth rows and the measurements of a topology's workloads, with levels projected to `day`."""
+
+    def __init__(self, topology: Topology, day: date) -> None:
+        self._topology = topology
+        self._day = day
+        self._measurements = {
+            (m.subject, m.resource): m for m in topology.inputs.measurements if m.resource in RESOURCES
+        }
+        table = tables.load_growth_table(topology)
+        calculator = RequirementCalculator(topology, day)
+        self._rows: dict[tuple[str, str], tuple[float, list[RangeRow]]] = {}
+        for workload in topology.all_workloads:
+            selector = build_row_selector(workload, topology)
+            is_scalable = workload.controller in ("deployment", "statefulset") and not workload.is_managed
+            for resource in (*RESOURCES, *(("replicas",) if is_scalable else ())):
+                rows = [row for _, row in selector.select_rows(table, f"{resource}-growth")]
+                if rows and (any(row.origin for row in rows) or not self._has_history(workload, resource)):
+                    level = (
+                        workload.replicas
+                        if resource == "replicas"
+                        else calculator.for_workload(workload, resource).effective
+                    )
+                    self._rows[workload.name, resource] = (level, rows)
+
+    def _has_history(self, workload: Workload, resource: str) -> bool:
+        """Return whether growth was measured for a workload or its nodes, which supersedes the bundled rows."""
+        subjects = (workload.name, *place(self._topology).nodes[workload.name])
+        measurements = (self._measurements.get((subject, resource)) for subject in subjects)
+        return any(measurement and measurement.trend.fitted for measurement in measurements)
+
+    def _grow_by_rows(self, workload: str, resource: str, level: float, quantile: float) -> Demand:
+        _, rows = self._rows.get((workload, resource), (0.0, []))
+        daily_growth = sum(
+            _get_rate(row.low, row.mid, row.high, quantile)
+            * UNIT_SCALE[row.unit]
+            * (level if row.unit == RELATIVE_GROWTH_UNIT else 1)
+            for row in rows
+        )
+        basis = "stated" if any(row.origin for row in rows) else "bundled" if rows else ""
+        return Demand(workload, resource, level, daily_growth, basis)
+
+    def iter_requests(self, quantile: float) -> Iterator[Demand]:
+        """Yield each request and replica count that has growth rows."""
+        for (workload, resource), (level, rows) in self._rows.items():
+            if level or rows[0].unit != RELATIVE_GROWTH_UNIT:
+                yield self._grow_by_rows(workload, resource, level, quantile)
+
+    def iter_measured_use(self, quantile: float) -> Iterator[Demand]:
+        """Yield the use per pod of each measured workload. If its history is too short, it grows by its rows."""
+        score = quantile_to_score(quantile)
+        for workload in self._topology.all_workloads:
+            for resource in RESOURCES:
+                if (measurement := self._measurements.get((workload.name, resource))) is None:
+                    continue
+                pod_count = max(place(self._topology).running(workload.name), 1)
+                used, daily_growth = evaluate_trend(measurement.trend, self._day, score)
+                level = max(used, 0.0) / pod_count
+                if measurement.trend.fitted:
+                    yield Demand(workload.name, resource, level, daily_growth / pod_count, "measured")
+                else:
+                    yield self._grow_by_rows(workload.name, resource, level, quantile)
+
+    def get_relative_growth(self, workload: str, resource: str, quantile: float) -> float:
+        """Return the daily growth of a workload's total request, as a fraction of today's."""
+        fraction = 0.0
+        for quantity in (resource, "replicas"):
+            level, rows = self._rows.get((workload, quantity), (0.0, []))
+            if rows and (level or rows[0].unit == RELATIVE_GROWTH_UNIT):
+                demand = self._grow_by_rows(workload, quantity, level or 1.0, quantile)
+                fraction += demand.daily_growth / demand.level
+        return fraction
+
+
+@cache
+def _get_rate(low: float, mid: float, high: float, quantile: float) -> float:
+    return float(triangular_quantile(np.array(quantile), low, mid, high))
+
+
+class SizeProjection:
+    """The sizes of a topology's workloads over time. A later demand for the same resource replaces an earlier one."""
+
+    def __init__(self, topology: Topology, demands: Iterable[Demand]) -> None:
+        workloads = topology.all_workloads
+        indices = {workload.name: index for index, workload in enumerate(workloads)}
+        quantities = (*RESOURCES, "replicas")
+        self._levels = np.array([[getattr(w, quantity) for w in workloads] for quantity in quantities], float)
+        self._replicas = self._levels[2].copy()
+        self._daily_growth = np.zeros_like(self._levels)
+        self._max_pods = sum(machine.max_pods for machine in topology.machines)
+        for demand in demands:
+            if demand.workload in indices:
+                position = quantities.index(demand.resource), indices[demand.workload]
+                self._levels[position] = demand.level
+                self._daily_growth[position] = max(demand.daily_growth, 0.0)
+
+    def get_sizes(self, days: float) -> WorkloadSizes:
+        """Return the sizes after some days of growth."""
+        cores, memory, replicas = self._levels + self._daily_growth * max(days, 0.0)
+        # The epsilon keeps floating-point error from rounding a whole replica down.
+        added_replicas = (np.floor(replicas + 1e-9) - self._replicas).clip(0, self._max_pods)
+        return WorkloadSizes(cores, memory, added_replicas.astype(np.int64))

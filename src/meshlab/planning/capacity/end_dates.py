@@ -1,0 +1,108 @@
+"""Search for the first day on which a node pool lacks N+1 capacity, and describe the cause."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from meshlab.model import Topology
+from meshlab.model.scheduling.redundancy import first_few
+from meshlab.model.units import humanize_bytes
+from meshlab.planning.capacity.checks import MEDIAN, CapacityCheck
+from meshlab.planning.capacity.shortfalls import Shortfall
+from meshlab.planning.progress import StepCounter
+
+_FAST_GROWTH = 0.95
+_SLOW_GROWTH = 0.05
+
+
+@dataclass(frozen=True)
+class EndDays:
+    """The days until a pool lacks N+1 capacity; None is beyond the horizon.
+
+    `by_basis` is at median growth. `basis` and `shortfall` describe the earliest of those days, which is `median`.
+    """
+
+    by_basis: dict[str, int | None]
+    median: int | None = None
+    earliest: int | None = None
+    latest: int | None = None
+    basis: str = ""
+    shortfall: Shortfall | None = None
+
+
+class EndDateSearch:
+    """Bisects the days up to `last_day`, which assumes that more demand never fits better."""
+
+    def __init__(self, check: CapacityCheck, bases: Sequence[str], last_day: int, steps: StepCounter) -> None:
+        self._check = check
+        self._bases = bases
+        self._last_day = last_day
+        self._steps = steps
+
+    @staticmethod
+    def count_steps(bases: Sequence[str]) -> int:
+        """Return how many steps `search` reports for one pool."""
+        return len(bases) + 2
+
+    def search(self, pool: str) -> EndDays:
+        """Return the end of one pool's N+1 capacity at median, fast and slow growth."""
+        by_basis = {}
+        for basis in self._bases:
+            self._steps.begin(f"N+1 of {pool}, {basis}")
+            by_basis[basis] = self._find_first_day(pool, [basis], MEDIAN, 0, self._last_day)
+        ends = {basis: days for basis, days in by_basis.items() if days is not None}
+        self._steps.begin(f"N+1 of {pool}, fast growth")
+        if not ends:
+            return EndDays(
+                by_basis, earliest=self._find_first_day(pool, self._bases, _FAST_GROWTH, 0, self._last_day)
+            )
+        basis = min(ends, key=ends.__getitem__)
+        median = ends[basis]
+        shortfall = next(self._check.iter_shortfalls(basis, MEDIAN, median, pool))
+        if not median:
+            return EndDays(by_basis, 0, 0, 0, basis, shortfall)
+        # The basis that fails first is the quickest to test.
+        bases = sorted(self._bases, key=lambda other: other != basis)
+        earliest = self._find_first_day(pool, bases, _FAST_GROWTH, 0, median - 1)
+        self._steps.begin(f"N+1 of {pool}, slow growth")
+        latest = self._find_first_day(pool, bases, _SLOW_GROWTH, median, self._last_day)
+        return EndDays(by_basis, median, median if earliest is None else earliest, latest, basis, shortfall)
+
+    def _find_first_day(
+        self, pool: str, bases: Sequence[str], quantile: float, first: int, last: int
+    ) -> int | None:
+        def lacks_capacity(days: int) -> bool:
+            return any(self._check.find_shortfall(basis, quantile, days, pool) for basis in bases)
+
+        if lacks_capacity(first):
+            return first
+        if not lacks_capacity(last):
+            return None
+        return bisect_left(range(last), True, lo=first + 1, key=lacks_capacity)
+
+
+def describe_no_loss(topology: Topology) -> str:
+    """Return the phrase for the state before any further node is lost."""
+    return "even without a further loss" if topology.not_ready else "even with every node up"
+
+
+def describe_shortfall(shortfall: Shortfall, topology: Topology) -> str:
+    """Return what does not fit, and after which loss."""
+    condition = (
+        f"if {shortfall.domain} {shortfall.name} is lost" if shortfall.domain else describe_no_loss(topology)
+    )
+    resources = " and ".join(shortfall.resources)
+    if shortfall.pods:
+        reason = f"insufficient {resources}" if resources else "no eligible node"
+        return f"pods of {first_few(list(shortfall.pods))} stay Pending {condition} ({reason})"
+    noun = "CPU" if resources == "cores" else resources
+    if shortfall.exhausted_machine:
+        return f"{shortfall.exhausted_machine} runs out of {noun} {condition}"
+    return f"the other nodes have too little {noun} {condition}"
+
+
+def format_amount(resource: str, amount: float) -> str:
+    """Return an amount of cores or memory as text."""
+    return f"{amount:.3g} cores" if resource == "cores" else f"{humanize_bytes(amount)} of memory"

@@ -1,0 +1,90 @@
+"""Schedule a cluster's pods at other sizes and after each loss, and report the pods that stay unscheduled."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import numpy as np
+
+from meshlab.model import Topology, Workload
+from meshlab.model.scheduling.compiled import Array, CompiledCluster
+from meshlab.model.scheduling.placement import Placement, UnscheduledPod, place_compiled
+
+BEFORE_ANY_LOSS = -1
+
+
+class WorkloadSizes(NamedTuple):
+    """The cores and bytes of memory per pod, and the replicas beyond those of the spec, by workload index."""
+
+    cores: Array
+    memory: Array
+    added_replicas: Array
+
+    @classmethod
+    def from_spec(cls, topology: Topology) -> WorkloadSizes:
+        """Return the sizes that the spec states."""
+        workloads = topology.all_workloads
+        return cls(
+            np.array([workload.cores for workload in workloads], float),
+            np.array([workload.memory for workload in workloads], float),
+            np.zeros(len(workloads), np.int64),
+        )
+
+    def apply(self, topology: Topology) -> Topology:
+        """Return the topology with workloads of these sizes. New replicas are left to the scheduler."""
+        resized: dict[str, Workload] = {}
+        for workload, cores, memory, added in zip(
+            topology.all_workloads, *(column.tolist() for column in self), strict=True
+        ):
+            if added or (cores, memory) != (workload.cores, workload.memory):
+                resized[workload.name] = replace(
+                    workload,
+                    cores=cores,
+                    memory=memory,
+                    replicas=workload.replicas + added,
+                    unscheduled=workload.unscheduled + added,
+                )
+        return (
+            replace(topology, components=tuple(resized.get(c.name, c) for c in topology))
+            if resized
+            else topology
+        )
+
+
+class LossOutcome(NamedTuple):
+    """The pods that one loss leaves unscheduled, and how many pods of their workloads still run."""
+
+    loss: int
+    unscheduled: list[UnscheduledPod]
+    running: dict[int, int]
+
+
+class PlainTrials:
+    """Runs the readable scheduler. `losses` holds the machines of each failure domain."""
+
+    def __init__(self, topology: Topology, losses: Sequence[Sequence[str]]) -> None:
+        self._topology = topology
+        self._losses = losses
+
+    def iter_outcomes(self, sizes: WorkloadSizes, losses: Sequence[int]) -> Iterator[LossOutcome]:
+        """Yield the state before any loss and after each of `losses`, if it leaves pods unscheduled."""
+        not_ready = self._topology.not_ready
+        start = place_compiled(CompiledCluster(sizes.apply(self._topology)), True, not_ready)
+        unscheduled = start.list_unscheduled()
+        if not_ready:
+            start = start.after_loss(not_ready)
+            unscheduled += start.list_unscheduled()
+        if unscheduled:
+            yield _build_outcome(BEFORE_ANY_LOSS, unscheduled, start)
+        for loss in losses:
+            placement = start.after_loss(self._losses[loss])
+            if unscheduled := placement.list_unscheduled():
+                yield _build_outcome(loss, unscheduled, placement)
+
+
+def _build_outcome(loss: int, unscheduled: list[UnscheduledPod], placement: Placement) -> LossOutcome:
+    workloads = placement.cluster.workloads
+    running = {w: placement.running(workloads[w].name) for w in {pod.workload for pod in unscheduled}}
+    return LossOutcome(loss, unscheduled, running)

@@ -1,0 +1,79 @@
+"""The priced instance types that can stand in for a machine: same provider, same CPU architecture."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.model import Machine, Topology
+from meshlab.model.instances import InstanceType, instance_type, instance_types
+from meshlab.planning.cost.line import HOURS_PER_MONTH, get_price_region
+from meshlab.planning.cost.price_sampling import PriceSampler
+
+_ARM_PATTERNS = {
+    "aws": r"a1\..*|[a-z]+\d+g[a-z]*\..*",
+    "azure": r"standard_[a-z]+[\d-]+[a-z]*p[a-z]*_.*",
+    "gcp": r"(t2a|c4a|n4a|a4x)-.*",
+    "hetzner": r"cax\d+",
+}
+_BURSTABLE_PATTERN = re.compile(r"t\d[a-z]?\..*|standard_b\d.*|(e2|f1|g1)-(micro|small|medium)")
+_SERIES_PATTERN = re.compile(r"[^.]+\.|.+-|[a-z]+")
+
+
+def get_series(name: str) -> str:
+    """Return the part of an instance type's name that its sizes share: ``m6i.``, ``n2-standard-``, ``cx``."""
+    return match[0] if (match := _SERIES_PATTERN.match(name)) else name
+
+
+def is_arm(instance: InstanceType) -> bool:
+    """Return whether an instance type has an ARM processor.
+
+    Examples
+    --------
+    >>> [is_arm(instance_type(name)) for name in ("m7g.large", "g5.xlarge", "cax21")]
+    [True, False, True]
+    """
+    pattern = _ARM_PATTERNS.get(instance.provider)
+    return bool(pattern and re.fullmatch(pattern, instance.name.lower()))
+
+
+def is_burstable(name: str) -> bool:
+    """Return whether an instance type sustains only a part of its vCPUs."""
+    return bool(_BURSTABLE_PATTERN.fullmatch(name.lower()))
+
+
+def list_priced_types(machine: Machine, topology: Topology, sampler: PriceSampler) -> list[InstanceType]:
+    """Return the types with a bundled or user price that could run a machine's pods, smallest first.
+
+    A machine with devices or instance storage keeps its series, because the catalogue lists neither.
+    """
+    current = instance_type(machine.instance_type)
+    if current is None or machine.host:
+        return []
+    # Some providers have no catalogue, because their type names state the size.
+    candidates = {*instance_types(current.provider), *filter(None, map(instance_type, sampler.list_items()))}
+    has_special_hardware = any(
+        amount and not name.startswith(("hugepages", "attachable-volumes"))
+        for name, amount in machine.extended_resources
+    ) or any(disk.medium == "nvme" and not disk.system for disk in machine.disks)
+    region = get_price_region(machine, topology)
+    return sorted(
+        (
+            candidate
+            for candidate in candidates
+            if candidate.provider == current.provider
+            and sampler.has_price(candidate.name, region)
+            and is_arm(candidate) == is_arm(current)
+            and (not has_special_hardware or get_series(candidate.name) == get_series(current.name))
+        ),
+        key=lambda candidate: (candidate.cores, candidate.memory, candidate.name),
+    )
+
+
+def estimate_instance_price(machine: Machine, topology: Topology, sampler: PriceSampler) -> float | None:
+    """Return the mean USD per month of a machine without its disks and addresses; None if it has no price."""
+    region = get_price_region(machine, topology)
+    if machine.monthly_cost is not None:
+        return machine.monthly_cost
+    if machine.host or not sampler.has_price(machine.instance_type, region):
+        return None
+    return float(sampler.sample_price(machine.instance_type, region).mean()) * HOURS_PER_MONTH

@@ -1,0 +1,232 @@
+"""A change to the size and number of workers, with its price and description."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from meshlab.model import Machine, Topology
+from meshlab.model.scheduling.redundancy import first_few
+from meshlab.planning.cost.bill import sample_monthly_total
+from meshlab.planning.cost.instance_choices import is_burstable
+from meshlab.planning.cost.line import get_price_region
+from meshlab.planning.cost.price_sampling import PriceSampler
+from meshlab.planning.explore import workers
+
+_ON_UNSIZED_HOST = "capacity on hosts of unknown size: set the hosts' `memory` in the spec"
+_ACCESSORY_ITEMS = ("EBS ",)
+"""The beginnings of bill items without which a machine's price is still a useful lower bound."""
+
+
+@dataclass(frozen=True)
+class WorkerChange:
+    """Resize some machines, then add workers.
+
+    `added` holds the machine that each new worker copies, at the new worker's size and location. `monthly` is the
+    median extra cost in USD, or None if a machine has no price. It is a lower bound if `unpriced` names parts that it
+    leaves out. `cores` and `memory` (bytes) are the added capacity.
+    """
+
+    size: str = "1x"
+    """The new size of the `resized` machines: a factor or an instance type. ``1x`` means unchanged."""
+    resized: tuple[str, ...] = ()
+    added: tuple[Machine, ...] = ()
+    monthly: float | None = None
+    cores: float = 0.0
+    memory: float = 0.0
+    description: str = ""
+    unpriced: tuple[str, ...] = ()
+    other_sizes: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Further pairs of a size and its machines, if several pools are resized."""
+
+    @property
+    def resizes(self) -> tuple[tuple[str, tuple[str, ...]], ...]:
+        """Every pair of a new size and the machines that get it."""
+        return (*([] if self.size == "1x" else [(self.size, self.resized)]), *self.other_sizes)
+
+    def apply(self, topology: Topology) -> Topology:
+        """Return the topology with this change, and with the pods moved that overflow their machine."""
+        return workers.rebalance(self.apply_to_machines(topology))
+
+    def apply_to_machines(self, topology: Topology) -> Topology:
+        """Return the topology with this change, and with every pod on its stated machine."""
+        for size, names in self.resizes:
+            topology = workers.with_worker_size(topology, size, names)
+        return workers.add_workers(topology, self.added)[0]
+
+    def followed_by(self, other: WorkerChange) -> WorkerChange:
+        """Return both changes as one, without a price or a description."""
+        (size, resized), *other_sizes = (*self.resizes, *other.resizes) or [("1x", ())]
+        return WorkerChange(size, resized, (*self.added, *other.added), other_sizes=tuple(other_sizes))
+
+    @property
+    def price(self) -> str:
+        """The extra cost as text."""
+        if self.monthly is None:
+            return "price unknown"
+        return f"{'at least ' if self.unpriced else ''}{self.monthly:+,.0f} USD per month"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        return {
+            "description": self.description,
+            "size": self.size,
+            "resized": list(self.resized),
+            "other_sizes": [{"size": size, "resized": list(names)} for size, names in self.other_sizes],
+            "added": [
+                {
+                    "like": machine.name,
+                    "zone": machine.zone,
+                    "host": machine.host,
+                    "instance_type": machine.instance_type,
+                }
+                for machine in self.added
+            ],
+            "added_cores": self.cores,
+            "added_memory": self.memory,
+            "costs_more_per_month": self.monthly,
+            "cost_is_at_least": bool(self.unpriced),
+            "not_in_cost": list(self.unpriced),
+        }
+
+
+def count_unbilled_capacity(before: Topology, after: Topology, sampler: PriceSampler) -> dict[str, float]:
+    """Count the added capacity that looks free in the bill only because its price is unknown."""
+    import numpy as np
+
+    sizes = {machine.name: (machine.cores, machine.memory) for machine in before.machines}
+    changed_machines = [
+        machine for machine in after.machines if sizes.get(machine.name) != (machine.cores, machine.memory)
+    ]
+    unsized_hosts = {host.name for host in after.hosts if not host.memory}
+    counts = {_ON_UNSIZED_HOST: float(sum(machine.host in unsized_hosts for machine in changed_machines))}
+    if resized_machines := {
+        machine.name: machine for machine in changed_machines if machine.name in sizes and not machine.host
+    }:
+        resized_topology = replace(before, components=tuple(resized_machines.get(c.name, c) for c in before))
+        if np.array_equal(
+            sample_monthly_total(resized_topology, sampler)[0], sample_monthly_total(before, sampler)[0]
+        ):
+            counts["the new size of resized machines"] = len(resized_machines)
+    return {item: count for item, count in counts.items() if count}
+
+
+def price_changes(
+    topology: Topology, changes: Iterable[WorkerChange], sampler: PriceSampler
+) -> list[WorkerChange]:
+    """Return the changes with their price, added capacity and description."""
+    import numpy as np
+
+    cost, unpriced = sample_monthly_total(topology, sampler)
+    priced_changes = []
+    for change in changes:
+        variant = change.apply_to_machines(topology)
+        new_cost, new_unpriced = sample_monthly_total(variant, sampler)
+        unbilled_capacity = count_unbilled_capacity(topology, variant, sampler)
+        differences = {
+            item: new_unpriced.get(item, 0) - unpriced.get(item, 0) for item in new_unpriced | unpriced
+        }
+        left_out = [item for item, difference in differences.items() if difference]
+        is_priced = not unbilled_capacity and all(
+            differences[item] > 0 and item.startswith(_ACCESSORY_ITEMS) for item in left_out
+        )
+        description = _describe_change(change, topology, variant)
+        if _ON_UNSIZED_HOST in unbilled_capacity:
+            description += ", if the hosts have the memory for it"
+        priced_changes.append(
+            replace(
+                change,
+                monthly=float(np.median(new_cost - cost)) if is_priced else None,
+                unpriced=(*left_out, *_list_foreign_prices(topology, variant, sampler)) if is_priced else (),
+                cores=_sum_machines(variant, "cores") - _sum_machines(topology, "cores"),
+                memory=_sum_machines(variant, "memory") - _sum_machines(topology, "memory"),
+                description=description,
+            )
+        )
+    return priced_changes
+
+
+def _sum_machines(topology: Topology, resource: str) -> float:
+    return float(sum(getattr(machine, resource) for machine in topology.machines))
+
+
+def _list_foreign_prices(before: Topology, after: Topology, sampler: PriceSampler) -> list[str]:
+    """Return a hint for each new instance that is priced as in the default region instead of its own."""
+    new_types = {
+        (machine.instance_type, get_price_region(machine, after))
+        for machine in after.machines
+        if machine.monthly_cost is None
+        and (machine.name not in before or before[machine.name] is not machine)
+    }
+    return [
+        f"the regional surcharge of {name}: add its price in {region} to your prices"
+        for name, region in sorted(new_types)
+        if sampler.is_fallback_price(name, region)
+    ]
+
+
+def rank_changes(topology: Topology, changes: Sequence[WorkerChange]) -> tuple[WorkerChange, ...]:
+    """Sort priced changes, cheapest first, and drop oversized ones. Unpriced ones come last, smallest first."""
+    cores, memory = (_sum_machines(topology, resource) for resource in ("cores", "memory"))
+
+    def get_sort_key(option: WorkerChange) -> tuple[float, bool, float, int]:
+        price = math.inf if option.monthly is None else round(option.monthly)
+        added_share = round(option.cores / cores + option.memory / memory, 6)
+        return price, bool(option.unpriced), added_share, len(option.resized)
+
+    def only_copies_nodes(option: WorkerChange) -> bool:
+        return not option.resized and all(
+            machine.instance_type == topology.machine(machine.name).instance_type for machine in option.added
+        )
+
+    ranked_options: list[WorkerChange] = []
+    for option in sorted({change.description: change for change in changes}.values(), key=get_sort_key):
+        # More of the same nodes is the simplest change, so another type or size does not displace it.
+        comparable_options = (
+            other
+            for other in ranked_options
+            if set(other.resized) <= set(option.resized)
+            and len(other.added) <= len(option.added)
+            and only_copies_nodes(other) >= only_copies_nodes(option)
+        )
+        if not any(
+            other.cores <= option.cores and other.memory <= option.memory for other in comparable_options
+        ):
+            ranked_options.append(option)
+    return tuple(ranked_options)
+
+
+def _describe_change(change: WorkerChange, before: Topology, after: Topology) -> str:
+    def format_size(machine: Machine) -> str:
+        if is_burstable(machine.instance_type):
+            return f"burstable {machine.instance_type}"
+        return machine.instance_type or f"{machine.cores} cores and {machine.memory / 2**30:.4g} GiB"
+
+    resized_machines = [after.machine(name) for _, names in change.resizes for name in names]
+    phrases = [
+        f"resize {first_few([machine.name for machine in pool])} to {format_size(pool[0])}"
+        for pool in workers.group_by_size(resized_machines)
+    ]
+    new_machines = [machine for machine in after.machines if machine.name not in before]
+    template_names = {
+        machine.name: original.name for machine, original in zip(new_machines, change.added, strict=True)
+    }
+    for pool in workers.group_by_size(new_machines):
+        places = Counter(
+            f"on {machine.host}" if machine.host else f"in {machine.zone}"
+            for machine in pool
+            if machine.host or machine.zone
+        )
+        locations = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
+        count = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
+        phrases.append(
+            ", ".join(
+                [f"add {count} like {template_names[pool[0].name]} with {format_size(pool[0])}", *locations]
+            )
+        )
+    if hosts := [host.name for host in after.hosts if host.name not in before]:
+        phrases.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
+    return "; ".join(phrases)
