@@ -29,7 +29,7 @@ MOVED = _read_table()
 
 A package's row covers its submodules, and the longest match wins. Rows may form a chain, so a second move does not
 change earlier rows. A row for a member or parameter uses the current name of its class or function. A method that
-became a function also needs a body that calls `replacement`.
+became a function also needs a body that calls `replacement`. A row for a named tuple's field covers its keyword too.
 """
 
 SPLIT = {"meshlab.incident.evidence"}

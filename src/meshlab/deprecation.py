@@ -19,6 +19,9 @@ def warn_deprecated(old: str, new: str, stacklevel: int = 3) -> None:
 
 def alias_members(base: type[Any], new_names: Mapping[str, str]) -> None:
     """Let callers use, and subclasses override, the old names of a class's members."""
+    if renamed_fields := {old: new for old, new in new_names.items() if new in getattr(base, "_fields", ())}:
+        for method in ("__new__", "_replace"):  # a named tuple takes its fields as keywords
+            setattr(base, method, alias_parameters(vars(base)[method], renamed_fields))
     pending = [base]
     while pending:
         existing = pending.pop()
@@ -44,8 +47,12 @@ def alias_parameters(function: Any, new_names: Mapping[str, str]) -> Any:
     if isinstance(function, (classmethod, staticmethod)):
         return type(function)(alias_parameters(function.__func__, new_names))
 
+    old_names = frozenset(new_names)
+
     @wraps(function)
     def wrapper(*args: Any, **keywords: Any) -> Any:
+        if old_names.isdisjoint(keywords):
+            return function(*args, **keywords)
         for old, new in new_names.items():
             if old not in keywords:
                 continue

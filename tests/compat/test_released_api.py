@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import io
+import json
 import pickle
 from dataclasses import replace
 from itertools import takewhile
@@ -12,6 +14,7 @@ import pytest
 from api_surface import commands, parameters, resolve
 
 from meshlab.commands.incidents.group import DEFAULT_COMMAND
+from meshlab.live.target import Target
 from meshlab.model.spec.load import data_file, parse, reference
 from meshlab.parameters import Parameters
 from meshlab.planning import cost
@@ -175,3 +178,31 @@ def test_renamed_callback_field_calls_the_instance_value() -> None:
     context = resolve("meshlab.provision.systems.context:Context")(Mock(), "hybrid", Mock(), Mock())
     context.within(say=messages.append).say("waiting")
     assert messages == ["waiting"]
+
+
+def test_log_record_accepts_its_old_field_names() -> None:
+    record = resolve("meshlab.incident.parse.parsers.interface:Said")("sealed", of="vault", took=2.0)
+    assert (record.of, record.subject, record.duration_s) == ("vault", "vault", 2.0)
+    assert record._replace(of="etcd").subject == "etcd"
+    assert pickle.loads(pickle.dumps(record)) == record
+
+
+def test_parser_that_overrides_line_is_still_called() -> None:
+    class Notes(resolve("meshlab.incident.parse.parsers.interface:Family")):
+        name = "notes"
+
+        def line(self, text: str) -> object:
+            return resolve("meshlab.incident.parse.parsers.interface:Said")(text, of="vault")
+
+    (note,) = resolve("meshlab.incident.parse.records:Pieces")([Notes()]).read(io.BytesIO(b"sealed\n"))
+    assert note.record.subject == "vault"
+
+
+def test_patience_is_the_old_name_and_the_file_key_of_timeouts(tmp_path: Path) -> None:
+    patience = resolve("meshlab.live.target:Patience")(poll=7.0)
+    target = Target.for_loopback(tmp_path, patience=patience)
+    assert target.patience == target.timeouts == patience
+    assert replace(target, patience=replace(patience, poll=8.0)).timeouts.poll == 8.0
+    target.save(tmp_path / "target.json")
+    assert json.loads((tmp_path / "target.json").read_text())["patience"]["poll"] == 7.0
+    assert Target.load(tmp_path / "target.json") == target

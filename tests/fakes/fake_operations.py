@@ -17,7 +17,7 @@ from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.talos.secrets_bundle import encode
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model import Distribution, State
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect, Step
@@ -353,5 +353,5 @@ def make_small_plan(world: Path) -> Plan:
 
 
 def make_fast_target(directory: Path) -> Target:
-    patience = Patience(poll=0.05, read_lag=1.5 * LAG_S, retries=60.0)
-    return Target.for_loopback(directory, patience=patience, aws_endpoint="http://127.0.0.1:1")
+    timeouts = TargetTimeouts(poll=0.05, read_lag=1.5 * LAG_S, retries=60.0)
+    return Target.for_loopback(directory, timeouts=timeouts, aws_endpoint="http://127.0.0.1:1")

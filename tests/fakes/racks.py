@@ -80,8 +80,8 @@ class BareMetalSite:
         self.client = stack.enter_context(OmniClient(self.omni.url, self.account))
         self.mode = "direct" if mode == "direct" else "omni"
         target = make_fast_target(folder / "state")
-        patience = replace(target.patience, poll=0.2)
-        self.target = replace(target, omni_endpoint=self.omni.url, mode=self.mode, patience=patience)
+        timeouts = replace(target.timeouts, poll=0.2)
+        self.target = replace(target, omni_endpoint=self.omni.url, mode=self.mode, timeouts=timeouts)
         self.target.directory.mkdir(exist_ok=True)
         private_file.write(self.target.directory / KEY_FILE, self.account.environment_value().reveal())
         self.spec = folder / "lab.yaml"

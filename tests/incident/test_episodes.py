@@ -145,7 +145,7 @@ def test_failing_condition_outranks_old_faults(triage: Triage, since: float) -> 
     )
     summary = triage(
         {"nodes.json": status, "etcd-cp-1.log": make_routine_log() + make_slow_syncs(HOUR)},
-        within=(since, math.inf),
+        period=(since, math.inf),
     )
     assert summary["ongoing"] is True
     assert [entry["fault"] for entry in summary["ranking"]["causes"]] == ["network-plugin"]
@@ -299,7 +299,7 @@ def test_tied_causes_get_a_deciding_command(triage: Triage) -> None:
 def test_advice_names_vault_pod(triage: Triage) -> None:
     summary = triage(
         {"vault-0.log": [(0, f"{format_timestamp(0)[:23]}Z [INFO]  core: vault is sealed")]},
-        given={"vault-0": "m-1"},
+        aliases={"vault-0": "m-1"},
     )
     assert "vault-0" in summary["ranking"]["advice"][0]["do"]
     assert "vault-0" in get_top_cause(summary)["components"]
@@ -326,7 +326,7 @@ def test_episodes_are_selected_by_time_period_or_index(triage: Triage, tmp_path:
 
 
 def test_end_of_period_is_not_a_recovery(triage: Triage) -> None:
-    summary = triage({"etcd-cp-1.log": make_slow_syncs(0, 360)}, within=(-math.inf, EPOCH + 600))
+    summary = triage({"etcd-cp-1.log": make_slow_syncs(0, 360)}, period=(-math.inf, EPOCH + 600))
     assert summary["ongoing"] is True
 
 

@@ -21,7 +21,7 @@ def make_raft_line(msg: str) -> str:
 
 
 def read_logs(logs: Path) -> tuple[EvidenceRow, ...]:
-    return analyse_files([logs], logs.parent / "incident", given=MEMBERS).incident.rows
+    return analyse_files([logs], logs.parent / "incident", aliases=MEMBERS).incident.rows
 
 
 @pytest.fixture

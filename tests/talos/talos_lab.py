@@ -138,7 +138,7 @@ class Lab:
 
     def wait(self, condition: Callable[[], Any], description: str) -> Any:
         """Return the first true result. Machines may be unreachable meanwhile."""
-        deadline = time.monotonic() + self.target.patience.machine_running
+        deadline = time.monotonic() + self.target.timeouts.machine_running
         last = ""
         while time.monotonic() < deadline:
             try:
@@ -146,7 +146,7 @@ class Lab:
                     return result
             except (TalosError, grpc.RpcError) as error:
                 last = f"; last error: {error}"
-            time.sleep(self.target.patience.poll)
+            time.sleep(self.target.timeouts.poll)
         raise TimeoutError(f"timed out waiting for {description}{last}")
 
     @contextmanager
@@ -239,7 +239,7 @@ class Lab:
             f"{self.target.dial(machine.address)}:2379", credentials, options
         ) as channel:
             call = channel.unary_unary(f"/etcdserverpb.KV/{method}")
-            timeout = self.target.patience.call
+            timeout = self.target.timeouts.call
             return bytes(self.wait(lambda: call(request, timeout=timeout), f"port 2379 of {machine.name}"))
 
     def begin_fault(self, name: str, *components: str) -> Callable[[], object]:

@@ -86,7 +86,7 @@ def up(
         progress=print_notice,
         reach="public" if public else "private",
         mode="omni" if omni else "direct",
-        weather=weather,
+        api_fault_seed=weather,
         install_cni=cni,
     )
     if cluster:

@@ -43,7 +43,7 @@ from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.talos.extensions import OFFICIAL_AMI, Extensions
-from meshlab.live.target import DialRule, Patience, ReachRule, Target
+from meshlab.live.target import DialRule, ReachRule, Target, TargetTimeouts
 from meshlab.model import Disk, Topology
 from meshlab.model import Machine as MachineSpec
 from meshlab.model.components import Networks
@@ -329,7 +329,7 @@ class EmulatedCluster:
             reach=()
             if self.private
             else tuple(ReachRule(network, "public") for network in sorted(cloud_networks)),
-            patience=Patience.short(),
+            timeouts=TargetTimeouts.short(),
             omni_endpoint=self.omni.url,
             mode="omni" if self._boots_from_omni_media else "direct",
         )

@@ -69,7 +69,7 @@ def up(
     deadline: float = 300.0,
     reach: Literal["private", "public"] = "private",
     mode: Literal["direct", "omni"] = "direct",
-    weather: int | None = None,
+    api_fault_seed: int | None = None,
     install_cni: bool = False,
 ) -> Target:
     """Start the emulated cluster for a spec and wait until all its services listen.
@@ -87,7 +87,7 @@ def up(
         Whether clients can reach EC2 machines at their private addresses, or only at their public ones.
     mode
         With ``omni``, bare-metal machines boot from Omni installation media and join Omni.
-    weather
+    api_fault_seed
         Seed for random faults in a small fraction of API calls. None disables them.
     install_cni
         Install a placeholder for a CNI that Talos does not ship. Otherwise a bring-up waits until you install one.
@@ -111,7 +111,7 @@ def up(
             deadline,
             reach,
             mode,
-            *([] if weather is None else [str(weather)]),
+            *([] if api_fault_seed is None else [str(api_fault_seed)]),
             *(["--install-cni"] if install_cni else []),
         )
 

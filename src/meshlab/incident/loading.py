@@ -61,10 +61,10 @@ def get_stored_options(incident: Incident) -> dict[str, Any]:
     options = incident.about.get("asked", {})
     return {
         "topology": incident.topology if options.get("designed", True) else None,
-        "given": options.get("map"),
+        "aliases": options.get("map"),
         "zone": options.get("zone", ""),
         "year": options.get("year"),
-        "within": get_requested_period(incident),
+        "period": get_requested_period(incident),
     }
 
 

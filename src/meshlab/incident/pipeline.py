@@ -104,10 +104,10 @@ def analyse_files(
     folder: Path,
     *,
     topology: Topology | None = None,
-    given: Mapping[str, str] | None = None,
+    aliases: Mapping[str, str] | None = None,
     zone: str = "",
     year: int | None = None,
-    within: tuple[float, float] = UNBOUNDED_WINDOW,
+    period: tuple[float, float] = UNBOUNDED_WINDOW,
     name: str = "",
     progress: Progress | None = None,
     at: float | None = None,
@@ -119,9 +119,9 @@ def analyse_files(
 
     Parameters
     ----------
-    given
-        User-supplied machine aliases, passed to `ingest` as `aliases`.
-    within
+    aliases
+        Machine names by the addresses or IDs under which the logs mention them.
+    period
         Limit findings and episodes to this period (Unix seconds). Names, clocks, the state at capture and the
         baseline of normal messages still come from all lines, and lines without a timestamp always count.
     at
@@ -152,26 +152,26 @@ def analyse_files(
         else None
     )
     ingested = ingest(
-        paths, folder, topology=topology, aliases=given, zone=zone, year=year, progress=progress
+        paths, folder, topology=topology, aliases=aliases, zone=zone, year=year, progress=progress
     )
     if not ingested.tallies:
         problems = [
-            Problem(skipped.name, 0, 0, skipped.why) for skipped in ingested.not_read[:MAX_LISTED_LINES]
+            Problem(skipped.name, 0, 0, skipped.reason) for skipped in ingested.not_read[:MAX_LISTED_LINES]
         ]
         raise InputError(problems or [Problem(str(path), 0, 0, "contains nothing to read") for path in paths])
-    options = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
-    if within != UNBOUNDED_WINDOW:
-        options["within"] = [end if math.isfinite(end) else None for end in within]
+    options = {"designed": topology is not None, "map": dict(aliases or {}), "zone": zone, "year": year}
+    if period != UNBOUNDED_WINDOW:
+        options["within"] = [end if math.isfinite(end) else None for end in period]
     base_incident = Incident(
         name or folder.name,
         topology or build_provisional_topology(ingested.names, name or folder.name),
         _EMPTY_TIMELINE,
-        not_collected=tuple(f"{skipped.name} {skipped.why}" for skipped in ingested.not_read),
+        not_collected=tuple(f"{skipped.name} {skipped.reason}" for skipped in ingested.not_read),
         about={"asked": options, **({"profile": profile} if profile else {})},
     )
     result = _analyse(ingested, base_incident, catalogue, has_spec=topology is not None, at=at)
-    if within != UNBOUNDED_WINDOW:
-        require_lines_in_window(ingested, within)  # Checked last, so that the folder never mixes two runs.
+    if period != UNBOUNDED_WINDOW:
+        require_lines_in_window(ingested, period)  # Checked last, so that the folder never mixes two runs.
     return result
 
 
@@ -204,7 +204,7 @@ def analyse_recording(
     ingested = ingest([folder], folder, topology=topology)
     # An empty log is not missing evidence, and the collectors have already reported their own failures.
     unread = (
-        f"{skipped.name} {skipped.why}" for skipped in ingested.not_read if file_sizes.get(skipped.name)
+        f"{skipped.name} {skipped.reason}" for skipped in ingested.not_read if file_sizes.get(skipped.name)
     )
     missing = tuple(dict.fromkeys((*not_collected, *unread)))
     base_incident = Incident(

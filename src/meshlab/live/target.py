@@ -115,7 +115,7 @@ class ReachRule:
 
 
 @dataclass(frozen=True)
-class Patience:
+class TargetTimeouts:
     """Polling intervals and timeouts for live operations, in seconds.
 
     The defaults suit real systems: an AMI boots in 40-90 s, a bare-metal install takes minutes, and an etcd
@@ -144,7 +144,7 @@ class Patience:
     retries: float = 120.0
 
     @classmethod
-    def short(cls) -> Patience:
+    def short(cls) -> TargetTimeouts:
         """Return timeouts for an emulated cluster, which needs seconds when idle and minutes on a busy host."""
         return cls(
             poll=0.25,
@@ -164,7 +164,7 @@ class Patience:
         )
 
     @classmethod
-    def from_dict(cls, data: Mapping[str, Any]) -> Patience:
+    def from_dict(cls, data: Mapping[str, Any]) -> TargetTimeouts:
         """Override the defaults from a mapping. Raise `ValueError` for an unknown name or invalid duration."""
         if not isinstance(data, Mapping):
             raise ValueError(f"`patience` must map timeout names to seconds, got {str(data)[:60]!r}")
@@ -201,7 +201,7 @@ class Target:
         Directory for each cluster's journal and secret store.
     region, aws_profile, aws_endpoint, omni_endpoint
         AWS region and profile, the URL of an AWS emulator, and Omni's URL.
-    dial_rules, patience
+    dial_rules, timeouts
         Address translations between networks; polling intervals and timeouts in seconds.
     real
         Whether this is real infrastructure. If False, only loopback addresses are contacted.
@@ -227,7 +227,7 @@ class Target:
     aws_endpoint: str = ""
     aws_profile: str = ""
     dial_rules: tuple[DialRule, ...] = ()
-    patience: Patience = Patience()
+    timeouts: TargetTimeouts = TargetTimeouts()
     omni_endpoint: str = ""
     real: bool = _INFERRED
     reach: tuple[ReachRule, ...] = ()
@@ -314,7 +314,10 @@ class Target:
                 raise ValueError("expected a JSON object with a `name` key")
             if "format" in data and version is None:
                 raise ValueError(f"unknown format {str(data['format'])[:40]!r}")
-            known_keys = [*(f.name for f in fields(cls) if f.name != "clients"), "format"]
+            known_keys = [
+                *(_FILE_KEYS.get(f.name, f.name) for f in fields(cls) if f.name != "clients"),
+                "format",
+            ]
             for key in data:
                 if key not in known_keys:
                     raise ValueError(f"unknown key {key[:40]!r}; known: {', '.join(known_keys)}")
@@ -325,7 +328,7 @@ class Target:
                 aws_endpoint=_parse_text(data, "aws_endpoint", _URL_PATTERN, ""),
                 aws_profile=_parse_text(data, "aws_profile", _TEXT_PATTERN, ""),
                 dial_rules=tuple(_parse_dial_rule(rule) for rule in _parse_list(data, "dial_rules")),
-                patience=Patience.from_dict(data.get("patience", {})),
+                timeouts=TargetTimeouts.from_dict(data.get("patience", {})),
                 omni_endpoint=_parse_text(data, "omni_endpoint", _URL_PATTERN, ""),
                 real=_INFERRED if data.keys() == _FORMAT_1_KEYS else _parse_bool(data, "real", True),
                 reach=tuple(_parse_reach_rule(rule) for rule in _parse_list(data, "reach")),
@@ -343,7 +346,10 @@ class Target:
     def save(self, path: str | Path) -> None:
         """Write the target to a JSON file atomically."""
         path = Path(path)
-        data = asdict(replace(self, clients=None)) | {"directory": str(self.directory)}
+        data = {
+            _FILE_KEYS.get(name, name): value for name, value in asdict(replace(self, clients=None)).items()
+        }
+        data["directory"] = str(self.directory)
         del data["clients"]
         if registry_auth_file := data.pop("registry_auth_file"):
             data["registry_auth_file"] = str(Path(registry_auth_file).expanduser().absolute())
@@ -358,12 +364,14 @@ class Target:
         defaults: dict[str, Any] = {
             "name": "embedded",
             "dial_rules": (DialRule("10.0.0.0/8", "127.0.0.0/8"),),
-            "patience": Patience.short(),
+            "timeouts": TargetTimeouts.short(),
             "real": False,
         }
         return cls(directory=directory, **(defaults | settings))
 
 
+_FILE_KEYS = {"timeouts": "patience"}
+"""The fields of `Target` that have another name in a target file."""
 _FORMAT_1_KEYS = frozenset(
     {"name", "directory", "region", "aws_endpoint", "aws_profile", "dial_rules", "patience", "omni_endpoint"}
 )

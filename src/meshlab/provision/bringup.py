@@ -188,7 +188,7 @@ def destroy(
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
         builder.left_out = leave_out
-        builder.copies = tuple(
+        builder.vault_snapshots = tuple(
             name for name in open_snapshot_store(observed.context).names() if name.startswith("vault-")
         )
         if aws_only:

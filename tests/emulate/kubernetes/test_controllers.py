@@ -18,7 +18,7 @@ from meshlab.emulate.kubernetes.upstream.managers import find_manager_binaries
 from meshlab.emulate.kubernetes.upstream.server import find_api_server_binary
 from meshlab.live.kubernetes import connect
 from meshlab.live.secret import Secret
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.manifests import chains, storage
@@ -108,7 +108,7 @@ def build_tron_manifest(image: str) -> dict[str, Any]:
 
 
 def test_meshlab_unblocks_rollout_of_unready_chain_node(lab: KubeLab, tmp_path: Path) -> None:
-    target = Target("here", tmp_path, patience=Patience.short())
+    target = Target("here", tmp_path, timeouts=TargetTimeouts.short())
     plan = plan_bringup(reference(), target, compare_live=False)
     update_image = create_operation(
         replace(

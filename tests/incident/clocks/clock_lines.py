@@ -55,11 +55,11 @@ class AlignedLogs:
         """Add a log. Each line is a record, or a list of nested records with the outermost first."""
         for number, line in enumerate(lines, 1):
             layers = line if isinstance(line, list) else [line]
-            outer = tuple(layer._replace(inner="the rest") for layer in layers[:-1])
+            outer = tuple(layer._replace(wrapped_line="the rest") for layer in layers[:-1])
             name = self.clocks.add_record(
                 LocatedRecord(layers[-1], outer, "", number, 1, 0, 0), source, machine
             )
-            timestamp = next((layer.stamp for layer in reversed(layers) if layer.stamp), None)
+            timestamp = next((layer.timestamp for layer in reversed(layers) if layer.timestamp), None)
             if timestamp is not None:
                 self._timestamps[f"{source}:{number}"] = name, timestamp
         return self

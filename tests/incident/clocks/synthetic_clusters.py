@@ -67,10 +67,10 @@ def score_alignment(machines: Iterable[SkewedMachine]) -> AlignmentScore:
     entries = []
     for machine in machines:
         for number, (true_time, text) in enumerate(sorted(machine.lines), 1):
-            record = _ETCD.line(f"2026-01-01 00:00:00.000000 I | raft: {text}")
+            record = _ETCD.parse_line(f"2026-01-01 00:00:00.000000 I | raft: {text}")
             assert record is not None
             timestamp = machine.make_timestamp(true_time)
-            entry = LocatedRecord(record._replace(stamp=timestamp), (), "etcd", number, 1, 0, 0)
+            entry = LocatedRecord(record._replace(timestamp=timestamp), (), "etcd", number, 1, 0, 0)
             entries.append(
                 (true_time, clocks.add_record(entry, f"{machine.name}.log", machine.name), timestamp)
             )

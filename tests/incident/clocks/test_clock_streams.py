@@ -132,7 +132,7 @@ def make_random_record(rng: random.Random) -> LogRecord:
         ),
         rng.choice((timestamp, timestamp, None)),
         program=rng.choice(("etcd", "x")),
-        of=rng.choice(("", "m")),
+        subject=rng.choice(("", "m")),
         kind=rng.choice(("", *(kind for extractor in EXTRACTORS for kind in extractor.kinds))),
         fields={name: rng.choice(values) for name in rng.sample(names, 5)},
     )
@@ -146,7 +146,7 @@ def test_arbitrary_records_produce_valid_intervals(seed):
     entries = []
     for number in range(rng.randint(1, 40)):
         layers = tuple(make_random_record(rng) for _ in range(rng.choice((1, 1, 2, 3))))
-        timestamp = next((layer.stamp for layer in reversed(layers) if layer.stamp), None)
+        timestamp = next((layer.timestamp for layer in reversed(layers) if layer.timestamp), None)
         entry = LocatedRecord(layers[-1], layers[:-1], "", number, 1, 0, 0)
         name = clocks.add_record(entry, rng.choice("ab"), rng.choice(("", "m", "n")))
         if timestamp:

@@ -122,7 +122,7 @@ def test_collected_files_are_parsed_and_attributed(
     assert poorly_parsed == {}
     source_names = {result.holder for result in evidence.results}
     assert {
-        result.why.partition(" to ")[0] for result in ingested.not_read if result.name not in source_names
+        result.reason.partition(" to ")[0] for result in ingested.not_read if result.name not in source_names
     } <= {"is identical"}
     for machine in remapped_topology.machines:
         files = [name for name in ingested.tallies if machine.name in name]

@@ -71,7 +71,7 @@ def test_collected_logs_show_election_after_leader_loss(tmp_path: Path, cluster:
         assert ingested.tallies.keys() == files
         assert {name: tally.listed for name, tally in ingested.tallies.items() if tally.not_understood} == {}
 
-        rows = analyse_files([folder], tmp_path / "read", given=ids).incident.rows
+        rows = analyse_files([folder], tmp_path / "read", aliases=ids).incident.rows
         (election,) = [row for row in rows if row.kind == "election" and row.keys["term"] == term]
         assert election.component == new
         assert election.text == f"{new} became leader at term {term}"

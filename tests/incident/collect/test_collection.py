@@ -226,7 +226,7 @@ def test_missing_evidence_is_grouped_by_reason(run_collection, tmp_path) -> None
     )
     sources = open_evidence([tmp_path], tmp_path.parent / "lacking")
     assert [source.name for source in sources] == ["one/d.log"]
-    assert [result.why.partition(":")[0] for result in sources.not_read] == [
+    assert [result.reason.partition(":")[0] for result in sources.not_read] == [
         "did not respond when asked for a and 1 more",
         "refused when asked for c",
         "was cut short when asked for d",

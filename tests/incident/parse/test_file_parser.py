@@ -26,13 +26,13 @@ class FragmentParser(LogParser):
 
     name = "wrapper"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         name = text[:1]
         sign = text[1:2]
         rest = text[2:]
         if sign not in ("|", ">"):
             return None
-        return LogRecord(rest, None, "", "wrapper", name, inner=rest, cut=sign == ">")
+        return LogRecord(rest, None, "", "wrapper", name, wrapped_line=rest, is_fragment=sign == ">")
 
 
 def read(text: str | bytes) -> tuple[list[LocatedRecord], LineCounts]:
@@ -56,7 +56,7 @@ def test_record_points_at_its_bytes():
 
 def test_duration_is_extracted():
     (located,), _ = read(JSON_LINE)
-    assert (located.record.kind, located.record.took) == ("slow-disk", 19.5)
+    assert (located.record.kind, located.record.duration_s) == ("slow-disk", 19.5)
 
 
 def test_overlong_line_keeps_later_offsets(monkeypatch):
@@ -98,7 +98,7 @@ def test_interleaved_fragments_are_rejoined():
     text = f"a>{JSON_LINE[:20]}\nb|{TEXT_LINE}\na>{JSON_LINE[20:half]}\na|{JSON_LINE[half:]}\nb>{TEXT_LINE}"
     records, counts = read(text)
     assert [
-        (located.record.kind, located.wrappers[0].of, located.line, located.lines) for located in records
+        (located.record.kind, located.wrappers[0].subject, located.line, located.lines) for located in records
     ] == [
         ("election", "b", 2, 1),
         ("slow-disk", "a", 1, 4),
@@ -203,11 +203,11 @@ class CountParser(LogParser):
 
     name = "count"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         if text[:5] != "count":
             return None
         return LogRecord(
-            text.split("\n")[-1], fields={"lines": text.count("\n")}, more=re.compile(r"\d+\b|end$")
+            text.split("\n")[-1], fields={"lines": text.count("\n")}, continuation=re.compile(r"\d+\b|end$")
         )
 
 
@@ -224,8 +224,8 @@ class PrefixParser(LogParser):
 
     name = "parcel"
 
-    def line(self, text: str) -> LogRecord | None:
-        return LogRecord(text, inner=text[3:]) if text[:3] == "1: " else None
+    def parse_line(self, text: str) -> LogRecord | None:
+        return LogRecord(text, wrapped_line=text[3:]) if text[:3] == "1: " else None
 
 
 def test_wrapper_prefix_is_not_a_continuation():

@@ -93,15 +93,15 @@ def parse_fast(reader: Reader, first: str, line: str = "") -> LogRecord | None:
         shape.program,
         matches.names[matches.subject_codes[-1]],
         shape.kind,
-        took=duration_s,
+        duration_s=duration_s,
     )
 
 
 def parse_fully(reader: Reader, text: str) -> LogRecord | None:
     if text[:1] != "{":
-        return reader.line(text)
+        return reader.parse_line(text)
     try:
-        return next(iter(reader.item(orjson.loads(text)) or ()), None)
+        return next(iter(reader.parse_item(orjson.loads(text)) or ()), None)
     except ValueError:
         return None
 
@@ -204,7 +204,7 @@ def test_deferred_text_and_fields_are_restored(tmp_path: Path) -> None:
     log.write_text("\n".join(KLOG) + "\n  its second line\n")
     ingest([log], tmp_path / "incident", year=2026)
     texts = [event["text"] for event in iter_events(tmp_path / "incident")]
-    expected = [record.text for line in KLOG if (record := KubernetesParser().line(line))]
+    expected = [record.text for line in KLOG if (record := KubernetesParser().parse_line(line))]
     assert texts[:2] == expected[:2]
     assert texts[2] == f"{expected[2]}\n  its second line"
     (first,) = iter_evidence_rows(tmp_path / "incident")

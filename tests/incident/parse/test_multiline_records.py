@@ -25,18 +25,18 @@ class AcceptAllParser(LogParser):
     def for_new_file(self) -> Reader:
         return AcceptAllParser()
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         self._lines += 1
         if text.startswith("named: "):
-            return LogRecord("named", inner=text[7:])
+            return LogRecord("named", wrapped_line=text[7:])
         return LogRecord(str(self._lines), kind="counted") if text == "count" else None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         known = item.keys() & {"name", "Sealed", "Healthy", "ID"}
         return (LogRecord("item", kind="item", fields=item),) if known else None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
-        return LogRecord("row", kind="row", fields=cells, inner=cells.get("dated", ""))
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
+        return LogRecord("row", kind="row", fields=cells, wrapped_line=cells.get("dated", ""))
 
 
 READERS = (EtcdParser(), AcceptAllParser())

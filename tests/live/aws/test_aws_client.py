@@ -48,7 +48,7 @@ def session(lab: AwsLab, **options: Any) -> AwsSession:
         "us-east-1",
         endpoint_url=lab.cloud.endpoint,
         credentials=lab.cloud.credentials,
-        **{"patience_s": 60.0, "settle_s": 60.0, **options},
+        **{"throttle_timeout_s": 60.0, "settle_s": 60.0, **options},
     )
 
 
@@ -180,7 +180,7 @@ def test_missing_client_token_is_rejected(lab: AwsLab) -> None:
 
 def test_throttling_is_retried_until_timeout(lab: AwsLab) -> None:
     clock = ManualClock()
-    aws = session(lab, patience_s=3.0, clock=clock.now, sleep=clock.sleep)
+    aws = session(lab, throttle_timeout_s=3.0, clock=clock.now, sleep=clock.sleep)
     lab.cloud.faults.throttle("CreateVpc", 3)
     assert network.create_vpc(aws, "10.20.0.0/16", TAGS).id
     lab.cloud.faults.throttle("CreateVpc", 1000)

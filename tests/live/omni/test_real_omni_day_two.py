@@ -27,7 +27,7 @@ from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.signature import ServiceAccount
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model import Topology
 from meshlab.model.spec import load
 from meshlab.provision.bringup import destroy, detect_drift, plan_bringup
@@ -143,7 +143,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     account = ServiceAccount.from_environment_value(os.environ["OMNI_SERVICE_ACCOUNT_KEY"])
     folder = tmp_path_factory.mktemp("day-two")
     target = Target(
-        "real-omni", folder / "state", omni_endpoint=ENDPOINT, mode="omni", patience=Patience(poll=1.0)
+        "real-omni", folder / "state", omni_endpoint=ENDPOINT, mode="omni", timeouts=TargetTimeouts(poll=1.0)
     )
     with OmniClient(ENDPOINT, account) as client:
         offered = {

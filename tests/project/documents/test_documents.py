@@ -31,7 +31,7 @@ from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.api.provisioning.runs import Run
 from meshlab.cli import GROUPS
 from meshlab.commands.incidents.group import DEFAULT_COMMAND
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from support.e2e_cluster import load_isolated_reference
 
 # Kernels compile on first use, which can take minutes on a busy machine.
@@ -328,8 +328,8 @@ def test_example_target_file_shows_defaults(tmp_path: Path) -> None:
     file.write_text(block.text)
     target = Target.load(file)
     assert target.real
-    assert json.loads(block.text)["patience"] == asdict(Patience())
-    assert target.patience == Patience() == Target.load(_remove_patience(file)).patience
+    assert json.loads(block.text)["patience"] == asdict(TargetTimeouts())
+    assert target.timeouts == TargetTimeouts() == Target.load(_remove_patience(file)).timeouts
 
 
 def _remove_patience(file: Path) -> Path:

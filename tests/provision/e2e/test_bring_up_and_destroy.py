@@ -68,7 +68,7 @@ def topology(tmp_path_factory: pytest.TempPathFactory) -> Topology:
 def embedded(topology: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     state = tmp_path_factory.mktemp("embedded") / "state"
     # No VPN and random API faults: the control plane is reachable only at its public addresses.
-    yield lifecycle.up(Path(topology.origin), state=state, reach="public", weather=11)
+    yield lifecycle.up(Path(topology.origin), state=state, reach="public", api_fault_seed=11)
     lifecycle.down(state)
 
 

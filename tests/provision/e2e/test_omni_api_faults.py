@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 def test_bring_up_survives_api_faults_and_no_capacity(tmp_path: Path) -> None:
     topology = load_isolated_reference(tmp_path)
     state = tmp_path / "state"
-    target = lifecycle.up(Path(topology.origin), state=state, mode="omni", weather=5)
+    target = lifecycle.up(Path(topology.origin), state=state, mode="omni", api_fault_seed=5)
     try:
         control = SupervisorClient.load(target.directory)
         control.call("/fault", {"fault": "no-capacity", "component": "us-east-1b"})

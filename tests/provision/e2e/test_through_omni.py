@@ -69,7 +69,7 @@ def omni_target(topology: Topology, tmp_path_factory: pytest.TempPathFactory) ->
     with needs.on_path(*needs.IN_CI):
         target = lifecycle.up(Path(topology.origin), state=state, mode="omni")
     # Three real API servers take minutes to start while other tests run.
-    yield replace(target, patience=replace(target.patience, machine_running=900.0, kubernetes_api=900.0))
+    yield replace(target, timeouts=replace(target.timeouts, machine_running=900.0, kubernetes_api=900.0))
     lifecycle.down(state)
 
 

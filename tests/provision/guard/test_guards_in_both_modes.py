@@ -137,8 +137,8 @@ def check_wrong_machine(cluster: Topology, target: Target, folder: Path) -> None
         omni = target.mode == "omni"
         address = site.topology.machine("worker-1").address
         other = str(uuid.UUID(int=7)) if omni else "A" * 43 + "="
-        timeouts = site.target.patience if omni else replace(site.target.patience, retries=2.0)
-        site.target = replace(site.target, fingerprints={address: other}, patience=timeouts)
+        timeouts = site.target.timeouts if omni else replace(site.target.timeouts, retries=2.0)
+        site.target = replace(site.target, fingerprints={address: other}, timeouts=timeouts)
         plan = site.plan_installation()
         assert site.run(plan) is not Outcome.DONE and other in site.text
         assert worker.config is None

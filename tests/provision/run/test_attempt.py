@@ -74,7 +74,7 @@ class ExecutorHarness:
         return make_step(self.fake_cloud.path, name, "scripted", *needs, **options)
 
     def run(self, plan: Plan, stop: threading.Event | None = None, **timeouts: float) -> Outcome:
-        target = replace(self.target, patience=replace(self.target.patience, **timeouts))
+        target = replace(self.target, timeouts=replace(self.target.timeouts, **timeouts))
         return replace(self, target=target).executor(plan, stop).run()
 
     def executor(self, plan: Plan, stop: threading.Event | None = None, **options: Any) -> Executor:

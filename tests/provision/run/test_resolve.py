@@ -38,7 +38,7 @@ def resolve_with_slow_probe(
 ) -> Resolution:
     """Resolve a creation that becomes visible after 80% of the allowed read lag."""
     clock = ManualClock()
-    lag = target.patience.read_lag
+    lag = target.timeouts.read_lag
     slow_probe = SlowProbe(clock, visible_at=clock.now() + 0.8 * lag, duration_s=lag_fraction * lag)
     operation = create_operation(make_plan(make_step(fake_cloud.path, "gateway", "lagging"))["gateway"])
     monkeypatch.setattr(operation, "probe", slow_probe.probe)
@@ -57,7 +57,7 @@ def test_probe_started_within_read_lag_is_not_final(
 def test_aws_failure_must_persist_beyond_read_lag(fake_cloud: FakeCloud, target: Target) -> None:
     """Two slow, stale responses that show a deleted resource must not fail a destroy's verification."""
     clock = ManualClock()
-    lag = target.patience.read_lag
+    lag = target.timeouts.read_lag
 
     class SlowAwsCheck(AwsWaitOperation):
         name = "aws.look"

@@ -162,7 +162,7 @@ def test_broken_dns_or_network_fails_and_leaves_no_pod(
 
     monkeypatch.setattr(lab.runtime, "run", run)
     result = run_probe_checks(
-        step, make_api_context(replace(target, patience=replace(target.patience, retries=1e-9)), api)
+        step, make_api_context(replace(target, timeouts=replace(target.timeouts, retries=1e-9)), api)
     )
     assert get_probe_statuses(result) == expected and not verify.format_verdict(
         {verify.VERIFY_STEP_ID: result}
@@ -175,7 +175,7 @@ def test_an_unschedulable_probe_fails_and_leaves_no_pod(
 ) -> None:
     step = replace(step, settings={**step.settings, "probe": PODS | {"meshlab-probe-1": ["absent"]}})
     result = run_probe_checks(
-        step, make_api_context(replace(target, patience=replace(target.patience, pods_running=0.2)), api)
+        step, make_api_context(replace(target, timeouts=replace(target.timeouts, pods_running=0.2)), api)
     )
     assert get_probe_statuses(result) == ["failed", "not run", "not run"] and not result["holds"]
     assert not api.list("v1", "Pod", probe.NAMESPACE)
@@ -314,7 +314,7 @@ def test_a_check_is_retried_after_a_slow_first_pass(target, monkeypatch) -> None
     calls = []
 
     def slow(*_):
-        calls.append(target.patience.retries + 1)
+        calls.append(target.timeouts.retries + 1)
         yield verify.VerificationResult("slow", "", len(calls) > 1)
 
     monkeypatch.setattr(verify, "SYSTEMS", [SimpleNamespace(checks=[slow])])

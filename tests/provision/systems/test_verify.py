@@ -37,7 +37,7 @@ def run_verification(
     check: FlakyCheck, target: Target, monkeypatch: pytest.MonkeyPatch, retries: float
 ) -> list[VerificationResult]:
     monkeypatch.setattr(verify, "SYSTEMS", (System("one", operations=(), checks=(check,)),))
-    short = replace(target, patience=replace(target.patience, retries=retries, poll=0.001))
+    short = replace(target, timeouts=replace(target.timeouts, retries=retries, poll=0.001))
     return verify.verify(make_context(short), VerificationSubject([], {}))
 
 

@@ -18,7 +18,7 @@ from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model import Topology
 from meshlab.provision.compare import compare
 from meshlab.provision.plan.builder import PlanBuilder
@@ -68,9 +68,9 @@ class EmulatedAccount:
         with Journal(self.workspace.journal) as journal:
             return journal.runs()[-1].text
 
-    def allow_stale_reads(self, seconds: float = Patience.short().read_lag) -> None:
+    def allow_stale_reads(self, seconds: float = TargetTimeouts.short().read_lag) -> None:
         """Make the target outwait the stale reads of injected faults."""
-        self.target = replace(self.target, patience=replace(self.target.patience, read_lag=seconds))
+        self.target = replace(self.target, timeouts=replace(self.target.timeouts, read_lag=seconds))
 
     def execute(self, plan: Plan) -> Outcome:
         with self.acquire_runner() as (journal, context):
@@ -157,7 +157,7 @@ def open_account(
     cloud.credentials.save(folder / "state")
     lag = 0.01 if cloud.settings.timings == INSTANT else 1.0
     # Use a long call timeout, so that replies are lost only when a test injects that.
-    patience = replace(Patience.short(), call=WAIT_TIMEOUT_S, read_lag=lag, poll=0.1)
+    timeouts = replace(TargetTimeouts.short(), call=WAIT_TIMEOUT_S, read_lag=lag, poll=0.1)
     clients = SingleFlightCache()
     create = AwsSession._create_client
 
@@ -170,7 +170,7 @@ def open_account(
     try:
         with patch.object(AwsSession, "_create_client", get_cached_client):
             yield EmulatedAccount(
-                cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, patience=patience)
+                cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, timeouts=timeouts)
             )
     finally:
         loop.run(cloud.stop())

@@ -50,7 +50,7 @@ def count_resources(account: EmulatedAccount) -> Counter[str]:
 def retrying_account(account: EmulatedAccount) -> EmulatedAccount:
     """An account with timeouts long enough for stale reads and a busy test machine."""
     account.target = replace(
-        account.target, patience=replace(account.target.patience, retries=WAIT_TIMEOUT_S)
+        account.target, timeouts=replace(account.target.timeouts, retries=WAIT_TIMEOUT_S)
     )
     account.allow_stale_reads()
     return account

@@ -26,7 +26,7 @@ from meshlab.live import private_file
 from meshlab.live.omni import resources as omni_types
 from meshlab.live.omni.accounts import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from meshlab.provision.doctor import machines
 from meshlab.provision.run.attach import list_open_runs
 from support.clock import WAIT_TIMEOUT_S, until
@@ -74,8 +74,8 @@ class DoctorLab:
         self.site = talos_site.TalosTestSite(folder / "site", talos_site.shared_bundle(), 93)
         stack.callback(lambda: loop.run(self.site.close()))
         self.registry = stack.enter_context(oci_registry.serve_registry())
-        patience = replace(Patience.short(), call=WAIT_TIMEOUT_S)
-        self.target = Target.for_loopback(folder, patience=patience, aws_endpoint="http://127.0.0.1:1")
+        timeouts = replace(TargetTimeouts.short(), call=WAIT_TIMEOUT_S)
+        self.target = Target.for_loopback(folder, timeouts=timeouts, aws_endpoint="http://127.0.0.1:1")
 
     def start(
         self,

@@ -132,10 +132,10 @@ def load_incident(
         cluster = load(Path(cluster).expanduser())
     options: dict[str, Any] = {
         "topology": cluster,
-        "within": None if since is None and until is None else parse_time_range(since, until),
+        "period": None if since is None and until is None else parse_time_range(since, until),
         "zone": timezone,
         "year": None if year is None else check_integer("year", year, 1970, 9998),
-        "given": aliases,
+        "aliases": aliases,
         "rules": None if rules is None else resolve_source_paths(rules, "rules"),
         "at": None if at is None else parse_timestamp("at", at),
     }

@@ -216,8 +216,8 @@ def _parse_ingest_options(
 ) -> dict[str, Any]:
     """Validate the options before anything is written. Return the given ones as `analyse_files` arguments."""
     options = {
-        "given": _parse_name_mappings(mappings or ()),
-        "within": parse_time_window(since, until) if since or until else None,
+        "aliases": _parse_name_mappings(mappings or ()),
+        "period": parse_time_window(since, until) if since or until else None,
         "topology": load_topology(spec) if spec else None,
         "zone": zone,
         "year": year,

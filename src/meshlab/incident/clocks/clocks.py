@@ -83,7 +83,7 @@ class ClockAligner:
         """
         innermost = None
         for depth, layer in reversed(tuple(enumerate((*entry.wrappers, entry.record)))):
-            if timestamp := layer.stamp:
+            if timestamp := layer.timestamp:
                 stretch = self._get_stream(entry, depth, source, machine).read(
                     timestamp.seconds, entry.line, entry.lines
                 )
@@ -204,13 +204,13 @@ class ClockAligner:
     def _get_stream(self, entry: LocatedRecord, depth: int, source: str, machine: str) -> TimestampStream:
         """Return the stream of the timestamp at this depth of a record, creating it if necessary."""
         record = entry.wrappers[depth] if depth < len(entry.wrappers) else entry.record
-        assert record.stamp is not None
-        _, resolution, missing_field = record.stamp
+        assert record.timestamp is not None
+        _, resolution, missing_field = record.timestamp
         streams = self._streams[source, machine]
         timestamp_format = (depth, missing_field, resolution) if missing_field else depth
         if (stream := streams.get(timestamp_format)) is None:
             # A wrapper's timestamp, or one in syslog format (no year, whole seconds), was added by the host.
-            host_added = bool(record.inner) or (missing_field == "year" and resolution == 1.0)
+            host_added = bool(record.wrapped_line) or (missing_field == "year" and resolution == 1.0)
             stream = TimestampStream(
                 source, machine, self._names, missing_field, resolution, entry.record.program, host_added
             )

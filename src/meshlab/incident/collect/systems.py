@@ -50,7 +50,7 @@ def open_live_sources(
     """Yield the evidence sources of a cluster without connecting yet. Close connections on exit."""
     workspace = Workspace.locate(target, topology.name)
     short_timeout_target = replace(
-        target, patience=replace(target.patience, call=CALL_TIMEOUT_S, read_lag=0.0, retries=RETRY_TIMEOUT_S)
+        target, timeouts=replace(target.timeouts, call=CALL_TIMEOUT_S, read_lag=0.0, retries=RETRY_TIMEOUT_S)
     )
     with ExitStack() as cleanup:
 

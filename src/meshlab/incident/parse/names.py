@@ -136,7 +136,7 @@ class NameResolver:
             self._observe_host(file_owner, machine)
             return
         # Talos logs and talosctl output describe the node that was queried.
-        machine = machine or (record.of if record.program in ("talos", "kernel") else "")
+        machine = machine or (record.subject if record.program in ("talos", "kernel") else "")
         self._observe_host(file_owner, machine)
         self_names = [str(fields[key]) for key in _SELF_NAME_FIELDS if fields.get(key)]
         if record.program == "etcd" and record.kind in _LOCAL_MEMBER_KINDS and "member" in fields:
@@ -148,7 +148,7 @@ class NameResolver:
             and fields.get("resource") in _OMNI_MACHINE_RESOURCES
             and fields.get("id")
         ):
-            self._merge([record.of, str(fields["id"])])
+            self._merge([record.subject, str(fields["id"])])
         if record.kind:
             self._observe_alias_fields(fields)
         if record.kind == "state":

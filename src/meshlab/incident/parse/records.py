@@ -109,7 +109,7 @@ def parse_deferred_bytes(reader: Reader, line: bytes, number: int) -> LogRecord:
 def parse_deferred_text(reader: Reader, text: str) -> LogRecord:
     """Fully parse a decoded, unwrapped line that took the fast path."""
     item = parse_json_object(text)
-    record = reader.line(text) if item is None else next(iter(reader.item(item) or ()), None)
+    record = reader.parse_line(text) if item is None else next(iter(reader.parse_item(item) or ()), None)
     assert record is not None
     return _strip_colors(record)
 
@@ -168,7 +168,7 @@ class LineRun(NamedTuple):
             fields = {"stream": text.split(" ", 2)[1]}
             text = text[shape.prefix :]
             timestamp = ParsedTimestamp(matches.outer_seconds.item(index), shape.outer.resolution)
-            wrappers = (LogRecord(text, timestamp, fields=fields, inner=text),)
+            wrappers = (LogRecord(text, timestamp, fields=fields, wrapped_line=text),)
         timestamp = ParsedTimestamp(matches.seconds.item(index), shape.resolution, shape.lacks)
         duration_s = matches.durations_s.item(index)
         record = LogRecord(
@@ -178,7 +178,7 @@ class LineRun(NamedTuple):
             shape.program,
             shape.extract_subject(text),
             shape.kind,
-            took=duration_s,
+            duration_s=duration_s,
         )
         return LocatedRecord(
             record,
@@ -267,7 +267,7 @@ class FileParser:
         return (
             pending_record is not None
             and pending_record.lines == 1
-            and not (pending_record.record.more or self._partial_lines)
+            and not (pending_record.record.continuation or self._partial_lines)
             and (not self._pending_wrappers or "stream" in self._pending_wrappers[-1].fields)
             and self._previous_readers[len(self._pending_wrappers)].name in self._fast_path_readers
         )
@@ -336,9 +336,9 @@ class FileParser:
         pending_record = self._pending_record
         if (
             pending_record is not None
-            and pending_record.record.more
+            and pending_record.record.continuation
             and not pending_record.wrappers
-            and pending_record.record.more.match(text)
+            and pending_record.record.continuation.match(text)
         ):
             self._extend_pending(line, text)
             return
@@ -393,12 +393,12 @@ class FileParser:
         if not record.text and not record.kind and len(results) == 1:
             self.counts.blank += 1
             return
-        layers = (*wrappers, record) if record.inner else wrappers
+        layers = (*wrappers, record) if record.wrapped_line else wrappers
         if layers:
             if (
                 self._partial_lines
-                or layers[0].cut
-                or (len(layers) > 1 and any(layer.cut for layer in layers))
+                or layers[0].is_fragment
+                or (len(layers) > 1 and any(layer.is_fragment for layer in layers))
             ):
                 joined_line = self._join_fragments(layers, reader, line)
                 if joined_line is None:
@@ -408,11 +408,15 @@ class FileParser:
                 results = [self._parse_wrapped(joined_line.text, joined_line.wrappers, joined_line.reader)]
                 layers = joined_line.wrappers
                 text = joined_line.text
-            elif record.inner and self._has_pending_source(layers) and self._is_continuation(record.inner):
-                self._extend_pending(line, record.inner)
+            elif (
+                record.wrapped_line
+                and self._has_pending_source(layers)
+                and self._is_continuation(record.wrapped_line)
+            ):
+                self._extend_pending(line, record.wrapped_line)
                 return
             else:
-                text = layers[-1].inner
+                text = layers[-1].wrapped_line
         yield from self._flush_pending()
         self.counts.rows += 1
         position = (first_line.number, line.number - first_line.number + 1)
@@ -425,7 +429,7 @@ class FileParser:
 
     def _is_continuation(self, text: str) -> bool:
         """Return whether an unwrapped line continues the pending record."""
-        pattern = self._pending_record.record.more if self._pending_record else None
+        pattern = self._pending_record.record.continuation if self._pending_record else None
         return bool(_CONTINUATION_LINE_PATTERN.match(text) or (pattern and pattern.match(text)))
 
     def _has_pending_source(self, layers: tuple[LogRecord, ...]) -> bool:
@@ -441,14 +445,14 @@ class FileParser:
         for depth, layer in enumerate(layers, 1):
             source = _make_source_key(layers[:depth])
             partial_line = self._partial_lines.pop(source, None)
-            if partial_line is not None or layer.cut:
+            if partial_line is not None or layer.is_fragment:
                 partial_line = partial_line or _PartialLine("", layers[:depth], reader, line)
-                partial_line = partial_line._replace(text=partial_line.text + layer.inner)
-                if layer.cut and len(partial_line.text) < MAX_LINE_BYTES:
+                partial_line = partial_line._replace(text=partial_line.text + layer.wrapped_line)
+                if layer.is_fragment and len(partial_line.text) < MAX_LINE_BYTES:
                     self._partial_lines[source] = partial_line
                     return None
                 return partial_line
-        return _PartialLine(layers[-1].inner, layers, reader, line)
+        return _PartialLine(layers[-1].wrapped_line, layers, reader, line)
 
     def _parse_wrapped(self, text: str, wrappers: tuple[LogRecord, ...], reader: str) -> ParseResult:
         """Parse an unwrapped line. If no parser accepts it, the innermost wrapper becomes the record."""
@@ -522,7 +526,7 @@ class FileParser:
         position = (first_line.number, record.lines, block_lines[0].offset + begin, end - begin)
         if record.cells is not None:
             for parser in self._readers:
-                if row := parser.row(record.cells):
+                if row := parser.parse_row(record.cells):
                     yield from (
                         LocatedRecord(*result, *position) for result in self._unwrap(row, (), parser.name)
                     )
@@ -548,18 +552,18 @@ class FileParser:
             return self._parse_item(item, wrappers) if item is not None else []
         depth = len(wrappers)
         previous_reader = self._previous_readers[depth]
-        record = previous_reader.line(text)
+        record = previous_reader.parse_line(text)
         if record is not None:
             return self._unwrap(record, wrappers, previous_reader.name)
         for reader in self._readers:
-            if reader is not previous_reader and (record := reader.line(text)) is not None:
+            if reader is not previous_reader and (record := reader.parse_line(text)) is not None:
                 self._previous_readers[depth] = reader
                 return self._unwrap(record, wrappers, reader.name)
         return []
 
     def _parse_item(self, item: dict[str, object], wrappers: tuple[LogRecord, ...] = ()) -> list[ParseResult]:
         for reader in (self._previous_readers[len(wrappers)], *self._readers):
-            results = reader.item(item)
+            results = reader.parse_item(item)
             if results is not None:
                 self._previous_readers[len(wrappers)] = reader
                 return [
@@ -571,8 +575,8 @@ class FileParser:
         """Parse the line that a record wraps. Fall back to the record itself."""
         self.counts.formats.add(reader)
         record = _strip_colors(record)
-        if record.inner and len(wrappers) < MAX_WRAPPER_DEPTH:
-            results = self._parse_text(record.inner, (*wrappers, record))
+        if record.wrapped_line and len(wrappers) < MAX_WRAPPER_DEPTH:
+            results = self._parse_text(record.wrapped_line, (*wrappers, record))
             if results:
                 return results
         return [(record, wrappers, reader)]
@@ -582,7 +586,8 @@ def _strip_colors(record: LogRecord) -> LogRecord:
     """Remove ANSI escapes that were hidden inside a quoted string."""
     if "\x1b" in record.text or "#033[" in record.text:
         return record._replace(
-            text=ANSI_ESCAPE_PATTERN.sub("", record.text), inner=ANSI_ESCAPE_PATTERN.sub("", record.inner)
+            text=ANSI_ESCAPE_PATTERN.sub("", record.text),
+            wrapped_line=ANSI_ESCAPE_PATTERN.sub("", record.wrapped_line),
         )
     return record
 
@@ -599,7 +604,7 @@ def _completes_quote(previous: str, text: str) -> bool:
 
 def _make_source_key(layers: tuple[LogRecord, ...]) -> object:
     """Return a key that separates the interleaved lines of different writers."""
-    return tuple((layer.program, layer.of, layer.fields.get("stream")) for layer in layers)
+    return tuple((layer.program, layer.subject, layer.fields.get("stream")) for layer in layers)
 
 
 def _shift_record(record: BlockRecord, lines: int, offset: int) -> BlockRecord:

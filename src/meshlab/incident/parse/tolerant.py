@@ -22,23 +22,23 @@ class TolerantReader(Reader):
     def for_new_file(self) -> Reader:
         return TolerantReader(self._reader.for_new_file())
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         try:
-            record = self._reader.line(text)
+            record = self._reader.parse_line(text)
             return record and _drop_implausible_times(record)
         except _MALFORMED_INPUT_ERRORS:
             return None
 
-    def item(self, item: Item) -> list[LogRecord] | None:
+    def parse_item(self, item: Item) -> list[LogRecord] | None:
         try:
-            records = self._reader.item(item)
+            records = self._reader.parse_item(item)
             return None if records is None else [_drop_implausible_times(record) for record in records]
         except _MALFORMED_INPUT_ERRORS:
             return None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         try:
-            record = self._reader.row(cells)
+            record = self._reader.parse_row(cells)
             return record and _drop_implausible_times(record)
         except _MALFORMED_INPUT_ERRORS:
             return None
@@ -51,6 +51,9 @@ class TolerantReader(Reader):
 
 
 def _drop_implausible_times(record: LogRecord) -> LogRecord:
-    if record.stamp is not None and not MIN_PLAUSIBLE_TIME < record.stamp.seconds < MAX_PLAUSIBLE_TIME:
-        record = record._replace(stamp=None)
-    return record if abs(record.took) < MAX_DURATION_S else record._replace(took=0.0)
+    if (
+        record.timestamp is not None
+        and not MIN_PLAUSIBLE_TIME < record.timestamp.seconds < MAX_PLAUSIBLE_TIME
+    ):
+        record = record._replace(timestamp=None)
+    return record if abs(record.duration_s) < MAX_DURATION_S else record._replace(duration_s=0.0)

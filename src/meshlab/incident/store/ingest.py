@@ -111,7 +111,7 @@ def ingest(
         for source, records, counts in parsed_files:
             if progress:
                 progress(source.name)
-            metadata = infer_node_file_origin(source.name, nodes) or source.about
+            metadata = infer_node_file_origin(source.name, nodes) or source.origin
             objects.append(FileObjects(source, counts))
             _store_file(records, objects[-1], metadata, writer, names, clocks)
             line_counts[source.name] = counts
@@ -162,7 +162,7 @@ def _store_file(
                 else infer_file_origin(metadata)
             )
         elif entry.form == UNPARSED and (
-            is_listing or (is_ring_buffer and entry.line == 1 and not entry.record.stamp)
+            is_listing or (is_ring_buffer and entry.line == 1 and not entry.record.timestamp)
         ):
             # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
             entry = entry._replace(record=LogRecord(entry.record.text, level="debug" if is_listing else ""))
@@ -176,7 +176,7 @@ def _store_file(
 
 def _get_wrapper_host(entry: LocatedRecord) -> str:
     """Return the outermost wrapper's subject, which identifies the clock that wrote the line."""
-    return next((layer.of for layer in entry.wrappers if layer.of), "")
+    return next((layer.subject for layer in entry.wrappers if layer.subject), "")
 
 
 def require_lines_in_window(ingested: IngestResult, within: tuple[float, float]) -> None:
@@ -219,7 +219,7 @@ def summarize_ingest(
             }
             for name, counts in ingested.tallies.items()
         ],
-        "unread": [{"path": skipped.name, "why": skipped.why} for skipped in ingested.not_read],
+        "unread": [{"path": skipped.name, "why": skipped.reason} for skipped in ingested.not_read],
         "clocks": ingested.clocks,
         "contradictions": list(ingested.contradictions),
         "components": components,

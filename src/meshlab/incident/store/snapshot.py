@@ -155,7 +155,7 @@ def _build_export(file: FileObjects) -> Export:
 
 def _read_kubectl_output(source: EvidenceFile) -> str:
     """Return kubectl output without its container logs, or an empty string for other or oversized files."""
-    if source.about.keys() & {"program", "container"} or source.about.get("command") == "kubectl logs":
+    if source.origin.keys() & {"program", "container"} or source.origin.get("command") == "kubectl logs":
         return ""
     limit = JSON_LIMITS.with_env_overrides().size
     with source.path.open("rb") as file:

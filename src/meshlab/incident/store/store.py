@@ -80,13 +80,13 @@ def make_entry(entry: LocatedRecord, file: str, stream: str, origin: LogOrigin) 
     """Return the row that is stored for a record."""
     record = entry.record
     is_deferred = entry.deferred_parser is not None
-    timestamp = record.stamp
-    subject = record.of
+    timestamp = record.timestamp
+    subject = record.subject
     program = record.program
     for layer in reversed(entry.wrappers):
         if timestamp is None:
-            timestamp = layer.stamp
-        subject = subject or layer.of
+            timestamp = layer.timestamp
+        subject = subject or layer.subject
         program = program or layer.program
     seconds, resolution, lacks = timestamp if timestamp is not None else (None, 0.0, "")
     return StoredEntry(
@@ -99,7 +99,7 @@ def make_entry(entry: LocatedRecord, file: str, stream: str, origin: LogOrigin) 
         seconds,
         resolution,
         lacks,
-        record.took,
+        record.duration_s,
         program or origin.program,
         subject or origin.subject,
         record.level,

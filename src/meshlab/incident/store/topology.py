@@ -168,7 +168,7 @@ def _add_talos_resources(ingested: IngestResult, nodes: PartialSpec) -> PartialS
         for entry in _read_talos_resources(source):
             metadata = as_mapping(entry.get("metadata"))
             kind = as_string(metadata.get("type")).partition(".")[0]
-            node = as_string(entry.get("node")) or source.about.get("machine", "")
+            node = as_string(entry.get("node")) or source.origin.get("machine", "")
             # Every node repeats the cluster-wide resources.
             key = kind, node if kind == "PlatformMetadatas" else as_string(metadata.get("id"))
             resources[key] = as_mapping(entry.get("spec")), source.name
@@ -247,7 +247,7 @@ def _infer_from_logs(ingested: IngestResult, members: Sequence[str]) -> PartialS
         for name, program in find_log_writers(ingested.folder)
         if name != program
     )
-    nodes = {*ingested.names.machines, *(source.about.get("machine") for source in ingested.sources)}
+    nodes = {*ingested.names.machines, *(source.origin.get("machine") for source in ingested.sources)}
     if not members:
         members = [name for name, program in writers if program == "etcd" and name in nodes]
         if len(members) < _MIN_MEMBERS_WITHOUT_LIST:

@@ -99,7 +99,7 @@ class AwsSession:
         botocore's maximum attempts for an idempotent request.
     settle_s
         How long to retry while a newly created resource is not yet visible.
-    patience_s
+    throttle_timeout_s
         How long to retry a throttled call.
     on_call
         Called after each attempt.
@@ -117,7 +117,7 @@ class AwsSession:
         bound: Clients | None = None,
         attempts: int = 5,
         settle_s: float = 30.0,
-        patience_s: float = 120.0,
+        throttle_timeout_s: float = 120.0,
         read_timeout_s: float = 60.0,
         on_call: Callable[[AwsCallRecord], None] | None = None,
         clock: Callable[[], float] = time.monotonic,
@@ -132,7 +132,7 @@ class AwsSession:
         self.region = region
         self.endpoint_url = endpoint_url
         self.settle_s = settle_s
-        self._throttle_timeout_s = patience_s
+        self._throttle_timeout_s = throttle_timeout_s
         self._read_timeout_s = read_timeout_s
         self._profile = profile
         self._credentials = credentials
@@ -164,9 +164,9 @@ class AwsSession:
             else None,
             bound=target.clients,
             attempts=attempts,
-            settle_s=target.patience.read_lag,
-            patience_s=target.patience.retries,
-            read_timeout_s=max(10.0, target.patience.call),
+            settle_s=target.timeouts.read_lag,
+            throttle_timeout_s=target.timeouts.retries,
+            read_timeout_s=max(10.0, target.timeouts.call),
             on_call=on_call,
         )
 

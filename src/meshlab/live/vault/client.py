@@ -251,13 +251,13 @@ class VaultClient:
 
     def initialize(
         self,
-        keep: Callable[[Secret[bytes]], None],
+        store_response: Callable[[Secret[bytes]], None],
         *,
         shares: int = 5,
         threshold: int = 3,
         auto_unseal: bool = False,
     ) -> InitKeys:
-        """Initialise Vault. The response is the only copy of the keys, so `keep` stores it before it is parsed.
+        """Initialise Vault. The response is the only copy of the keys, so `store_response` stores it before it is parsed.
 
         Raises
         ------
@@ -273,7 +273,7 @@ class VaultClient:
                 "/v1/sys/init", json=body, timeout=INIT_TIMEOUT_S
             )
             reply = Secret(bytes(response.content), name="reply of Vault's init")
-        keep(reply)
+        store_response(reply)
         return InitKeys.parse(reply)
 
     # -- unseal, raft
@@ -458,12 +458,12 @@ class VaultClient:
             response = raw_adapter.get("/v1/sys/storage/raft/snapshot", stream=True, timeout=timeout_s)
             yield from response.iter_content(CHUNK_BYTES)
 
-    def restore(self, pieces: Iterable[bytes], *, other_keys: bool = False, timeout_s: float = 600.0) -> None:
+    def restore(self, chunks: Iterable[bytes], *, force: bool = False, timeout_s: float = 600.0) -> None:
         """Replace all of Vault's data with a snapshot.
 
         Parameters
         ----------
-        other_keys
+        force
             Force the restore of a snapshot taken under different unseal keys, which are then needed to unseal.
 
         Raises
@@ -473,10 +473,10 @@ class VaultClient:
         """
         from hvac.adapters import RawAdapter
 
-        path = "snapshot-force" if other_keys else "snapshot"
+        path = "snapshot-force" if force else "snapshot"
         with self._translate_errors(mutating=True):
             raw_adapter = RawAdapter.from_adapter(self._client.adapter)
-            raw_adapter.post(f"/v1/sys/storage/raft/{path}", data=iter(pieces), timeout=timeout_s)
+            raw_adapter.post(f"/v1/sys/storage/raft/{path}", data=iter(chunks), timeout=timeout_s)
 
     def _list_keys(self, call: Callable[[], Any]) -> tuple[str, ...]:
         with self._translate_errors(mutating=False):

@@ -67,7 +67,7 @@ def check_bare_metal_machine(
 
 def _query_versions(context: OperationContext, address: str) -> tuple[VersionReply, VersionReply]:
     """Return a machine's responses with the cluster's credentials and without."""
-    timeouts = context.target.patience
+    timeouts = context.target.timeouts
     deadline = time.monotonic() + min(CONTACT_TIMEOUT_S, timeouts.machine_maintenance)
     while True:
         authenticated_reply = (

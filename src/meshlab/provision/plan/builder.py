@@ -35,7 +35,7 @@ class PlanBuilder:
     """Whether Vault's root token is revoked at the end."""
     left_out: tuple[str, ...] = ()
     """Unreachable machines that a destroy leaves untouched."""
-    copies: tuple[str, ...] = ()
+    vault_snapshots: tuple[str, ...] = ()
     """The stored Vault snapshots. A destroy keeps the seal key that is needed to restore them."""
     mode: Mode = "direct"
     edits: dict[str, tuple[FieldDiff, ...]] = field(default_factory=dict)

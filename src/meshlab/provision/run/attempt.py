@@ -124,7 +124,7 @@ class StepAttempt:
 
     def _read_with_retries(self, call: Callable[[], T]) -> T:
         """Make a read-only call, retrying transient failures."""
-        deadline = time.monotonic() + self._context.target.patience.retries
+        deadline = time.monotonic() + self._context.target.timeouts.retries
         backoff_s = BACKOFF_S
         while True:
             try:
@@ -188,7 +188,7 @@ class StepAttempt:
             )
 
     def _perform(self) -> Result:
-        deadline = time.monotonic() + self._context.target.patience.retries
+        deadline = time.monotonic() + self._context.target.timeouts.retries
         backoff_s = BACKOFF_S
         while True:
             try:

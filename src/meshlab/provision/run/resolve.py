@@ -43,7 +43,7 @@ def resolve(
         The live system stays unreachable. The run stops and can be resumed.
     """
     is_removal = operation.step.intent == "remove"
-    timeouts = context.target.patience
+    timeouts = context.target.timeouts
     lag_s = timeouts.read_lag if operation.eventually_consistent else 0.0
     lag_deadline = clock() + lag_s
     retry_deadline = clock() + timeouts.retries
@@ -89,7 +89,7 @@ def resolve(
 
 
 def _pause(context: OperationContext) -> None:
-    if context.stop.wait(context.target.patience.poll):
+    if context.stop.wait(context.target.timeouts.poll):
         raise StepFailed("the run was stopped while checking an interrupted step", "stop")
 
 

@@ -189,7 +189,7 @@ class Connections:
         if not self.target.omni_endpoint:
             raise NoRouteError("the target has no Omni URL: set omni_endpoint")
         account = require_account(self.target)
-        timeout = self.target.patience.call if timeout_s is None else timeout_s
+        timeout = self.target.timeouts.call if timeout_s is None else timeout_s
         with OmniClient(self.target.omni_endpoint, account, timeout_s=timeout) as client:
             yield client
 
@@ -267,7 +267,7 @@ class Connections:
         config = None if maintenance else self._bound_clients.talos or self.talosconfig
         if config is None and not maintenance and self.is_foreign_cluster:
             raise NoRouteError(describe_unbound("talos"))
-        timeout = self.target.patience.call if timeout_s is None else timeout_s
+        timeout = self.target.timeouts.call if timeout_s is None else timeout_s
         breaker = self._breaker
         if breaker is not None:
             breaker.raise_if_open(address)
@@ -355,7 +355,7 @@ class Connections:
     def _timeouts(self) -> Timeouts:
         from meshlab.live.kubernetes import Timeouts
 
-        timeout_s = self.target.patience.call
+        timeout_s = self.target.timeouts.call
         return Timeouts(connect_s=min(3.0, timeout_s), answer_s=timeout_s)
 
     def _connect(self, kubeconfig: Secret[bytes]) -> KubernetesApi:
@@ -403,7 +403,7 @@ class Connections:
         if token is BOUND_VAULT_TOKEN:
             from meshlab.live.vault.bound import BoundVaultClient
 
-            timeout = self.target.patience.call
+            timeout = self.target.timeouts.call
             with (
                 self.vault(pod) as pod_client,
                 BoundVaultClient(self._bound_clients.vault, timeout_s=timeout) as bound_client,
@@ -440,7 +440,7 @@ class Connections:
             )
 
         url = f"https://{get_pod_hostname(pod)}:{PORT}"
-        timeout_s = self.target.patience.call
+        timeout_s = self.target.timeouts.call
         try:
             with VaultClient(url, name=pod, token=token, timeout_s=timeout_s, dial=dial) as client:
                 yield client

@@ -119,5 +119,5 @@ class OperationContext:
                 raise StepFailed(
                     f"{description}: timed out after {deadline_s:.0f} s; last status: {probe.reason or 'none'}{hint}"
                 )
-            if self.stop.wait(self.target.patience.poll):
+            if self.stop.wait(self.target.timeouts.poll):
                 raise StepFailed(f"{description}: the run was stopped while waiting", "retry")

@@ -106,11 +106,11 @@ class Operation(ABC):
 class WaitOperation(Operation):
     """An operation that changes nothing and waits for a condition, reporting its status meanwhile.
 
-    ``patience`` names the target's timeout that limits the wait.
+    `timeout_name` names the target's timeout that limits the wait.
     """
 
     repeatable = True
-    patience: ClassVar[str] = "kubernetes_api"
+    timeout_name: ClassVar[str] = "kubernetes_api"
 
     def probe(self, context: OperationContext) -> Probe:
         try:
@@ -125,7 +125,7 @@ class WaitOperation(Operation):
         """Check the condition once."""
 
     def perform(self, context: OperationContext) -> Result:
-        deadline = getattr(context.target.patience, self.patience)
+        deadline = getattr(context.target.timeouts, self.timeout_name)
         return self.wait_until(context, lambda: self.probe(context), deadline)
 
     def undo(self, context: OperationContext) -> Result:

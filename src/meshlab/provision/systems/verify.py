@@ -126,14 +126,14 @@ def verify(context: OperationContext, subject: VerificationSubject) -> list[Veri
         check: _run_check(context, subject, check) for system in SYSTEMS for check in system.checks
     }
     # A slow first pass must not use up the time for retries.
-    deadline = time.monotonic() + context.target.patience.retries
+    deadline = time.monotonic() + context.target.timeouts.retries
     while time.monotonic() < deadline:
         failing_checks = [
             check
             for check, results in results_by_check.items()
             if any(result.is_blocking for result in results)
         ]
-        if not failing_checks or context.stop.wait(context.target.patience.poll):
+        if not failing_checks or context.stop.wait(context.target.timeouts.poll):
             break
         results_by_check |= {check: _run_check(context, subject, check) for check in failing_checks}
     return [result for results in results_by_check.values() for result in results]

@@ -182,7 +182,7 @@ def test_duplicate_member_names_are_numbered(input_folder: Path, read: Callable)
     result = read(input_folder)
     assert result.texts[f"s.tar/{name}"] == "0000"
     assert result.texts[f"s.tar/{name}~3000"] == "2999"
-    assert {source.about["machine"] for source in result.sources} == {"10.20.1.11"}
+    assert {source.origin["machine"] for source in result.sources} == {"10.20.1.11"}
 
 
 def test_file_count_limit_is_reported_once(input_folder: Path, read: Callable) -> None:

@@ -55,7 +55,7 @@ def test_copy_has_expected_path_and_metadata(input_folder: Path, read: Callable)
     assert copy.read_bytes() == LINE
     assert source.digest == hashlib.sha256(LINE).hexdigest()
     assert source.size == len(LINE)
-    assert source.about == {"machine": "master-1", "program": "etcd"}
+    assert source.origin == {"machine": "master-1", "program": "etcd"}
 
 
 @pytest.mark.parametrize("pack", [gzip.compress, bz2.compress, lzma.compress, compress_zstd, compress_lz4])
@@ -193,7 +193,7 @@ def test_identical_files_from_two_machines_are_kept(input_folder: Path, read: Ca
     same = {f"10.20.{n}.11/summary": b"Tag: v1.12.1\n" for n in (1, 2)}
     (input_folder / "support.zip").write_bytes(make_zip(same))
     result = read(input_folder)
-    assert [source.about["machine"] for source in result.sources] == ["10.20.1.11", "10.20.2.11"]
+    assert [source.origin["machine"] for source in result.sources] == ["10.20.1.11", "10.20.2.11"]
 
 
 def test_nested_incident_folder_is_skipped(input_folder: Path, read: Callable) -> None:

@@ -38,7 +38,7 @@ EVENT_TIME_S = 1_772_694_069.0
 
 def parse_item(item: object) -> list[LogRecord]:
     assert isinstance(item, dict)
-    return list(AwsParser().item(item) or ())
+    return list(AwsParser().parse_item(item) or ())
 
 
 def read(text: str) -> list[LocatedRecord]:
@@ -55,7 +55,7 @@ def read(text: str) -> list[LocatedRecord]:
 )
 def test_aws_service_is_identified_as_actor(event):
     (record,) = parse_item(event)
-    assert (record.kind, record.of, record.stamp) == ("instance", INSTANCE, (EVENT_TIME_S, 1.0, ""))
+    assert (record.kind, record.subject, record.timestamp) == ("instance", INSTANCE, (EVENT_TIME_S, 1.0, ""))
     assert record.text == f"AutoScaling: TerminateInstances {INSTANCE} (running to shutting-down)"
     assert (record.fields["actor"], record.fields["service"]) == ("AutoScaling", True)
 
@@ -95,9 +95,13 @@ ACTIVITY = {
 
 def test_activity_yields_decisions_and_completion():
     balance, chosen, done = parse_item(ACTIVITY)
-    assert (balance.kind, balance.of, balance.stamp) == ("change", "masters", (EVENT_TIME_S - 60, 1.0, ""))
-    assert (chosen.kind, chosen.of, chosen.stamp) == ("change", INSTANCE, (EVENT_TIME_S, 1.0, ""))
-    assert (done.kind, done.of, done.took) == ("instance", INSTANCE, 59.5)
+    assert (balance.kind, balance.subject, balance.timestamp) == (
+        "change",
+        "masters",
+        (EVENT_TIME_S - 60, 1.0, ""),
+    )
+    assert (chosen.kind, chosen.subject, chosen.timestamp) == ("change", INSTANCE, (EVENT_TIME_S, 1.0, ""))
+    assert (done.kind, done.subject, done.duration_s) == ("instance", INSTANCE, 59.5)
     assert "balance" in balance.text
 
 
@@ -178,7 +182,7 @@ INSTANCE_STATUS = {
 
 def test_state_change_event_has_timestamp():
     (record,) = parse_item(STATE)
-    assert (record.kind, record.of, record.fields["state"], record.stamp) == (
+    assert (record.kind, record.subject, record.fields["state"], record.timestamp) == (
         "instance",
         INSTANCE,
         "terminated",
@@ -188,22 +192,22 @@ def test_state_change_event_has_timestamp():
 
 def test_reservation_yields_identity_and_lifecycle():
     identity, launched, stopped = parse_item(RESERVATION)
-    assert (identity.kind, identity.stamp) == ("state", None)
+    assert (identity.kind, identity.timestamp) == ("state", None)
     assert identity.fields == {
         "instance": INSTANCE,
         "address": "10.7.0.9",
         "name": "master-7",
         "state": "stopped",
     }
-    assert launched.stamp == (EVENT_TIME_S - 3600, 1.0, "")
-    assert (stopped.stamp, stopped.fields["reason"]) == ((EVENT_TIME_S, 1.0, ""), "User initiated")
+    assert launched.timestamp == (EVENT_TIME_S - 3600, 1.0, "")
+    assert (stopped.timestamp, stopped.fields["reason"]) == ((EVENT_TIME_S, 1.0, ""), "User initiated")
     assert (stopped.fields["became"], stopped.fields["by"]) == ("stopped", "request")
 
 
 def test_only_failed_status_check_has_timestamp():
     system, instance, planned = parse_item(INSTANCE_STATUS)
-    assert (system.kind, system.stamp) == ("unhealthy", (EVENT_TIME_S, 1.0, ""))
-    assert (instance.kind, instance.stamp) == ("healthy", None)
+    assert (system.kind, system.timestamp) == ("unhealthy", (EVENT_TIME_S, 1.0, ""))
+    assert (instance.kind, instance.timestamp) == ("healthy", None)
     assert (planned.kind, planned.fields["event"]) == ("instance", "system-reboot")
 
 
@@ -245,7 +249,7 @@ TEXTS = [
 )
 def test_text_output_columns_are_inferred(index, kind):
     _, located = read("RESERVATIONS\t123456789012\tr-1\n" + TEXTS[index])
-    assert (located.record.kind, located.record.of, located.lines) == (
+    assert (located.record.kind, located.record.subject, located.lines) == (
         kind,
         INSTANCE,
         TEXTS[index].count("\n") + 1,
@@ -259,7 +263,7 @@ FLOW = "2 123456789012 eni-0a1b 10.7.0.9 10.7.0.8 43210 2380 6 20 4249 177269400
 
 def test_rejected_flow_is_blocked():
     (located,) = read(FLOW)
-    assert (located.record.kind, located.record.stamp, located.record.took) == (
+    assert (located.record.kind, located.record.timestamp, located.record.duration_s) == (
         "blocked",
         (EVENT_TIME_S, 1.0, ""),
         60.0,
@@ -280,7 +284,7 @@ def test_console_and_cloudwatch_lines_are_unwrapped():
 
 @given(corrupted_lines([*TEXTS, FLOW, f"{INSTANCE}\t10.7.0.9\tmaster-7", f"a  {INSTANCE}  b"]))
 def test_malformed_lines_do_not_raise(line):
-    AwsParser().line(line)
+    AwsParser().parse_line(line)
 
 
 @given(
@@ -289,4 +293,4 @@ def test_malformed_lines_do_not_raise(line):
     )
 )
 def test_malformed_objects_do_not_raise(item):
-    list(AwsParser().item(item) or ())
+    list(AwsParser().parse_item(item) or ())

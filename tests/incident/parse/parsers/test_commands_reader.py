@@ -34,7 +34,7 @@ def select_fields(located: LocatedRecord, *names: str) -> dict[str, object]:
 
 def test_sized_pings_are_mtu_tests():
     small, large = read(PING.format(1300, 1328) + REPLY.format(1308) + PING.format(1400, 1428) + LOST)
-    assert (small.record.kind, small.record.stamp) == ("mtu", None)
+    assert (small.record.kind, small.record.timestamp) == ("mtu", None)
     assert select_fields(small, "size", "passed", "rtt_ms") == {"size": 1300, "passed": True, "rtt_ms": 4.31}
     assert select_fields(large, "size", "passed", "received") == {
         "size": 1400,
@@ -83,13 +83,13 @@ def test_ping_error_reports_path_mtu(error_line):
 )  # fmt: skip
 def test_reachability_results_are_classified(text, kind):
     (located,) = read(text)
-    assert (located.record.kind, located.record.stamp) == (kind, None)
+    assert (located.record.kind, located.record.timestamp) == (kind, None)
 
 
 def test_mtr_start_line_sets_timestamp():
     for timestamp, lacks in (("2026-03-05T08:01:09+0100", ""), ("Thu Mar  5 07:01:09 2026", "zone")):
         (located,) = read(f"Start: {timestamp}\n{REPORT.format(0.0)}")
-        assert located.record.stamp == (1_772_694_069.0, 1.0, lacks)
+        assert located.record.timestamp == (1_772_694_069.0, 1.0, lacks)
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ def test_disk_and_memory_reports_are_parsed(text, kind, expected):
     ],
 )
 def test_unrelated_text_is_declined(line):
-    assert CommandOutputParser().line(line) is None
+    assert CommandOutputParser().parse_line(line) is None
 
 
 SAMPLE_OUTPUTS = [
@@ -216,7 +216,7 @@ SAMPLE_OUTPUTS = [
 
 @given(corrupted_lines(SAMPLE_OUTPUTS))
 def test_malformed_output_does_not_raise(text):
-    CommandOutputParser().line(text)
+    CommandOutputParser().parse_line(text)
     list(FileParser([CommandOutputParser()]).read(io.BytesIO(text.encode("utf-8", "replace"))))
 
 
@@ -226,4 +226,4 @@ def test_malformed_output_does_not_raise(text):
     )
 )
 def test_malformed_objects_do_not_raise(item):
-    list(CommandOutputParser().item(item) or ())
+    list(CommandOutputParser().parse_item(item) or ())

@@ -24,7 +24,7 @@ def read(text: str) -> list[LocatedRecord]:
 
 
 def format_timestamp(record: LogRecord) -> tuple[str, str] | None:
-    stamp = record.stamp
+    stamp = record.timestamp
     return stamp and (f"{datetime.fromtimestamp(stamp.seconds, UTC):%Y-%m-%d %H:%M:%S}", stamp.lacks)
 
 
@@ -54,12 +54,12 @@ def test_inner_line_is_parsed_and_wrapper_kept(line, program, subject, stamp):
     (located,) = read(line)
     assert (located.record.kind, located.reader, len(located.wrappers)) == ("election", "etcd", 1)
     wrapper = located.wrappers[0]
-    assert (wrapper.program, wrapper.of, format_timestamp(wrapper)) == (program, subject, stamp)
+    assert (wrapper.program, wrapper.subject, format_timestamp(wrapper)) == (program, subject, stamp)
 
 
 def test_nested_wrappers_are_removed():
     (located,) = read(f"etcd-1  | {NANO} {json.dumps({'log': LINE, 'stream': 'stdout'})}")
-    assert (located.record.kind, [layer.of for layer in located.wrappers]) == (
+    assert (located.record.kind, [layer.subject for layer in located.wrappers]) == (
         "election",
         ["container/etcd-1", "", ""],
     )
@@ -81,7 +81,7 @@ def test_docker_fragments_are_joined():
     line = json.dumps({"level": "warn", "ts": "2026-03-05T07:01:09Z", "msg": "slow fdatasync", "took": "2s"})
     parts = [{"log": line[:40], "stream": "stderr"}, {"log": line[40:] + "\n", "stream": "stderr"}]
     (located,) = read("\n".join(map(json.dumps, parts)))
-    assert (located.record.kind, located.record.took, located.lines) == ("slow-disk", 2.0, 2)
+    assert (located.record.kind, located.record.duration_s, located.lines) == ("slow-disk", 2.0, 2)
 
 
 @pytest.mark.parametrize(
@@ -106,14 +106,14 @@ def test_docker_fragments_are_joined():
     ],
 )
 def test_runtime_messages_are_classified(line, kind, level, text):
-    record = ContainerParser().line(line)
+    record = ContainerParser().parse_line(line)
     assert record is not None
     assert (record.kind, record.level, record.text) == (kind, level, text)
 
 
 def test_json_runtime_log_is_classified():
     (record,) = (
-        ContainerParser().item(
+        ContainerParser().parse_item(
             {"time": NANO, "level": "error", "msg": "cannot write", "err": "no space left on device"}
         )
         or ()
@@ -126,7 +126,7 @@ def test_json_runtime_log_is_classified():
 
 
 def test_connection_error_names_peer():
-    record = ContainerParser().line(
+    record = ContainerParser().parse_line(
         f'time="{NANO}" level=warning msg=pull error="dial tcp 192.0.2.1:443: connect: connection refused"'
     )
     assert record is not None
@@ -137,7 +137,12 @@ def test_container_table_has_exit_code():
     (located,) = read(
         "CONTAINER ID   IMAGE   STATUS                       NAMES\n0a1b   reth:1   Exited (137) 5 minutes ago   reth"
     )
-    assert (located.record.of, located.record.kind, located.record.fields["code"], located.record.stamp) == (
+    assert (
+        located.record.subject,
+        located.record.kind,
+        located.record.fields["code"],
+        located.record.timestamp,
+    ) == (
         "reth",
         "state",
         137,
@@ -159,7 +164,7 @@ def test_container_table_has_exit_code():
     ],
 )
 def test_other_formats_are_declined(line):
-    assert ContainerParser().line(line) is None
+    assert ContainerParser().parse_line(line) is None
 
 
 LINE_PREFIXES = [
@@ -176,7 +181,7 @@ LINE_PREFIXES = [
 
 @given(st.sampled_from(LINE_PREFIXES), st.text(max_size=200) | st.text('a="\\ |-', max_size=2_000))
 def test_malformed_lines_do_not_raise(begin, rest):
-    ContainerParser().line(begin + rest)
+    ContainerParser().parse_line(begin + rest)
 
 
 @given(
@@ -185,4 +190,4 @@ def test_malformed_lines_do_not_raise(begin, rest):
     )
 )
 def test_malformed_objects_do_not_raise(item):
-    list(ContainerParser().item(item) or ())
+    list(ContainerParser().parse_item(item) or ())

@@ -122,12 +122,12 @@ def test_alarm_has_kind_and_member(record: LogRecord, kind: str) -> None:
 
 
 def test_sync_duration_and_heartbeat_delay_are_parsed() -> None:
-    assert parse_text_log("wal: sync duration of 2.5s, expected less than 1s").took == 2.5
-    assert parse_json_log("slow fdatasync", took="2.5s", **{"expected-duration": "1s"}).took == 2.5
+    assert parse_text_log("wal: sync duration of 2.5s, expected less than 1s").duration_s == 2.5
+    assert parse_json_log("slow fdatasync", took="2.5s", **{"expected-duration": "1s"}).duration_s == 2.5
     late = parse_text_log(
         f"etcdserver: failed to send out heartbeat on time (exceeded the 100ms timeout for 1.5s, to {PEER_ID})"
     )
-    assert (late.fields["late"], late.took) == (1.5, 0.0)
+    assert (late.fields["late"], late.duration_s) == (1.5, 0.0)
     message = "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
     assert parse_json_log(message, to=PEER_ID, **{"exceeded-duration": "1.5s"}).fields["late"] == 1.5
 
@@ -186,7 +186,7 @@ LINES = [
 
 @given(corrupted_lines(LINES))
 def test_malformed_lines_do_not_raise(text: str) -> None:
-    EtcdParser().line(text)
+    EtcdParser().parse_line(text)
 
 
 ITEMS = [
@@ -198,5 +198,5 @@ ITEMS = [
 
 @given(mistyped_objects(ITEMS))
 def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
-    records = EtcdParser().item(item)
+    records = EtcdParser().parse_item(item)
     assert records is None or all(isinstance(record.text, str) for record in records)

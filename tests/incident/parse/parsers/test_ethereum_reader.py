@@ -17,7 +17,7 @@ from meshlab.incident.parse.records import FileParser
 
 
 def parse_line(line: str) -> LogRecord:
-    record = EthereumParser().line(line)
+    record = EthereumParser().parse_line(line)
     assert record is not None
     return record
 
@@ -67,9 +67,9 @@ def parse_line(line: str) -> LogRecord:
 def test_client_timestamp_formats(line, program, timestamp, lacks, level):
     record = parse_line(line)
     assert (record.program, record.level, record.text) == (program, level, "hm")
-    assert record.stamp is not None
-    assert f"{datetime.fromtimestamp(record.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22] == timestamp
-    assert record.stamp.lacks == lacks
+    assert record.timestamp is not None
+    assert f"{datetime.fromtimestamp(record.timestamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22] == timestamp
+    assert record.timestamp.lacks == lacks
 
 
 GETH = "WARN [03-05|07:01:09.250] "
@@ -185,7 +185,7 @@ def test_only_old_imported_block_means_behind():
     )
     assert (parse_line(line).kind, parse_line(line).fields) == ("", {"block": 21_300_400})
     old = parse_line(line + " age=3m20s")
-    assert (old.kind, old.fields["behind_s"], old.took) == ("chain-behind", 200.0, 2.5)
+    assert (old.kind, old.fields["behind_s"], old.duration_s) == ("chain-behind", 200.0, 2.5)
 
 
 def test_geth_bad_block_is_one_record():
@@ -231,10 +231,10 @@ JSON_LINES = [
     ],
 )
 def test_json_logs_are_classified(index, program, kind):
-    (record,) = EthereumParser().item(JSON_LINES[index]) or ()
+    (record,) = EthereumParser().parse_item(JSON_LINES[index]) or ()
     assert (record.program, record.kind) == (program, kind)
-    assert record.stamp is not None
-    assert int(record.stamp.seconds) == 1_772_694_069
+    assert record.timestamp is not None
+    assert int(record.timestamp.seconds) == 1_772_694_069
 
 
 def test_lighthouse_json_is_not_parsed_as_etcd():
@@ -244,15 +244,16 @@ def test_lighthouse_json_is_not_parsed_as_etcd():
 
 def test_api_responses_report_sync_position():
     def parse_response(result: object) -> LogRecord:
-        (record,) = EthereumParser().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
-        assert record.stamp is None
+        (record,) = EthereumParser().parse_item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
+        assert record.timestamp is None
         return record
 
     syncing = parse_response({"startingBlock": "0x0", "currentBlock": "0x10", "highestBlock": "0x30"})
     assert (syncing.kind, syncing.fields) == ("chain-behind", {"block": 16, "head": 48, "behind": 32})
     assert parse_response("0x30").fields == {"result": 48}
     (beacon,) = (
-        EthereumParser().item({"data": {"head_slot": "7", "sync_distance": "3", "is_syncing": True}}) or ()
+        EthereumParser().parse_item({"data": {"head_slot": "7", "sync_distance": "3", "is_syncing": True}})
+        or ()
     )
     assert (beacon.kind, beacon.fields["slot"], beacon.fields["behind"]) == ("chain-behind", 7, 3)
 
@@ -263,7 +264,7 @@ def test_api_responses_report_sync_position():
     )
 )
 def test_malformed_lines_do_not_raise(line):
-    EthereumParser().line(line)
+    EthereumParser().parse_line(line)
 
 
 @given(
@@ -272,7 +273,7 @@ def test_malformed_lines_do_not_raise(line):
     )
 )
 def test_malformed_objects_do_not_raise(item):
-    list(EthereumParser().item(item) or ())
+    list(EthereumParser().parse_item(item) or ())
 
 
 def test_engine_timeout_names_peer() -> None:

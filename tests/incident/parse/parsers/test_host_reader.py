@@ -18,7 +18,7 @@ OOM = "Out of memory: Killed process 812 (reth) total-vm:2048kB, anon-rss:1024kB
 
 
 def parse_line(line: str) -> LogRecord:
-    record = HostLogParser().line(line)
+    record = HostLogParser().parse_line(line)
     assert record is not None
     return record
 
@@ -28,10 +28,10 @@ def read(data: bytes) -> list[LocatedRecord]:
 
 
 def format_timestamp(record: LogRecord) -> tuple[str, str]:
-    assert record.stamp is not None
-    return f"{datetime.fromtimestamp(record.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[
+    assert record.timestamp is not None
+    return f"{datetime.fromtimestamp(record.timestamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[
         :22
-    ], record.stamp.lacks
+    ], record.timestamp.lacks
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_oom_kill_is_parsed_in_all_formats(begin, stamp, lacks):
     record = parse_line(begin + OOM)
     assert (record.program, record.kind, record.level, record.text) == ("kernel", "oom-kill", "critical", OOM)
     assert format_timestamp(record) == (stamp, lacks)
-    assert record.of == ("node-a" if "node-a" in begin else "")
+    assert record.subject == ("node-a" if "node-a" in begin else "")
     assert {name: record.fields[name] for name in ("pid", "process", "rss")} == {
         "pid": 812,
         "process": "reth",
@@ -67,7 +67,7 @@ def test_oom_kill_is_parsed_in_all_formats(begin, stamp, lacks):
 )
 def test_uptime_is_not_a_timestamp(begin):
     record = parse_line(begin + OOM)
-    assert (record.kind, record.stamp, record.fields["uptime"]) == ("oom-kill", None, 812.000001)
+    assert (record.kind, record.timestamp, record.fields["uptime"]) == ("oom-kill", None, 812.000001)
     assert parse_line(OOM).kind == "oom-kill"
 
 
@@ -142,14 +142,14 @@ def test_messages_have_kind_and_fields(program, text, kind, fields):
 
 
 def test_durations_are_extracted():
-    assert parse_line("[812.000001] INFO: task etcd:7 blocked for more than 120 seconds.").took == 120.0
+    assert parse_line("[812.000001] INFO: task etcd:7 blocked for more than 120 seconds.").duration_s == 120.0
     text = "Startup finished in 4.250s (kernel) + 1min 5.250s (userspace) = 1min 9.500s."
-    assert parse_line(f"Mar  5 07:01:09 node-a systemd[1]: {text}").took == 69.5
+    assert parse_line(f"Mar  5 07:01:09 node-a systemd[1]: {text}").duration_s == 69.5
 
 
 def test_other_programs_lines_are_wrapped():
     record = parse_line('Mar  5 07:01:09 node-a etcd[7]: {"msg": "ready"}')
-    assert (record.program, record.of, record.inner, record.fields) == (
+    assert (record.program, record.subject, record.wrapped_line, record.fields) == (
         "etcd",
         "node-a",
         '{"msg": "ready"}',
@@ -162,15 +162,15 @@ def test_journal_markers_give_zone_and_boots():
         "-- Logs begin at Thu 2026-03-05 07:01:09 UTC, end at Thu 2026-03-05 08:01:09 UTC. --"
     )
     assert header.fields == {"begin": 1772694069.0, "end": 1772697669.0, "zone": "UTC"}
-    assert header.stamp is None
+    assert header.timestamp is None
     assert parse_line(f"-- Boot {'0f' * 16} --").kind == parse_line("-- Reboot --").kind == "booted"
 
 
 @pytest.mark.parametrize("message", [OOM, list(OOM.encode())])
 def test_json_message_may_be_text_or_bytes(message):
     entry = {"__REALTIME_TIMESTAMP": "1772694069250000", "_HOSTNAME": "node-a", "SYSLOG_IDENTIFIER": "kernel"}
-    (record,) = HostLogParser().item({**entry, "PRIORITY": "2", "MESSAGE": message}) or ()
-    assert (record.of, record.kind, format_timestamp(record)) == (
+    (record,) = HostLogParser().parse_item({**entry, "PRIORITY": "2", "MESSAGE": message}) or ()
+    assert (record.subject, record.kind, format_timestamp(record)) == (
         "node-a",
         "oom-kill",
         ("2026-03-05 07:01:09.25", ""),
@@ -184,7 +184,7 @@ def test_exported_message_may_contain_newlines():
         entry += b"MESSAGE\n" + len(payload).to_bytes(8, "little") + payload + b"\nPRIORITY=3\n"
         first, second = read(entry + b"\n" + entry)
         assert first.record.text == payload.decode("utf-8", "replace").replace("\x1b[0m", "")
-        assert (first.record.level, first.record.of, second.record.text) == (
+        assert (first.record.level, first.record.subject, second.record.text) == (
             "error",
             "node-a",
             first.record.text,
@@ -195,7 +195,7 @@ def test_exported_message_may_contain_newlines():
 def test_verbose_entry_is_one_record():
     lines = "Thu 2026-03-05 07:01:09.250000 UTC [s=a;i=1;b=2;m=3;t=4;x=5]\n    _HOSTNAME=node-a\n"
     (located,) = read(f"{lines}    SYSLOG_IDENTIFIER=kernel\n    MESSAGE={OOM}\n".encode())
-    assert (located.record.kind, located.record.of, located.lines) == ("oom-kill", "node-a", 4)
+    assert (located.record.kind, located.record.subject, located.lines) == ("oom-kill", "node-a", 4)
     assert format_timestamp(located.record) == ("2026-03-05 07:01:09.25", "")
 
 
@@ -223,7 +223,7 @@ def test_systemctl_status_has_state_and_time():
 )
 def test_commands_are_recognized_and_redacted(line, subject, actor, command):
     record = parse_line(line)
-    assert (record.kind, record.of, record.fields.get("actor"), record.fields["command"]) == (
+    assert (record.kind, record.subject, record.fields.get("actor"), record.fields["command"]) == (
         "command",
         subject,
         actor,
@@ -265,7 +265,7 @@ def test_mutating_commands_are_detected(command, changes):
     ],
 )
 def test_other_formats_are_declined(line):
-    assert HostLogParser().line(line) is None
+    assert HostLogParser().parse_line(line) is None
 
 
 LINE_PREFIXES = [
@@ -281,7 +281,7 @@ LINE_PREFIXES = [
 
 @given(st.sampled_from(LINE_PREFIXES), st.text(max_size=200) | st.text("0:[]=a@$# -", max_size=2_000))
 def test_malformed_lines_do_not_raise(begin, rest):
-    HostLogParser().line(begin + rest)
+    HostLogParser().parse_line(begin + rest)
 
 
 @given(
@@ -291,14 +291,14 @@ def test_malformed_lines_do_not_raise(begin, rest):
     )
 )
 def test_malformed_entries_do_not_raise(item):
-    for record in HostLogParser().item(item) or ():
+    for record in HostLogParser().parse_item(item) or ():
         json.dumps(record.text)
 
 
 @pytest.mark.parametrize("month", ["nov", "Nov", "11月"])
 def test_localized_months_are_parsed(month: str) -> None:
     record = parse_line(f"{month} 07 11:28:34 m-1 web[7]: begins")
-    assert (record.of, record.text, *format_timestamp(record)) == (
+    assert (record.subject, record.text, *format_timestamp(record)) == (
         "m-1",
         "begins",
         "2000-11-07 11:28:34.00",
@@ -308,4 +308,4 @@ def test_localized_months_are_parsed(month: str) -> None:
 
 def test_program_prefix_without_host_or_time() -> None:
     record = parse_line("web[7]: begins")
-    assert (record.program, record.inner, record.stamp) == ("web", "begins", None)
+    assert (record.program, record.wrapped_line, record.timestamp) == ("web", "begins", None)

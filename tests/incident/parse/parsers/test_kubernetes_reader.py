@@ -20,7 +20,7 @@ KLOG = "0305 07:01:09.250000       1 a.go:7] "
 
 
 def parse_line(line: str) -> LogRecord:
-    record = KubernetesParser().line(line)
+    record = KubernetesParser().parse_line(line)
     assert record is not None
     return record
 
@@ -30,11 +30,11 @@ def read(text: str) -> list[LocatedRecord]:
 
 
 def parse_item(item: dict[str, Any]) -> list[LogRecord]:
-    return list(KubernetesParser().item(item) or ())
+    return list(KubernetesParser().parse_item(item) or ())
 
 
 def format_timestamp(record: LogRecord) -> tuple[str, str] | None:
-    stamp = record.stamp
+    stamp = record.timestamp
     return stamp and (f"{datetime.fromtimestamp(stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:23], stamp.lacks)
 
 
@@ -97,7 +97,7 @@ def format_timestamp(record: LogRecord) -> tuple[str, str] | None:
 )
 def test_klog_messages_have_kind_and_subject(message, kind, subject, fields):
     record = parse_line("E" + KLOG + message)
-    assert (record.kind, record.of, format_timestamp(record)) == (
+    assert (record.kind, record.subject, format_timestamp(record)) == (
         kind,
         subject,
         ("2000-03-05 07:01:09.250", "year"),
@@ -130,12 +130,12 @@ def test_source_file_identifies_program():
 def test_trace_is_one_record_with_duration():
     text = 'Trace[77]: "Update" url:/api (05-Mar-2026 07:01:07.250) (total time: 2001ms):\nTrace[77]: ---"Written" 9ms'
     (located,) = read(f"I{KLOG}{text}\nTrace[77]: [2.001s] [2.001s] END")
-    assert (located.record.kind, located.record.took, located.lines) == ("slow", 2.001, 3)
+    assert (located.record.kind, located.record.duration_s, located.lines) == ("slow", 2.001, 3)
 
 
 def test_multiline_value_is_joined():
     (located,) = read(f'I{KLOG}"done" out=<\n\tfirst\n\tsecond\n > pod="x/a-0"')
-    assert (located.record.fields["out"], located.record.of) == ("first\nsecond", "pod/a-0")
+    assert (located.record.fields["out"], located.record.subject) == ("first\nsecond", "pod/a-0")
 
 
 @pytest.mark.parametrize("ts", [1772694069250.5, 1772694069.2505, "2026-03-05T07:01:09.250Z"])
@@ -211,7 +211,7 @@ def test_event_uses_available_timestamps(item, stamps, family):
         }
     )
     assert [str(format_timestamp(record))[19:25] for record in records] == stamps
-    assert {(record.kind, record.of, record.level) for record in records} == {
+    assert {(record.kind, record.subject, record.level) for record in records} == {
         ("unhealthy", "pod/a-0", "warning")
     }
     assert records[-1].text.startswith("pod a-0: Unhealthy: Readiness probe failed")
@@ -226,7 +226,7 @@ def test_all_event_formats_give_same_record():
     headerless_row = f"3m2s   Normal   DeletingNode   node/node-a   {message}"
     for text in (logged, f"I{KLOG}{logged}", f"I{KLOG}{structured}", table, headerless_row):
         (located,) = read(text)
-        assert (located.record.kind, located.record.of, located.record.text) == (
+        assert (located.record.kind, located.record.subject, located.record.text) == (
             "deleted",
             "node-a",
             f"node node-a: DeletingNode: {message}",
@@ -238,7 +238,7 @@ def test_event_table_has_ages_but_no_timestamp():
         "LAST SEEN   TYPE   REASON   OBJECT   MESSAGE\n"
         "2m58s (x3 over 4m28s)   Warning   BackOff   pod/a-0   Back-off restarting"
     )
-    assert (located.record.kind, located.record.stamp) == ("crash", None)
+    assert (located.record.kind, located.record.timestamp) == ("crash", None)
     assert {name: located.record.fields[name] for name in ("age", "count", "first_age")} == {
         "age": 178,
         "count": 3,
@@ -298,7 +298,7 @@ def parse_audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
     ],
 )
 def test_audit_entry_has_actor_and_action(record, kind, subject, text):
-    assert (record.kind, record.of, record.text, record.fields["actor"], record.took) == (
+    assert (record.kind, record.subject, record.text, record.fields["actor"], record.duration_s) == (
         kind,
         subject,
         text,
@@ -317,7 +317,7 @@ def test_truncated_audit_entry_is_salvaged():
     (located,) = read(
         json.dumps({**entry, "verb": "delete", "user": {"username": "eve", "groups": ["a"]}})[:-15]
     )
-    assert (located.record.text, located.record.stamp) == ("eve asked to delete node node-a", None)
+    assert (located.record.text, located.record.timestamp) == ("eve asked to delete node node-a", None)
 
 
 POD = {
@@ -362,9 +362,9 @@ status:
 
 def test_pod_yields_state_and_last_termination():
     state, terminated = parse_item(POD)
-    assert (state.kind, state.stamp, state.fields["restarts"]) == ("state", None, 4)
+    assert (state.kind, state.timestamp, state.fields["restarts"]) == ("state", None, 4)
     assert state.text == "pod a-0 on node-a: Running, CrashLoopBackOff, 0 of 1 ready, 4 restarts"
-    assert (terminated.kind, terminated.of, format_timestamp(terminated)) == (
+    assert (terminated.kind, terminated.subject, format_timestamp(terminated)) == (
         "oom-kill",
         "pod/a-0",
         ("2026-03-05 07:01:09.000", ""),
@@ -374,7 +374,7 @@ def test_pod_yields_state_and_last_termination():
 def test_unknown_node_has_transition_time():
     state, transition = [located.record for located in read(NODE)]
     assert (state.kind, state.fields["ready"], state.fields["cordoned"]) == ("state", "Unknown", True)
-    assert (transition.kind, transition.of, format_timestamp(transition)) == (
+    assert (transition.kind, transition.subject, format_timestamp(transition)) == (
         "unhealthy",
         "node-a",
         ("2026-03-05 07:01:09.000", ""),
@@ -394,7 +394,7 @@ def test_lease_is_dated_by_last_renewal():
     (record,) = parse_item(
         {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": meta, "spec": spec}
     )
-    assert (record.of, record.fields["holder"], format_timestamp(record)) == (
+    assert (record.subject, record.fields["holder"], format_timestamp(record)) == (
         "node-a",
         "node-a",
         ("2026-03-05 07:01:09.250", ""),
@@ -427,7 +427,7 @@ def test_description_matches_api_object():
     expected_texts = [parse_item(POD)[0].text, parse_item(POD)[1].text]
     assert [state.record.text, terminated.record.text] == expected_texts
     assert format_timestamp(terminated.record) == ("2026-03-05 07:01:09.000", "")
-    assert (event.record.kind, event.record.of, event.record.fields["count"], event.line) == (
+    assert (event.record.kind, event.record.subject, event.record.fields["count"], event.line) == (
         "crash",
         "pod/a-0",
         12,
@@ -460,7 +460,7 @@ def test_description_matches_api_object():
 )
 def test_table_rows_are_undated_state(table, subject, level, fields):
     (located,) = read(table)
-    assert (located.record.kind, located.record.of, located.record.level, located.record.stamp) == (
+    assert (located.record.kind, located.record.subject, located.record.level, located.record.timestamp) == (
         "state",
         subject,
         level,
@@ -504,7 +504,7 @@ def test_shell_prompt_ends_table():
     ],
 )
 def test_kubectl_messages_are_classified(line, kind, subject):
-    assert (parse_line(line).kind, parse_line(line).of) == (kind, subject)
+    assert (parse_line(line).kind, parse_line(line).subject) == (kind, subject)
 
 
 @pytest.mark.parametrize(
@@ -520,7 +520,7 @@ def test_kubectl_messages_are_classified(line, kind, subject):
     ],
 )
 def test_other_formats_are_declined(line):
-    assert KubernetesParser().line(line) is None
+    assert KubernetesParser().parse_line(line) is None
 
 
 LINE_PREFIXES = [
@@ -535,7 +535,7 @@ LINE_PREFIXES = [
 
 @given(st.sampled_from(LINE_PREFIXES), st.text(max_size=200) | st.text('a="\\{[<\n >:}', max_size=2_000))
 def test_malformed_lines_do_not_raise(begin, rest):
-    KubernetesParser().line(begin + rest)
+    KubernetesParser().parse_line(begin + rest)
 
 
 KEYS = [
@@ -568,7 +568,7 @@ TREES = st.recursive(
 def test_malformed_objects_do_not_raise(kind, item, data):
     key = data.draw(st.sampled_from(["apiVersion", "involvedObject", "auditID", "description", "ts"]))
     for record in (
-        KubernetesParser().item(
+        KubernetesParser().parse_item(
             {"kind": kind, "verb": "a", "msg": 1, "caller": 2, **item, key: data.draw(TREES)}
         )
         or ()
@@ -589,10 +589,10 @@ def test_controller_json_with_level() -> None:
         "logger": "controller",
         "message": "no machine",
     }
-    (record,) = KubernetesParser().item({**line, "error": "none left"}) or ()
+    (record,) = KubernetesParser().parse_item({**line, "error": "none left"}) or ()
     assert (record.text, record.level, record.program) == (
         "no machine: none left",
         "error",
         "controller-runtime",
     )
-    assert record.stamp
+    assert record.timestamp

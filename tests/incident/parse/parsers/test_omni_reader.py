@@ -41,7 +41,7 @@ def make_log_line(msg: str, **more: object) -> str:
 def test_etcd_member_removal_is_critical() -> None:
     (record,) = read(make_log_line("etcd audit: removed orphan", cluster="prod", id="5d00ab"))
     assert (record.kind, record.level, record.fields["member"]) == ("membership", "critical", "5d00ab")
-    assert record.stamp is not None and record.stamp.seconds == 1777691045.25
+    assert record.timestamp is not None and record.timestamp.seconds == 1777691045.25
 
 
 def test_embedded_etcd_is_not_cluster_etcd() -> None:
@@ -62,13 +62,17 @@ def test_compose_prefix_is_unwrapped() -> None:
 def test_wrapped_json_is_one_record() -> None:
     line = make_log_line("teardown cluster machine", machine="m-1")
     (located,) = read_located(line[:70] + "\n" + line[70:] + "\n")
-    assert (located.record.kind, located.record.of, located.lines) == ("change", "m-1", 2)
+    assert (located.record.kind, located.record.subject, located.lines) == ("change", "m-1", 2)
 
 
 def test_ui_line_is_attributed_to_its_service() -> None:
     gone = "the member has been permanently removed from the cluster"
     (located,) = read_located(f"[warn] server error caller=etcdserver/server.go:9 error={gone}")
-    assert (located.record.program, located.record.kind, located.record.stamp) == ("etcd", "membership", None)
+    assert (located.record.program, located.record.kind, located.record.timestamp) == (
+        "etcd",
+        "membership",
+        None,
+    )
     (record,) = read(
         "[error] controller failed controller=k8s.NodeApplyController error=dial tcp: i/o timeout"
     )
@@ -88,13 +92,13 @@ def test_ui_line_is_attributed_to_its_service() -> None:
 def test_ui_date_is_used_only_if_unambiguous(date: str, seconds: float, lacks: str, between: str) -> None:
     (located,) = read_located(f"{date}{between}[talos] service[etcd](Running): Health check successful\n")
     assert located.record.kind == "healthy"
-    assert located.wrappers[0].stamp is not None
-    assert located.wrappers[0].stamp[::2] == (seconds, lacks)
+    assert located.wrappers[0].timestamp is not None
+    assert located.wrappers[0].timestamp[::2] == (seconds, lacks)
 
 
 def test_1970_date_is_discarded() -> None:
     (located,) = read_located("01/01/1970 00:01:05\n[talos] setting hostname\n")
-    assert (located.record.stamp, located.wrappers[0].stamp) == (None, None)
+    assert (located.record.timestamp, located.wrappers[0].timestamp) == (None, None)
 
 
 def make_audit_line(kind: str, **more: object) -> str:
@@ -136,7 +140,7 @@ DELETE = {"full_method_name": "DELETE /api/v1/nodes/m1", "command": "kubectl del
 def test_audit_event_has_actor_and_action(line: str, kind: str, text: str) -> None:
     (record,) = read(line)
     assert (record.kind, record.text) == (kind, text)
-    assert record.stamp is not None and record.stamp.seconds == 1777691045.25
+    assert record.timestamp is not None and record.timestamp.seconds == 1777691045.25
 
 
 STATUS = """\
@@ -158,7 +162,7 @@ spec:
 
 def test_numeric_stage_becomes_label() -> None:
     (record,) = read(STATUS)
-    assert (record.of, record.fields["stage"], record.fields["cluster"], record.level) == (
+    assert (record.subject, record.fields["stage"], record.fields["cluster"], record.level) == (
         "master-2",
         "rebooting",
         "prod",
@@ -203,9 +207,9 @@ ITEMS: tuple[dict[str, Any], ...] = (
 
 @given(corrupted_lines(LINES))
 def test_malformed_lines_do_not_raise(line: str) -> None:
-    OmniParser().line(line)
+    OmniParser().parse_line(line)
 
 
 @given(mistyped_objects(ITEMS))
 def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
-    list(OmniParser().item(item) or ())
+    list(OmniParser().parse_item(item) or ())

@@ -29,12 +29,19 @@ def test_sample_times_are_relative_to_file_epoch(tmp_path: Path) -> None:
             log.append(ProbeSample("etcd", "master-1", 1.0, 3.5, "silent", error="no answer within 2 s"))
             log.close(9.0)
         started, sample, ended = (located.record for located in read_located((tmp_path / "s").read_bytes()))
-        assert [record.stamp and record.stamp.seconds - epoch for record in (started, sample, ended)] == [
+        assert [
+            record.timestamp and record.timestamp.seconds - epoch for record in (started, sample, ended)
+        ] == [
             0.0,
             3.5,
             9.0,
         ]
-        assert (sample.kind, sample.of, sample.level, sample.took) == ("sample", "master-1", "warning", 2.5)
+        assert (sample.kind, sample.subject, sample.level, sample.duration_s) == (
+            "sample",
+            "master-1",
+            "warning",
+            2.5,
+        )
         assert sample.text == "etcd of master-1 silent: no answer within 2 s"
 
 
@@ -48,7 +55,7 @@ def test_sample_without_header_has_no_timestamp() -> None:
         "answer": {"term": 4},
     }
     (located,) = read_located(json.dumps(line).encode())
-    assert (located.record.stamp, located.record.text) == (None, "etcd of a answered: term 4")
+    assert (located.record.timestamp, located.record.text) == (None, "etcd of a answered: term 4")
 
 
 def make_journal_entry(kind: str, time: float, text: str = "") -> dict[str, Any]:
@@ -76,7 +83,7 @@ def test_journal_steps_keep_line_numbers() -> None:
     )
     assert (waiting.record.kind, waiting.line) == ("", 10)
     assert (failed.record.level, failed.record.text) == ("error", "step reboot/master-1 failed: no quorum")
-    assert started.record.stamp is not None and started.record.stamp.seconds == 5.25
+    assert started.record.timestamp is not None and started.record.timestamp.seconds == 5.25
 
 
 def make_event(kind: str, data: object) -> dict[str, Any]:
@@ -91,8 +98,8 @@ def test_talos_event_is_dated_by_its_id() -> None:
     state, failed = (
         located.record for located in read_located(json.dumps({"items": items}, indent=1).encode())
     )
-    assert state.stamp is not None
-    assert (state.stamp.seconds, state.stamp.resolution) == (0x4D88E15B, 1.0)
+    assert state.timestamp is not None
+    assert (state.timestamp.seconds, state.timestamp.resolution) == (0x4D88E15B, 1.0)
     assert state.text == (
         "MachineStatus stage RUNNING status ready False, unmet conditions name services, reason etcd not healthy;"
         " name time, asked for by 0c1d"
@@ -123,4 +130,4 @@ ITEMS: tuple[dict[str, Any], ...] = (
 
 @given(mistyped_objects(ITEMS))
 def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
-    list(MeshlabFileParser().item(item) or ())
+    list(MeshlabFileParser().parse_item(item) or ())

@@ -21,7 +21,7 @@ def parse_series(name: str, *values: float | str, **labels: str) -> list[LogReco
     samples = [[1000 + 10 * index, str(value)] for index, value in enumerate(values) if value != "-"]
     result = {"metric": {"__name__": name, "instance": "m1:2381", **labels}, "values": samples}
     data = {"resultType": "matrix", "result": [result]}
-    return list(PrometheusParser().item({"status": "success", "data": data}) or ())
+    return list(PrometheusParser().parse_item({"status": "success", "data": data}) or ())
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_segments_cover_all_samples(values):
 
 def test_missing_samples_are_a_gap_and_not_a_change():
     before, gap, after = parse_series("etcd_server_leader_changes_seen_total", 7, 7, 7, "-", "-", "-", 7, 7)
-    assert (gap.kind, gap.stamp, gap.took) == ("gap", (1060.0, 1e-3, ""), 40.0)
+    assert (gap.kind, gap.timestamp, gap.duration_s) == ("gap", (1060.0, 1e-3, ""), 40.0)
     assert "unknown" in gap.text
     assert (gap.fields["target"], gap.fields["step_s"]) == ("m1:2381", 10.0)
     assert [before.kind, after.kind] == ["sample", "sample"]
@@ -88,12 +88,12 @@ def test_known_metrics_are_classified(name, values, kinds):
 
 def test_time_valued_metric_sets_timestamp():
     (record,) = parse_series("process_start_time_seconds", 777.25, 777.25)
-    assert (record.kind, record.stamp, record.of) == ("started", (777.25, 1.0, ""), "m1:2381")
+    assert (record.kind, record.timestamp, record.subject) == ("started", (777.25, 1.0, ""), "m1:2381")
 
 
 def test_inactive_alert_is_not_a_gap():
     first, second = parse_series("ALERTS", 1, 1, "-", "-", "-", 1, alertname="Late", alertstate="firing")
-    assert (first.kind, first.text, first.took) == ("unhealthy", "the alert Late fires", 10.0)
+    assert (first.kind, first.text, first.duration_s) == ("unhealthy", "the alert Late fires", 10.0)
     assert second.kind == "unhealthy"
 
 
@@ -107,13 +107,13 @@ def test_inactive_alert_is_not_a_gap():
     ],
 )
 def test_text_sample_timestamp_is_optional(line, value, seconds):
-    record = PrometheusParser().line(line)
+    record = PrometheusParser().parse_line(line)
     assert record is not None
-    assert (record.fields["value"], record.stamp and record.stamp.seconds) == (value, seconds)
+    assert (record.fields["value"], record.timestamp and record.timestamp.seconds) == (value, seconds)
 
 
 def test_prose_is_not_a_metric():
-    assert PrometheusParser().line("Files 12") is None
+    assert PrometheusParser().parse_line("Files 12") is None
 
 
 RESPONSES = [
@@ -138,7 +138,7 @@ RESPONSES = [
 
 @pytest.mark.parametrize(("index", "kind"), [(3, "unhealthy"), (4, "unhealthy")])
 def test_alerts_and_targets_are_parsed(index, kind):
-    (record,) = PrometheusParser().item(RESPONSES[index]) or ()
+    (record,) = PrometheusParser().parse_item(RESPONSES[index]) or ()
     assert record.kind == kind
 
 
@@ -148,9 +148,9 @@ def test_alerts_and_targets_are_parsed(index, kind):
     )
 )
 def test_malformed_lines_do_not_raise(line):
-    PrometheusParser().line(line)
+    PrometheusParser().parse_line(line)
 
 
 @given(mistyped_objects(RESPONSES))
 def test_malformed_objects_do_not_raise(item):
-    list(PrometheusParser().item(item) or ())
+    list(PrometheusParser().parse_item(item) or ())

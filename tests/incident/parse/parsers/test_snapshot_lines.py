@@ -20,4 +20,4 @@ LINES = [
 @pytest.mark.parametrize(("line", "kinds"), [(0, ["sealed"]), (1, ["mesh"]), (2, ["state", "membership"])])
 def test_a_saved_record_has_the_kind_of_its_original_output(line, kinds):
     [reader] = [parser for parser in READERS if parser.name == "snapshot"]
-    assert [record.kind for record in reader.item(LINES[line])] == kinds
+    assert [record.kind for record in reader.parse_item(LINES[line])] == kinds

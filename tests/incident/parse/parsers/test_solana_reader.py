@@ -54,7 +54,7 @@ LINES = {
 
 
 def parse_line(line: str) -> LogRecord:
-    record = SolanaParser().line(line)
+    record = SolanaParser().parse_line(line)
     assert record is not None
     return record
 
@@ -69,14 +69,14 @@ def test_messages_have_kind_and_fields(line, kind, fields):
 def test_routine_datapoint_keeps_slot():
     record = parse_line(PREFIX + 'datapoint: bank_frozen slot=1000i hash="ab"')
     assert (record.kind, record.fields, record.program) == ("", {"slot": 1000}, "solana")
-    assert record.stamp == (1_772_694_069.250000001, 1e-9, "")
+    assert record.timestamp == (1_772_694_069.250000001, 1e-9, "")
 
 
 def test_spelled_duration_is_extracted():
     record = parse_line(
         PREFIX + "ledger processed in 2 minutes, 3 seconds, 500 ms and 9 ns. root slot is 1000, 2 banks: 1"
     )
-    assert (record.took, record.fields["slot"]) == (123.5, 1000)
+    assert (record.duration_s, record.fields["slot"]) == (123.5, 1000)
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_a_panic_is_one_record_without_a_time(panic):
     parser = FileParser([SolanaParser()])
     before, crash, after = parser.read(io.BytesIO(text.encode()))
     assert (before.record.text, after.record.text) == ("hm", "hm")
-    assert (crash.record.kind, crash.record.text, crash.record.stamp) == (
+    assert (crash.record.kind, crash.record.text, crash.record.timestamp) == (
         "crash",
         "panic in solPoh: no luck",
         None,
@@ -133,15 +133,15 @@ RESPONSES = [
 
 @pytest.mark.parametrize(("answer", "kind"), RESPONSES)
 def test_rpc_responses_are_classified_and_undated(answer, kind):
-    (record,) = SolanaParser().item({"jsonrpc": "2.0", "id": 1, **answer}) or ()
-    assert (record.kind, record.stamp) == (kind, None)
+    (record,) = SolanaParser().parse_item({"jsonrpc": "2.0", "id": 1, **answer}) or ()
+    assert (record.kind, record.timestamp) == (kind, None)
 
 
 @given(corrupted_lines([*LINES, "thread 'a' panicked at b.rs:1:2:\nc\nnote: d"]))
 def test_malformed_lines_do_not_raise(line):
-    SolanaParser().line(line)
+    SolanaParser().parse_line(line)
 
 
 @given(mistyped_objects([{"jsonrpc": "2.0", **answer} for answer, _ in RESPONSES]))
 def test_malformed_objects_do_not_raise(item):
-    list(SolanaParser().item(item) or ())
+    list(SolanaParser().parse_item(item) or ())

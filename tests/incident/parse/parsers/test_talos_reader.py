@@ -55,7 +55,7 @@ def read(text: str) -> list[LogRecord]:
 )
 def test_messages_are_classified(message: str, kind: str) -> None:
     (record,) = read(KERNEL + message)
-    assert (record.kind, record.of, record.program) == (kind, NODE, "talos")
+    assert (record.kind, record.subject, record.program) == (kind, NODE, "talos")
 
 
 def test_kernel_priority_of_talos_messages_is_ignored() -> None:
@@ -89,11 +89,11 @@ def test_truncated_message_keeps_partial_error() -> None:
 
 def test_1970_timestamp_is_discarded() -> None:
     (record,) = read("user: warning: [1970-01-01T00:00:09.25Z]: [talos] setting hostname")
-    assert record.stamp is None
+    assert record.timestamp is None
 
 
 def test_phase_duration_is_extracted() -> None:
-    assert read(KERNEL + "phase ephemeral (8/16): done, 1m2.5s")[0].took == 62.5
+    assert read(KERNEL + "phase ephemeral (8/16): done, 1m2.5s")[0].duration_s == 62.5
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_phase_duration_is_extracted() -> None:
 def test_machined_timestamp_formats(line: str, lacks: str | None) -> None:
     (record,) = read(line)
     assert record.kind == "healthy"
-    assert (record.stamp.lacks if record.stamp else None) == lacks
+    assert (record.timestamp.lacks if record.timestamp else None) == lacks
 
 
 def test_controller_log_keeps_level() -> None:
@@ -123,19 +123,23 @@ def test_node_prefix_is_a_wrapper(node: str) -> None:
     (located,) = read_located(
         f'{node}: {{"level":"info","ts":"2026-05-02T03:04:05Z","msg":"5d became leader at term 4"}}   '
     )
-    assert (located.record.program, located.record.kind, located.wrappers[0].of) == ("etcd", "election", node)
+    assert (located.record.program, located.record.kind, located.wrappers[0].subject) == (
+        "etcd",
+        "election",
+        node,
+    )
 
 
 def test_time_of_day_is_not_a_node_prefix() -> None:
-    assert TalosParser().line("08:31:17: something") is None
+    assert TalosParser().parse_line("08:31:17: something") is None
 
 
 def test_forwarded_service_line_is_reconstructed() -> None:
     item = {"msg": "slow fdatasync", "caller": "wal/wal.go:805", "took": "2.5s"}
     item |= {"talos-level": "warn", "talos-service": "etcd", "talos-time": "2026-05-02T03:04:05.25Z"}
     (record,) = read(json.dumps(item))
-    assert (record.program, record.kind, record.took) == ("etcd", "slow-disk", 2.5)
-    assert record.stamp is not None and record.stamp.seconds == 1777691045.25
+    assert (record.program, record.kind, record.duration_s) == ("etcd", "slow-disk", 2.5)
+    assert record.timestamp is not None and record.timestamp.seconds == 1777691045.25
 
 
 def test_api_call_has_method_and_caller() -> None:
@@ -150,7 +154,7 @@ def test_talosctl_time_gives_clock_offset() -> None:
         "10.8.0.4    pool         2026-05-02 03:00:02.75 +0000 UTC          2026-05-02 03:04:05.25 +0000 UTC\n"
         "10.8.0.5    pool         2026-05-02 03:04:05.5 +0000 UTC           2026-05-02 03:04:05.25 +0000 UTC\n"
     )
-    assert (behind.kind, behind.of, behind.fields["difference"], behind.level) == (
+    assert (behind.kind, behind.subject, behind.fields["difference"], behind.level) == (
         "clock",
         NODE,
         -242.5,
@@ -191,7 +195,7 @@ def test_peer_table_row_is_undated() -> None:
         "NODE       NAMESPACE   TYPE                 ID     VERSION   LABEL      ENDPOINT          STATE     RX   TX\n"
         "10.8.0.4   kubespan    KubeSpanPeerStatus   a2V5   12        worker-9   10.8.0.9:51820    unknown   0    148\n"
     )
-    assert (record.stamp, record.fields["state"], record.fields["sent"]) == (None, "unknown", 148)
+    assert (record.timestamp, record.fields["state"], record.fields["sent"]) == (None, "unknown", 148)
 
 
 def test_wg_show_has_handshake_age_and_no_secrets() -> None:
@@ -208,7 +212,7 @@ def test_wg_show_has_handshake_age_and_no_secrets() -> None:
         72.0,
         1536,
     )
-    assert (never.fields["state"], never.fields["handshake_ago"], never.stamp) == ("down", None, None)
+    assert (never.fields["state"], never.fields["handshake_ago"], never.timestamp) == ("down", None, None)
 
 
 def test_nft_rules_list_mesh_addresses() -> None:
@@ -235,7 +239,7 @@ def test_two_line_events_are_joined_and_dated() -> None:
         "0c1d-22    etcd                   STOPPING: Sending SIGTERM to task etcd\n"
     )
     assert (reboot.record.kind, reboot.record.fields["sequence"], reboot.lines) == ("stopped", "reboot", 2)
-    assert reboot.record.stamp is not None and reboot.record.stamp.resolution == 1.0
+    assert reboot.record.timestamp is not None and reboot.record.timestamp.resolution == 1.0
     assert (stopping.record.fields["actor"], stopping.record.fields["state"]) == ("0c1d-22", "Stopping")
 
 
@@ -245,7 +249,7 @@ def test_service_details_yield_state_and_events() -> None:
         "EVENTS   [Running]: Health check failed: rpc not supported for learner (1m3s ago)\n"
         "         [Running]: Started task etcd (PID 71) for container etcd (2m ago)\n"
     )
-    assert (state.kind, state.of, state.fields["service"]) == ("unhealthy", NODE, "etcd")
+    assert (state.kind, state.subject, state.fields["service"]) == ("unhealthy", NODE, "etcd")
     assert (failed.kind, failed.fields["ago"]) == ("unhealthy", 63.0)
     assert (started.kind, started.fields["pid"]) == ("started", 71)
 
@@ -309,9 +313,9 @@ ITEMS: tuple[dict[str, Any], ...] = (
 
 @given(corrupted_lines(LINES))
 def test_malformed_lines_do_not_raise(line: str) -> None:
-    TalosParser().line(line)
+    TalosParser().parse_line(line)
 
 
 @given(mistyped_objects(ITEMS))
 def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
-    list(TalosParser().item(item) or ())
+    list(TalosParser().parse_item(item) or ())

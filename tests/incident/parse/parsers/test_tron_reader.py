@@ -49,8 +49,8 @@ def test_messages_have_kind_and_fields(text, kind, fields):
 
 def test_a_line_has_a_time_of_day_and_no_date():
     ((record, *_),) = read(PREFIX + "hm")
-    assert record.stamp is not None
-    assert (record.stamp.seconds % 86400, record.stamp.lacks) == (7 * 3600 + 69.25, "date")
+    assert record.timestamp is not None
+    assert (record.timestamp.seconds % 86400, record.timestamp.lacks) == (7 * 3600 + 69.25, "date")
 
 
 def test_cause_is_extracted_from_stack_trace():
@@ -86,9 +86,9 @@ HEAD = {"blockID": "00ab", "block_header": {"raw_data": {"number": 600, "timesta
 
 
 def test_node_info_has_request_time():
-    (record,) = TronParser().item(NODE) or ()
-    assert record.stamp is not None
-    assert (record.kind, record.stamp.seconds) == ("chain-behind", 1_772_694_069.25)
+    (record,) = TronParser().parse_item(NODE) or ()
+    assert record.timestamp is not None
+    assert (record.kind, record.timestamp.seconds) == ("chain-behind", 1_772_694_069.25)
     assert {name: record.fields[name] for name in ("block", "behind", "peers", "version")} == {
         "block": 600,
         "behind": 40,
@@ -98,15 +98,15 @@ def test_node_info_has_request_time():
 
 
 def test_block_time_is_not_record_timestamp():
-    (record,) = TronParser().item(HEAD) or ()
-    assert (record.stamp, record.fields) == (None, {"block": 600, "block_time_s": 1_772_694_066})
+    (record,) = TronParser().parse_item(HEAD) or ()
+    assert (record.timestamp, record.fields) == (None, {"block": 600, "block_time_s": 1_772_694_066})
 
 
 @given(corrupted_lines([PREFIX + text for text in LINES]))
 def test_malformed_lines_do_not_raise(line):
-    TronParser().line(line)
+    TronParser().parse_line(line)
 
 
 @given(mistyped_objects([NODE, HEAD]))
 def test_malformed_objects_do_not_raise(item):
-    list(TronParser().item(item) or ())
+    list(TronParser().parse_item(item) or ())

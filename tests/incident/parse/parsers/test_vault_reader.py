@@ -34,9 +34,9 @@ def parse_message(rest: str, level: str = "INFO ") -> LogRecord:
 @pytest.mark.parametrize("fraction", ["", ".2", ".250", ".250123456"])
 def test_timestamp_fraction_may_have_any_length(fraction: str) -> None:
     (record,) = read(f"2026-05-02T03:04:05{fraction}Z [INFO]  core: vault is sealed\n")
-    assert record.kind == "sealed" and record.stamp is not None
+    assert record.kind == "sealed" and record.timestamp is not None
     base_s = datetime(2026, 5, 2, 3, 4, 5, tzinfo=UTC).timestamp()
-    assert record.stamp.seconds == pytest.approx(base_s + float(f"0{fraction}"), abs=1e-6)
+    assert record.timestamp.seconds == pytest.approx(base_s + float(f"0{fraction}"), abs=1e-6)
 
 
 @pytest.mark.parametrize(
@@ -94,13 +94,14 @@ def test_text_and_json_identify_same_server() -> None:
             "v2:8201",
             "Nonvoter",
         )
-    assert as_text.stamp is not None and record.stamp is not None
-    assert as_text.stamp.seconds == record.stamp.seconds
+    assert as_text.timestamp is not None and record.timestamp is not None
+    assert as_text.timestamp.seconds == record.timestamp.seconds
 
 
 def test_failed_contact_duration_is_extracted() -> None:
     assert (
-        parse_message(f"storage.raft: failed to contact: server-id={PEER} time=19.75s", "WARN").took == 19.75
+        parse_message(f"storage.raft: failed to contact: server-id={PEER} time=19.75s", "WARN").duration_s
+        == 19.75
     )
     as_json = {
         "@level": "warn",
@@ -109,7 +110,7 @@ def test_failed_contact_duration_is_extracted() -> None:
         "server-id": PEER,
     }
     (record,) = read(json.dumps(as_json | {"@timestamp": "2026-05-02T03:04:05.250000Z", "time": 19750000000}))
-    assert record.took == 19.75
+    assert record.duration_s == 19.75
 
 
 def test_server_removal_is_membership_change() -> None:
@@ -153,10 +154,10 @@ def test_banner_has_configuration_but_no_timestamp() -> None:
         "                 Version: Vault v1.15.1, built 2023-10-20T19:16:11Z\n\n"
         "==> Vault server started! Log data will stream in below:\n"
     )
-    assert (configuration.kind, configuration.stamp) == ("", None)
+    assert (configuration.kind, configuration.timestamp) == ("", None)
     assert configuration.fields["cluster_address"] == "https://vault-1.internal:8201"
     assert configuration.fields["version"].startswith("Vault v1.15.1")
-    assert (started.kind, started.stamp) == ("started", None)
+    assert (started.kind, started.timestamp) == ("started", None)
 
 
 def make_audit_line(kind: str, operation: str, path: str, **more: object) -> str:
@@ -273,12 +274,12 @@ ITEMS: tuple[dict[str, Any], ...] = (
 
 @given(corrupted_lines(LINES))
 def test_malformed_lines_do_not_raise(line: str) -> None:
-    VaultParser().line(line)
+    VaultParser().parse_line(line)
 
 
 @given(mistyped_objects(ITEMS))
 def test_malformed_objects_do_not_raise(item: dict[str, Any]) -> None:
-    list(VaultParser().item(item) or ())
+    list(VaultParser().parse_item(item) or ())
 
 
 @pytest.mark.parametrize("prefix", ["Error reading the raft cluster configuration: ", ""])

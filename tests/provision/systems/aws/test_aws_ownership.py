@@ -128,7 +128,7 @@ def test_an_untagged_resource_of_the_same_name_is_refused(
 
 def test_untagged_launch_template_is_left_alone(instant: EmulatedAccount, cluster: Topology) -> None:
     """EC2 resources are found by tag, so AWS itself rejects the duplicate name."""
-    instant.target = replace(instant.target, patience=replace(instant.target.patience, retries=0.0))
+    instant.target = replace(instant.target, timeouts=replace(instant.target.timeouts, retries=0.0))
     with instant.open_session() as aws:
         ec2 = aws.client("ec2")
         plan = instant.plan(cluster, only="aws/launch-template")
@@ -157,7 +157,7 @@ def test_untagged_groups_are_left_alone(instant: EmulatedAccount, design: Topolo
         f"hybrid-{step.settings['part']}" for step in plan if step.operation == "aws.security-group"
     ]
     [step, *_] = [step for step in plan if step.operation == "aws.scaling-group"]
-    instant.target = replace(instant.target, patience=replace(instant.target.patience, retries=0.0))
+    instant.target = replace(instant.target, timeouts=replace(instant.target.timeouts, retries=0.0))
     with instant.open_session() as aws:
         ec2 = aws.client("ec2")
         scaling = aws.client("autoscaling")

@@ -22,7 +22,7 @@ from meshlab.live.aws.network import create_vpc
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.aws.volumes import Volume, root_volume
-from meshlab.live.target import Patience
+from meshlab.live.target import TargetTimeouts
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.provision.plan.builder import CannotPlan, PlanBuilder
 from meshlab.provision.plan.plan import Action, Plan
@@ -331,12 +331,12 @@ def test_resource_in_use_gets_deletion_timeout(account: EmulatedAccount, cluster
         subnet_id = connections.aws.call("ec2", "create_subnet", VpcId=vpc, CidrBlock="10.20.9.0/24")[
             "Subnet"
         ]["SubnetId"]
-        account.target = replace(account.target, patience=replace(account.target.patience, deletion=0.01))
+        account.target = replace(account.target, timeouts=replace(account.target.timeouts, deletion=0.01))
         assert account.execute(plan) is Outcome.NEEDS_YOU and "still in use" in account.last_run_message
         connections.aws.call("ec2", "delete_subnet", SubnetId=subnet_id)
 
     account.target = replace(
-        account.target, patience=replace(Patience.short(), call=WAIT_TIMEOUT_S, retries=0.01)
+        account.target, timeouts=replace(TargetTimeouts.short(), call=WAIT_TIMEOUT_S, retries=0.01)
     )
     account.cloud.faults.error_before_commit("DeleteVpc", 3, "DependencyViolation")
     assert account.execute(plan) is Outcome.DONE, account.last_run_message
@@ -354,7 +354,7 @@ def test_stale_read_in_next_run_creates_no_duplicate(
     monkeypatch.setattr(VpcOperation, "find_all", lambda *args: stale.pop() if stale else find_all(*args))
     monkeypatch.setattr(VpcOperation, "_wait", lambda *_: stale.clear())
     account.target = replace(
-        account.target, patience=replace(account.target.patience, read_lag=WAIT_TIMEOUT_S)
+        account.target, timeouts=replace(account.target.timeouts, read_lag=WAIT_TIMEOUT_S)
     )
 
     assert account.execute(replace(plan, serial=1)) is Outcome.DONE

@@ -151,7 +151,7 @@ def test_real_bring_up_ends_with_chains_syncing(cluster: Topology, tmp_path: Pat
     plan = plan_bringup(cluster, Target("live", tmp_path), compare_live=False)
     history = build_planned_timeline(plan, cluster)
     assert {history.get_intervals(name)[-1].state for name in CHAINS} == {State.SYNCING}
-    timeout_s = Target("live", tmp_path).patience.chains_ready
+    timeout_s = Target("live", tmp_path).timeouts.chains_ready
     assert all(plan[f"chains/{name}"].duration.quantile(0.99) < timeout_s for name in CHAINS)
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
-from meshlab.live.target import Patience, Target
+from meshlab.live.target import Target, TargetTimeouts
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.step import Step
@@ -66,7 +66,7 @@ class FailingPodConnections:
 
 def make_fast_context(target: Target, connections: object, deadline_s: float = 20.0) -> OperationContext:
     waits = dict.fromkeys(("chains_ready", "pods_running", "nodes_ready", "kubernetes_api"), deadline_s)
-    base = make_context(replace(target, patience=Patience(poll=0.001, retries=0.005, **waits)))
+    base = make_context(replace(target, timeouts=TargetTimeouts(poll=0.001, retries=0.005, **waits)))
     base.secret_store.put("ethereum jwt", Secret(STORED_SECRET), replace=True)
     return base.with_changes(connections=connections)
 
@@ -155,7 +155,7 @@ HISTORIES = {
 def test_stop_time_with_default_grace_period(case: str) -> None:
     from meshlab.provision.systems.kubernetes.pod_failures import FailureWatch
 
-    watch, (history, expected) = FailureWatch(Patience().retries), HISTORIES[case]
+    watch, (history, expected) = FailureWatch(TargetTimeouts().retries), HISTORIES[case]
     assert (
         next((now for now, *state in history if watch.find_stuck([make_pod("p", *state)], now)), None)
         == expected

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from meshlab.live.kubernetes import KubernetesError
-from meshlab.live.target import Patience
+from meshlab.live.target import TargetTimeouts
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
@@ -70,8 +70,8 @@ class FakeCluster:
             ],
             "daemonsets": [{"metadata": make_metadata("csi"), "status": {"desiredNumberScheduled": 0}}],
         }
-        patience = Patience(poll=0, call=0, kubernetes_api=0, pods_running=0, chains_ready=0)
-        self.context = OperationContext(replace(target, patience=patience), "hybrid", None, self)
+        timeouts = TargetTimeouts(poll=0, call=0, kubernetes_api=0, pods_running=0, chains_ready=0)
+        self.context = OperationContext(replace(target, timeouts=timeouts), "hybrid", None, self)
 
     def pages(self, path, selectors=None):
         resource = path.rpartition("/")[2]

@@ -117,7 +117,7 @@ def test_destroy_skips_offline_ec2_but_waits_for_metal(
             lambda: [machine.id for machine in site.client.machines() if machine.spec.connected][1:]
         )
         with open_context(omni_target, "reference") as context:
-            impatient = replace(omni_target, patience=replace(omni_target.patience, deletion=0.0))
+            impatient = replace(omni_target, timeouts=replace(omni_target.timeouts, deletion=0.0))
             with pytest.raises(StepFailed, match=r"master-1 \(disconnected\): .* --leave-out"):
                 create_operation(with_settings(step, cloud=[])).undo(context.with_changes(target=impatient))
             create_operation(with_settings(step, cloud=[offline_address])).undo(context)

@@ -200,4 +200,4 @@ def test_stale_certificate_file_is_reported(
 
 
 def without_pod_wait(target: Any) -> Any:
-    return replace(target, patience=replace(target.patience, pods_running=0.0))
+    return replace(target, timeouts=replace(target.timeouts, pods_running=0.0))

@@ -18,7 +18,7 @@ import pytest
 from fakes.fake_operations import make_fast_target
 from meshlab.emulate.network.ports import free_port
 from meshlab.live.secret import Secret
-from meshlab.live.target import Patience
+from meshlab.live.target import TargetTimeouts
 from meshlab.live.vault import VaultClient, VaultError
 from meshlab.provision.manifests.vault import MIGRATION_ANNOTATION
 from meshlab.provision.plan.step import Step
@@ -123,7 +123,7 @@ def crash_and_retry(owner: Any, name: str, action: Callable[[], None]) -> None:
 @pytest.mark.parametrize("server", SERVERS)
 def test_seal_round_trip_survives_crashes(tmp_path: Path, server: str) -> None:
     with start_vault_site(tmp_path, server) as site, provide_auto_seal(server, tmp_path) as (kind, settings):
-        ctx = make_context(replace(make_fast_target(tmp_path / "state"), patience=Patience.short()))
+        ctx = make_context(replace(make_fast_target(tmp_path / "state"), timeouts=TargetTimeouts.short()))
         first = site.initialize(lambda reply: ctx.secret_store.put(keys.INIT_REPLY, reply))
         kubelet = FakeKubelet(site, [(tmp_path / f"{number}.hcl").read_text() for number in range(3)])
         ctx = ctx.with_changes(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubelet))

@@ -28,8 +28,8 @@ def open_connections(target: Target, cluster: str, timeout_s: float) -> Iterator
     """Open read-only connections whose calls fit within a timeout."""
     if isinstance(timeout_s, bool) or not isinstance(timeout_s, (int, float)) or not 0 < timeout_s <= 3600:
         raise MeshlabError(f"timeout must be a number of seconds between 0 and 3600, got {timeout_s!r}")
-    timeouts = replace(target.patience, call=min(timeout_s / 3, _MAX_CALL_S), read_lag=0.0, retries=1.0)
-    with Connections.read_only(replace(target, patience=timeouts), cluster) as connections:
+    timeouts = replace(target.timeouts, call=min(timeout_s / 3, _MAX_CALL_S), read_lag=0.0, retries=1.0)
+    with Connections.read_only(replace(target, timeouts=timeouts), cluster) as connections:
         yield connections
 
 
@@ -138,7 +138,7 @@ def _start_reads(
             )
     if "vault" in systems and vault_client is not None:
         reads.start(
-            "VaultServer", "", partial(vault.read_endpoint, reads, vault_client, target.patience.call)
+            "VaultServer", "", partial(vault.read_endpoint, reads, vault_client, target.timeouts.call)
         )
     if "omni" in systems:
         reads.start("OmniMachine", "", partial(infrastructure.read_omni_machines, topology, connections))

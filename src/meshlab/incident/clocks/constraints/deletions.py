@@ -17,7 +17,7 @@ class ApiRequestExtractor(ConstraintExtractor):
 
     def extract(self, record: LogRecord, reading: ClockReading, observations: ClockObservations) -> None:
         fields = record.fields
-        object_name = str(fields.get("object") if "/" in str(fields.get("object")) else record.of)
+        object_name = str(fields.get("object") if "/" in str(fields.get("object")) else record.subject)
         if record.kind == "deleted" and object_name:
             observations.add_concurrent_event((f"{object_name} is deleted",), reading, REQUEST_WINDOW_S)
         if fields.get("audit_id"):

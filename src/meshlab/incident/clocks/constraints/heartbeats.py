@@ -29,9 +29,9 @@ class NodeLeaseExtractor(ConstraintExtractor):
             lease = _LEASE_PATH_PATTERN.search(record.text)
             if lease:
                 observations.add_causal_event((f"{lease[1]} does not renew its lease",), 0, reading)
-        elif record.fields.get("reason") == "NodeStatusUnknown" and record.of:
+        elif record.fields.get("reason") == "NodeStatusUnknown" and record.subject:
             estimated_failure = reading._replace(seconds=reading.seconds - MIN_DETECTION_DELAY_S)
-            node = record.of.rpartition("/")[2]
+            node = record.subject.rpartition("/")[2]
             observations.add_causal_event(
                 (f"{node} does not renew its lease",), 1, estimated_failure, DETECTION_WINDOW_S
             )

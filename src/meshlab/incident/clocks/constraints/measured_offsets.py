@@ -42,7 +42,7 @@ class MeasuredOffsetExtractor(ConstraintExtractor):
                 server_time - node_time,
                 observations,
             )
-        elif record.stamp is None:
+        elif record.timestamp is None:
             return
         elif record.kind == "sample":
             self._add_scrape_offset(record, reading, observations)
@@ -82,11 +82,11 @@ class MeasuredOffsetExtractor(ConstraintExtractor):
         self, record: LogRecord, reading: ClockReading, observations: ClockObservations
     ) -> None:
         value = parse_seconds(record.fields.get("value"))
-        if record.fields.get("metric") == "node_time_seconds" and record.of and value:
+        if record.fields.get("metric") == "node_time_seconds" and record.subject and value:
             ahead_s = value - reading.seconds
             observations.add_difference(
                 reading,
-                observations.get_clock(record.of),
+                observations.get_clock(record.subject),
                 ahead_s - SCRAPE_DURATION_S,
                 ahead_s,
                 "node time scraped by Prometheus",

@@ -167,7 +167,7 @@ class EvidenceImporter:
         source = EvidenceFile(name, path, digest, size, origin, dict(secret_counts))
         for other, other_tool_generated in self._sources_by_digest.setdefault(digest, []):
             # Two machines can produce identical output, but assume a duplicate unless a tool wrote both paths.
-            if other.about == origin or not (tool_generated and other_tool_generated):
+            if other.origin == origin or not (tool_generated and other_tool_generated):
                 self._store.drop(source)
                 self._record_unread(name, f"is identical to {other.name}")
                 return None

@@ -22,7 +22,7 @@ class EvidenceFile:
         SHA-256 of the copy, in hex.
     size
         The size of the copy in bytes.
-    about
+    origin
         The origin inferred by `layouts`. Possible keys are ``machine``, ``namespace``, ``pod``,
         ``container``, ``program`` and ``command``.
     masked
@@ -33,7 +33,7 @@ class EvidenceFile:
     path: Path
     digest: str
     size: int
-    about: Mapping[str, str] = field(default_factory=dict, hash=False)
+    origin: Mapping[str, str] = field(default_factory=dict, hash=False)
     masked: Mapping[str, int] = field(default_factory=dict, hash=False)
 
 
@@ -41,7 +41,7 @@ class UnreadFile(NamedTuple):
     """A skipped or partly read input. The reason is a phrase that follows the name: ``is an image``."""
 
     name: str
-    why: str
+    reason: str
 
 
 class LimitExceeded(Exception):

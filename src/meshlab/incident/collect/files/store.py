@@ -183,7 +183,7 @@ class EvidenceFileStore:
                     "name": source.name,
                     "sha256": source.digest,
                     "size": source.size,
-                    "about": dict(source.about),
+                    "about": dict(source.origin),
                     "masked": dict(source.masked),
                 }
                 for source in sources

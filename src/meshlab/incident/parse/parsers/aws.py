@@ -109,7 +109,7 @@ class AwsParser(LogParser):
 
     name = "aws"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         if "Terminating EC2 instance: " in text and (instance_match := _INSTANCE_ID_PATTERN.search(text)):
             return _parse_pasted_activity(text, instance_match[0])
         if text[1:2] == " " and (match := _FLOW_LOG_PATTERN.match(text)):
@@ -122,14 +122,14 @@ class AwsParser(LogParser):
                 return _parse_instance_row({str(index): cell for index, cell in enumerate(cells)})
         return None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return (
             _parse_instance_row(cells)
             if any(_INSTANCE_ID_PATTERN.fullmatch(cell) for cell in cells.values())
             else None
         )
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         for key, parse_item in _PARSERS_BY_KEY.items():
             if key in item:
                 records = list(parse_item(item))
@@ -322,7 +322,7 @@ def _parse_pasted_activity(text: str, instance: str) -> LogRecord:
         instance,
         "instance",
         fields,
-        more=_CAUSE_LINE_PATTERN,
+        continuation=_CAUSE_LINE_PATTERN,
     )
 
 
@@ -442,7 +442,7 @@ def _parse_console_output(item: Item) -> Iterator[LogRecord]:
         instance = str(item["InstanceId"])
         for line in str(item["Output"] or "").splitlines():
             if line.strip():
-                yield LogRecord(line, None, "", "console", instance, inner=line)
+                yield LogRecord(line, None, "", "console", instance, wrapped_line=line)
 
 
 def _parse_cloudwatch_event(item: Item) -> Iterator[LogRecord]:
@@ -450,7 +450,9 @@ def _parse_cloudwatch_event(item: Item) -> Iterator[LogRecord]:
     if "message" in item and isinstance(item.get("timestamp"), int):
         line = str(item["message"])
         timestamp = ParsedTimestamp(item["timestamp"] / 1000, 1e-3)
-        yield LogRecord(line, timestamp, "", "cloudwatch", str(item.get("logStreamName", "")), inner=line)
+        yield LogRecord(
+            line, timestamp, "", "cloudwatch", str(item.get("logStreamName", "")), wrapped_line=line
+        )
 
 
 _PARSERS_BY_KEY = {
@@ -519,7 +521,7 @@ def _parse_text_output(object_type: str, text: str) -> LogRecord | None:
             fields = {"instance": instance, "check": failed[1], "status": "impaired"}
             text = f"{instance}: {failed[1]} is impaired"
             records = [LogRecord(text, None, "error", "ec2", instance, "unhealthy", fields)]
-    return records[-1]._replace(more=_TEXT_OUTPUT_CONTINUATION) if records else None
+    return records[-1]._replace(continuation=_TEXT_OUTPUT_CONTINUATION) if records else None
 
 
 def _is_aws_identifier(cell: str) -> bool:
@@ -552,9 +554,11 @@ def _parse_flow_log(
     duration_s = max(float(end) - float(start), 0.0)
     if status == "SKIPDATA":
         text = f"flows of {interface} were not recorded"
-        return LogRecord(text, timestamp, "warning", "vpc", interface, "gap", took=duration_s)
+        return LogRecord(text, timestamp, "warning", "vpc", interface, "gap", duration_s=duration_s)
     if status == "NODATA":
-        return LogRecord(f"no traffic at {interface}", timestamp, "info", "vpc", interface, took=duration_s)
+        return LogRecord(
+            f"no traffic at {interface}", timestamp, "info", "vpc", interface, duration_s=duration_s
+        )
     protocol_name = _PROTOCOLS.get(protocol, f"protocol {protocol}")
     sizes = {"port": _parse_count(port), "packets": _parse_count(packets), "bytes": _parse_count(size)}
     fields = {"source": source, "target": target, "protocol": protocol_name, **sizes}

@@ -91,7 +91,7 @@ class ContainerParser(LogParser):
 
     name = "containers"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if text[4:5] == "-" and first_character.isdigit():
             return _parse_timestamp_prefix(text)
@@ -109,7 +109,7 @@ class ContainerParser(LogParser):
             else None
         )
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "log" in item and "stream" in item:
             return (_parse_json_file_entry(item),)
         if "msg" in item and "level" in item and "time" in item:
@@ -126,13 +126,16 @@ class ContainerParser(LogParser):
         if item.keys() >= {"msg", "level", "time"} and all(isinstance(value, str) for value in item.values()):
             record = _make_record(item) if _OTHER_PARSER_KEYS.isdisjoint(item) else None
         if not (
-            record and record.text and record.level.isalpha() and record.stamp == parse_iso_timestamp(time[1])
+            record
+            and record.text
+            and record.level.isalpha()
+            and record.timestamp == parse_iso_timestamp(time[1])
         ):
             return None
         shape = LineShape(self.name, "", record.level, "", slice(*time.span(1)), parse_iso_timestamp)
         return shape if not record.kind and IDENTITY_FIELDS.isdisjoint(record.fields) else None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "image" not in cells or not ("container id" in cells or "pod id" in cells or "service" in cells):
             return None
         name = cells.get("names") or cells.get("name", "")
@@ -162,10 +165,14 @@ def _parse_timestamp_prefix(text: str) -> LogRecord | None:
     if match["stream"]:
         fields = {"stream": match["stream"]}
         return LogRecord(
-            line, parse_iso_timestamp(match["stamp"]), fields=fields, inner=line, cut=match["part"] == "P"
+            line,
+            parse_iso_timestamp(match["stamp"]),
+            fields=fields,
+            wrapped_line=line,
+            is_fragment=match["part"] == "P",
         )
     return (
-        LogRecord(line, parse_iso_timestamp(match["stamp"]), inner=line)
+        LogRecord(line, parse_iso_timestamp(match["stamp"]), wrapped_line=line)
         if len(match["fraction"] or "") in (7, 9)
         else None
     )
@@ -184,12 +191,14 @@ def _parse_viewer_prefix(text: str) -> LogRecord | None:
         timestamp = day and ParsedTimestamp(
             move_to_year(day.seconds, int(match["year"])), day.resolution, "zone"
         )
-    return LogRecord(match["text"], timestamp, inner=match["text"])
+    return LogRecord(match["text"], timestamp, wrapped_line=match["text"])
 
 
 def _parse_pod_prefix(text: str) -> LogRecord | None:
     match = _POD_PREFIX_PATTERN.match(text)
-    return match and LogRecord(match["text"], program=match["container"], of=match["of"], inner=match["text"])
+    return match and LogRecord(
+        match["text"], program=match["container"], subject=match["of"], wrapped_line=match["text"]
+    )
 
 
 def _parse_compose_prefix(text: str) -> LogRecord | None:
@@ -198,7 +207,9 @@ def _parse_compose_prefix(text: str) -> LogRecord | None:
         return None
     name = match["podman"] or match["name"]
     line = match["text"].removeprefix(" ")
-    return LogRecord(line, program=re.sub(r"[-_]\d+$", "", name), of=f"container/{name}", inner=line)
+    return LogRecord(
+        line, program=re.sub(r"[-_]\d+$", "", name), subject=f"container/{name}", wrapped_line=line
+    )
 
 
 def _parse_compose_exit(text: str) -> LogRecord | None:
@@ -223,9 +234,11 @@ def _parse_stern(text: str) -> LogRecord | None:
         return LogRecord(
             f"pod {match['seen']}, container {match['within']}: {status}",
             program="stern",
-            of=f"pod/{match['seen']}",
+            subject=f"pod/{match['seen']}",
         )
-    return LogRecord(match["text"], program=match["container"], of=f"pod/{match['pod']}", inner=match["text"])
+    return LogRecord(
+        match["text"], program=match["container"], subject=f"pod/{match['pod']}", wrapped_line=match["text"]
+    )
 
 
 def _parse_json_file_entry(item: Item) -> LogRecord:
@@ -249,8 +262,8 @@ def _parse_json_file_entry(item: Item) -> LogRecord:
         program,
         subject,
         fields={"stream": str(item["stream"])},
-        inner=line,
-        cut=is_partial,
+        wrapped_line=line,
+        is_fragment=is_partial,
     )
 
 
@@ -260,7 +273,7 @@ def _parse_logfmt(text: str) -> LogRecord | None:
         return None
     pairs = {key: _unquote(value) for key, value in _KEY_VALUE_PATTERN.findall(text)}
     record = _make_record(pairs)
-    return record if record.text and (record.stamp or record.level) else None
+    return record if record.text and (record.timestamp or record.level) else None
 
 
 def _make_record(pairs: dict[str, str]) -> LogRecord:

@@ -150,7 +150,7 @@ class EtcdParser(LogParser):
 
     name = "etcd"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         match = _TEXT_LOG_PATTERN.match(text)
         if match:
             timestamp = parse_iso_timestamp(match["stamp"])
@@ -171,7 +171,7 @@ class EtcdParser(LogParser):
             return _make_alarm_record(alarm["id"], alarm["alarm"])
         return None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "msg" in item and "ts" in item and "level" in item:
             if "component" in item:
                 return None
@@ -237,7 +237,7 @@ class EtcdParser(LogParser):
             shape.duration = slice(position.start, position.start + number_length)
         return shape
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "peer urls" in cells or "peer addrs" in cells:
             peers = cells.get("peer urls") or cells.get("peer addrs", "")
             name = cells.get("hostname") or cells.get("name", "")
@@ -331,7 +331,11 @@ def _parse_etcd_zap(item: Item) -> LogRecord:
     """Parse a line of etcd's JSON log. The relevant text is often in `error` rather than `msg`."""
     base_record = _parse_zap(item)
     return _make_record(
-        str(item["msg"]), base_record.stamp, base_record.level, str(item.get("error", "")), base_record.fields
+        str(item["msg"]),
+        base_record.timestamp,
+        base_record.level,
+        str(item.get("error", "")),
+        base_record.fields,
     )
 
 

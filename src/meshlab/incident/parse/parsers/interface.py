@@ -23,27 +23,27 @@ class LogRecord(NamedTuple):
     ----------
     text
         The message, without timestamp and level.
-    stamp
+    timestamp
         The timestamp on the writer's clock, or None if the entry has none.
     level
         ``debug``, ``info``, ``notice``, ``warning``, ``error`` or ``critical``.
     program
         The writer, such as ``etcd``, ``kubelet``, ``vault``, ``kernel`` or ``cloudtrail``.
-    of
+    subject
         The subject as the writer names it: a host name, an address, an etcd member ID, an instance ID or
         ``pod/vault-0``. If empty, the subject of the wrapper or file applies.
     kind
         A key of `kinds.KINDS`, or empty for a routine entry.
     fields
         Values for the detectors, in plain types: IDs, terms, sizes and states.
-    took
+    duration_s
         The reported duration in seconds, ending at the timestamp.
-    inner
+    wrapped_line
         Another program's line that this entry wraps. It is parsed separately and takes precedence.
-        Continuation lines are joined per source (`program`, `of` and the ``stream`` field).
-    cut
-        Whether `inner` is a fragment that the next line of the same source continues.
-    more
+        Continuation lines are joined per source (`program`, `subject` and the ``stream`` field).
+    is_fragment
+        Whether `wrapped_line` is a fragment that the next line of the same source continues.
+    continuation
         Matches the start of format-specific continuation lines, such as ping replies or a panic message.
         The lines are joined with newlines and parsed again. It is never matched against a wrapper's prefix.
     state
@@ -51,16 +51,16 @@ class LogRecord(NamedTuple):
     """
 
     text: str
-    stamp: ParsedTimestamp | None = None
+    timestamp: ParsedTimestamp | None = None
     level: str = ""
     program: str = ""
-    of: str = ""
+    subject: str = ""
     kind: str = ""
     fields: Mapping[str, Any] = NO_FIELDS
-    took: float = 0.0
-    inner: str = ""
-    cut: bool = False
-    more: re.Pattern[str] | None = None
+    duration_s: float = 0.0
+    wrapped_line: str = ""
+    is_fragment: bool = False
+    continuation: re.Pattern[str] | None = None
     state: Record | None = None
 
 
@@ -111,15 +111,15 @@ class LogParser:
         """Return the parser to use for the next file. Stateful parsers return a new instance."""
         return self
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         """Parse a line of text."""
         return None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         """Parse a JSON object or YAML document."""
         return None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         """Parse a table row, keyed by lowercase heading."""
         return None
 

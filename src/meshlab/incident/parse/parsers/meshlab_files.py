@@ -53,7 +53,7 @@ class MeshlabFileParser(LogParser):
     def for_new_file(self) -> Reader:
         return MeshlabFileParser()
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "probe" in item and "sent_s" in item:
             return (self._parse_sample(item),)
         if item.get("format") == FORMAT or "ended_s" in item:
@@ -108,7 +108,12 @@ class MeshlabFileParser(LogParser):
         level = "info" if outcome == "answered" else "warning"
         if not self._track_change(probe, component, outcome, as_mapping(answer)):
             return LogRecord(
-                text, self._make_timestamp(received_s), level, "meshlab", component, took=max(0.0, duration_s)
+                text,
+                self._make_timestamp(received_s),
+                level,
+                "meshlab",
+                component,
+                duration_s=max(0.0, duration_s),
             )
         if probe == "etcd" and as_mapping(answer).get("member_id"):
             fields |= {"member": as_mapping(answer)["member_id"], "node": component}

@@ -59,7 +59,7 @@ class OmniParser(LogParser):
 
     name = "omni"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character == "[":
             return _parse_ui_line(text)
@@ -76,10 +76,10 @@ class OmniParser(LogParser):
             level = "warning" if unhealthy else "info"
             return LogRecord(text.strip("│├└─ "), None, level, "omni", "", "state", fields)
         if " | " in text[:64] and (match := _COMPOSE_PREFIX_PATTERN.match(text)):
-            return LogRecord(match[2], None, "", match[1], inner=match[2])
+            return LogRecord(match[2], None, "", match[1], wrapped_line=match[2])
         return None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "msg" in item and "level" in item:
             caller = str(item.get("caller", ""))
             return (_parse_json_log(item),) if "component" in item or caller.startswith(_CALLERS) else None
@@ -88,7 +88,7 @@ class OmniParser(LogParser):
         record = parse_resource(item, "sidero.dev") if "metadata" in item else None
         return (record,) if record else None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "dated" in cells:
             match = _DATED_LINE_PATTERN.match(f"{cells['date']} {cells['dated']}")
             return _parse_dated_line(match) if match else None
@@ -154,7 +154,7 @@ def _parse_ui_line(text: str) -> LogRecord | None:
     else:
         inner = orjson.dumps({"level": match[2], "ts": raw_time, "msg": message, **pairs}).decode()
     details = format_plain(pairs)
-    return LogRecord(f"{message}, {details}", parse_iso_timestamp(raw_time), level, "", inner=inner)
+    return LogRecord(f"{message}, {details}", parse_iso_timestamp(raw_time), level, "", wrapped_line=inner)
 
 
 def _parse_dated_line(match: re.Match[str]) -> LogRecord:
@@ -178,7 +178,7 @@ def _parse_dated_line(match: re.Match[str]) -> LogRecord:
             )
             timestamp = parse_iso_timestamp(f"{year}-{month:02}-{day:02}T{time_of_day}")
     shown_date = f"{match[1]}/{match[2]}/{year}"
-    return LogRecord(text, timestamp, "", "", fields={"shown_date": shown_date}, inner=text)
+    return LogRecord(text, timestamp, "", "", fields={"shown_date": shown_date}, wrapped_line=text)
 
 
 def _parse_audit_event(item: Item) -> LogRecord:

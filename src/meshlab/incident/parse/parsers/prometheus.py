@@ -136,7 +136,7 @@ class PrometheusParser(LogParser):
 
     name = "prometheus"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         if text[:2] == "# ":
             comment = _METADATA_COMMENT.match(text)
             summary = f"{comment[2] or 'the end of'} {comment[3] or 'metrics'}" if comment else ""
@@ -153,7 +153,7 @@ class PrometheusParser(LogParser):
         segment = _SeriesSegment(time or 0.0, time or 0.0, value, value, value, value)
         return _make_segment_record(labels, segment, _compute_threshold(match[1], [value]))
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "metric" in item and ("values" in item or "value" in item):
             return list(_parse_series(item))
         if "startsAt" in item and isinstance(item.get("labels"), dict):
@@ -293,7 +293,7 @@ def _make_segment_record(
     duration_s = segment.end - segment.begin
     if name == _ALERTS_METRIC:
         return _make_alert_record(labels, segment.end, labels.get("alertstate", ""))._replace(
-            stamp=timestamp, took=duration_s
+            timestamp=timestamp, duration_s=duration_s
         )
     fields: dict[str, Any] = _make_series_fields(labels)
     if math.isnan(segment.last_value):

@@ -20,7 +20,7 @@ class SnapshotParser(LogParser):
 
     name = "snapshot"
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if str(item.get("format")).startswith("meshlab-snapshot-"):
             return [LogRecord(f"snapshot with {item.get('count')} records", None, "info", "meshlab")]
         if item.keys() != _RECORD_KEYS or not isinstance(item["data"], dict):

@@ -107,7 +107,7 @@ class TalosParser(LogParser):
 
     name = "talos"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         start = text[:1]
         if ": [" in text[:90] and (match := _KERNEL_MESSAGE_PATTERN.match(text)):
             return _parse_kernel_message(
@@ -136,15 +136,15 @@ class TalosParser(LogParser):
         first_space = text.find(" ")
         if first_space > 0 and text[first_space - 1] == ":" and (match := _NODE_PREFIX_PATTERN.match(text)):
             timestamp = parse_slashed_timestamp(match[2][:19]) if match[2][4:5] == "/" else None
-            return LogRecord(match[2], timestamp, "", "", match[1], inner=match[2])
+            return LogRecord(match[2], timestamp, "", "", match[1], wrapped_line=match[2])
         return _parse_command_output(text)
 
     def detect_shape(self, text: str) -> LineShape | None:
         """Recognize debug lines, audit records and successful calls, which are most of a support bundle."""
         routine_match = _ROUTINE_LINE_PATTERN.match(text)
-        record = self.line(text) if routine_match and "\\x" not in text and "\\u" not in text else None
+        record = self.parse_line(text) if routine_match and "\\x" not in text and "\\u" not in text else None
         if (
-            not (routine_match and record and record.stamp)
+            not (routine_match and record and record.timestamp)
             or record.kind
             or not IDENTITY_FIELDS.isdisjoint(record.fields)
         ):
@@ -165,7 +165,7 @@ class TalosParser(LogParser):
             shape.duration, shape.unit_s = slice(*routine_match.span("took")), GO_UNITS[routine_match["unit"]]
         return shape
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "talos-time" in item:
             return (_parse_forwarded_line(item),)
         if "metadata" in item:
@@ -184,7 +184,7 @@ class TalosParser(LogParser):
             )
         return None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return parse_talosctl_row(cells)
 
 
@@ -200,16 +200,16 @@ def _parse_kernel_message(
     match = _MACHINED_LINE_PATTERN.match(text)
     if match:  # Talos logs all its messages at `warning` priority
         record = _parse_message(match[3], timestamp, "info")
-        return record._replace(of=node)
+        return record._replace(subject=node)
     # Errors of retried operations follow on tab-indented lines (siderolabs/go-retry).
     if (
         _unescape(text).startswith("\t")
         and (record := _parse_message(_unescape(text)[1:], timestamp, "info")).kind
     ):
-        return record._replace(of=node)
+        return record._replace(subject=node)
     level = normalize_level(priority)
     if facility != "kern":
-        return LogRecord(_unescape(text), timestamp, level, "", node, inner=_unescape(text))
+        return LogRecord(_unescape(text), timestamp, level, "", node, wrapped_line=_unescape(text))
     return make_host_record("kernel", _unescape(text), timestamp, level, node)
 
 
@@ -339,12 +339,14 @@ def _parse_forwarded_line(item: Item) -> LogRecord:
     payload = {key: value for key, value in item.items() if not key.startswith("talos-")}
     if name in ("machined", "controller-runtime", ""):
         extra_fields = {key: value for key, value in payload.items() if key != "msg"}
-        return _parse_message(text.removeprefix("[talos] "), timestamp, level, extra_fields)._replace(of=node)
+        return _parse_message(text.removeprefix("[talos] "), timestamp, level, extra_fields)._replace(
+            subject=node
+        )
     inner = text
     if "caller" in item:  # restore the time and level that Talos removed from a JSON line
         payload |= {"ts": item["talos-time"], "level": item.get("talos-level", "info")}
         inner = orjson.dumps(payload).decode()
-    return LogRecord(text, timestamp, level, name, node, inner=inner)
+    return LogRecord(text, timestamp, level, name, node, wrapped_line=inner)
 
 
 def _parse_service_line(text: str) -> LogRecord | None:
@@ -470,7 +472,7 @@ def _parse_ruleset(text: str, table: str) -> LogRecord:
     kind = "mesh" if is_kubespan else "state"
     continuation = _NFT_TABLE_CONTINUATION if table.startswith("talos") else None
     return LogRecord(
-        f"nft table {table}: {summary}", None, "info", "nftables", "", kind, fields, more=continuation
+        f"nft table {table}: {summary}", None, "info", "nftables", "", kind, fields, continuation=continuation
     )
 
 

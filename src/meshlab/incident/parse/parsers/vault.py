@@ -125,7 +125,7 @@ class VaultParser(LogParser):
 
     name = "vault"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character.isdigit():
             match = _LOG_LINE_PATTERN.match(text)
@@ -157,7 +157,7 @@ class VaultParser(LogParser):
                 "",
                 "crash",
                 {"error": text, **seal_fields},
-                more=_INDENTED_LINE,
+                continuation=_INDENTED_LINE,
             )
         if first_character == "E" and _API_ERROR.match(text):
             details = " ".join(text.split())
@@ -171,7 +171,7 @@ class VaultParser(LogParser):
                 "",
                 classification.kind,
                 classification.fields,
-                more=_API_ERROR_CONTINUATION,
+                continuation=_API_ERROR_CONTINUATION,
             )
         return None
 
@@ -188,7 +188,7 @@ class VaultParser(LogParser):
             self.name, "vault", normalize_level(level), "", slice(0, len(timestamp)), parse_iso_timestamp
         )
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "@message" in item:
             rest = {_normalize_key(key): value for key, value in item.items() if key[:1] != "@"}
             timestamp = parse_iso_timestamp(str(item.get("@timestamp", "")))
@@ -204,7 +204,7 @@ class VaultParser(LogParser):
             return (_parse_key_value_table(item),)
         return _parse_raft_state(item)
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if cells.keys() == {"node", "address", "state", "voter"}:
             return _make_member_record(
                 cells["node"], cells["address"], cells["state"], cells["voter"] == "true"

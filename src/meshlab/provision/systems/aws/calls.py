@@ -143,7 +143,7 @@ class AwsWaitOperation(WaitOperation):
         """
         since = self._previous_failing_since.get(str(failure), self._probe_started_at)
         self._failing_since[str(failure)] = since
-        if self._probe_started_at - since >= context.target.patience.read_lag:
+        if self._probe_started_at - since >= context.target.timeouts.read_lag:
             raise failure
         return Absent(str(failure))
 
@@ -289,7 +289,7 @@ class AwsOperation(Operation):
                 if error.kind is not ErrorKind.NOT_FOUND:
                     raise
             # A stale listing contained a resource that was just deleted, and the follow-up call did not find it.
-            self._wait(context, context.target.patience.read_lag)
+            self._wait(context, context.target.timeouts.read_lag)
             context.connections.aws.clear_read_cache()
             return self._probe_once(context)
 
@@ -335,7 +335,7 @@ class AwsOperation(Operation):
 
     def undo(self, context: OperationContext) -> Result:
         """Delete all resources with this step's tags. After an interrupted creation, keep checking for the read lag."""
-        timeouts = context.target.patience
+        timeouts = context.target.timeouts
         deadline = time.monotonic() + (timeouts.read_lag if self._was_creation_interrupted(context) else 0.0)
         while True:
             started_at = time.monotonic()
@@ -350,7 +350,7 @@ class AwsOperation(Operation):
         """Retry the deletion while the resource is in use: a load balancer's interfaces outlive it by minutes."""
         from meshlab.live.aws.errors import AwsError, ErrorKind
 
-        timeouts = context.target.patience
+        timeouts = context.target.timeouts
         reported = False
         deadline = time.monotonic() + timeouts.deletion
         while True:
@@ -385,7 +385,7 @@ class AwsOperation(Operation):
         except AwsError as error:
             if is_retry or error.code != "UnauthorizedOperation":
                 raise
-            self._wait(context, context.target.patience.read_lag)
+            self._wait(context, context.target.timeouts.read_lag)
             self._remove_all(context, is_retry=True)
         return resources
 
@@ -400,7 +400,7 @@ class AwsOperation(Operation):
         except Fenced:
             journal = context.journal
             assert journal is not None
-            timeouts = context.target.patience
+            timeouts = context.target.timeouts
             deadline = time.monotonic() + timeouts.read_lag + timeouts.retries
             while (
                 not (recorded_id := _get_recorded_id(journal, self.step.id)) and time.monotonic() < deadline
@@ -440,7 +440,7 @@ def get_iam_actions(
 
 def _get_remaining_lag_s(context: OperationContext, since: float) -> float:
     """Return how much longer reads may be stale after a change at Unix time `since`."""
-    lag = context.target.patience.read_lag
+    lag = context.target.timeouts.read_lag
     return max(0.0, min(since + lag - time.time(), lag))
 
 

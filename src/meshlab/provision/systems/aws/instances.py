@@ -255,14 +255,14 @@ class Ec2Instance(AwsOperation):
         if disk is not None and (changes := disk[1].changes(parse_volume_settings(self.settings))):
             modify_volume(aws, disk[0], changes)
             context.wait_until(
-                check_volume_modified, context.target.patience.instance_running, self.step.title
+                check_volume_modified, context.target.timeouts.instance_running, self.step.title
             )
         desired_type = str(self.settings["instance_type"])
         if resource.type != desired_type:
             if resource.state not in ("stopping", "stopped"):
                 suspend_instance_group(resource, context)
                 stop(aws, resource.id)
-            context.wait_until(check_stopped, context.target.patience.instance_running, self.step.title)
+            context.wait_until(check_stopped, context.target.timeouts.instance_running, self.step.title)
             change_type(aws, resource.id, desired_type)
         start(aws, resource.id)
 
@@ -283,7 +283,7 @@ class Ec2Instance(AwsOperation):
                 remaining = find_by_tag(context.connections.aws, self.kind, tags)
             return Absent(f"{remaining[0].id} is {remaining[0].state}") if remaining else Found()
 
-        context.wait_until(check_terminated, context.target.patience.deletion, self.step.title)
+        context.wait_until(check_terminated, context.target.timeouts.deletion, self.step.title)
         return result
 
 
@@ -291,7 +291,7 @@ class InstancesRunning(AwsWaitOperation):
     """Wait until every instance is running, and record its addresses and zone."""
 
     name = "aws.running"
-    patience = "instance_running"
+    timeout_name = "instance_running"
     read_actions = ("ec2:DescribeInstances",)
 
     def check(self, context: OperationContext) -> Probe:
@@ -334,7 +334,7 @@ class CheckNoLeftovers(AwsWaitOperation):
     """
 
     name = "aws.nothing-left"
-    patience = "deletion"
+    timeout_name = "deletion"
     read_actions = (
         "tag:GetResources",
         "ec2:DescribeVpcs",

@@ -193,7 +193,7 @@ class AutoScalingGroup(AwsOperation):
         # The last record is this attempt's intent. The one before it shows whether an earlier attempt
         # finished.
         if len(attempts) > 1 and attempts[-2].kind not in COMPLETION_KINDS:
-            self._wait(context, context.target.patience.read_lag)  # an earlier attach may not be listed yet
+            self._wait(context, context.target.timeouts.read_lag)  # an earlier attach may not be listed yet
         group = self.find(context)
         if group is None:
             scaling.create(aws, name, template, subnet, self.build_tags(context))
@@ -309,7 +309,7 @@ class AutoScalingGroup(AwsOperation):
             with translate_aws_errors(self.step.title):
                 return Found() if condition(self.find_all(context)) else Absent(status)
 
-        context.wait_until(check, context.target.patience.deletion, self.step.title)
+        context.wait_until(check, context.target.timeouts.deletion, self.step.title)
 
 
 OPERATIONS = (AutoScalingGroup,)

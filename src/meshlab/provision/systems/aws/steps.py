@@ -330,7 +330,7 @@ def add_aws_removal_steps(builder: PlanBuilder) -> None:
     """Add the steps that delete all AWS resources, in dependency order."""
     creation_steps = _build_creation_steps(builder)
     # Stored Vault snapshots (`copies`) cannot be restored without the seal key, so it is not deleted.
-    if builder.copies:
+    if builder.vault_snapshots:
         creation_steps.pop("aws/vault-key", None)
     earlier_steps = [step.id for step in builder.steps]
     subnets = [step for step in creation_steps if step.startswith("aws/subnet-")]
@@ -385,10 +385,10 @@ def add_leftover_check(builder: PlanBuilder, remains: Sequence[str] = ()) -> Non
     """Add the check that nothing is left on AWS. `remains` is what an AWS-only destroy leaves elsewhere."""
     if not builder.cloud_machines:
         return
-    key = _build_creation_steps(builder).get("aws/vault-key") if builder.copies else None
+    key = _build_creation_steps(builder).get("aws/vault-key") if builder.vault_snapshots else None
     caution = (
         f"KMS key {key.settings['alias']} is kept and still billed because Vault snapshots need it"
-        f" ({', '.join(builder.copies)}). To delete it, remove them from the cluster's `copies` folder and destroy"
+        f" ({', '.join(builder.vault_snapshots)}). To delete it, remove them from the cluster's `copies` folder and destroy"
         " again"
         if key
         else ""

@@ -52,7 +52,7 @@ class RestartChainPod(Operation):
     def perform(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Pod", self.settings["pod"], NAMESPACE)
-        timeout_s = context.target.patience.pods_running
+        timeout_s = context.target.timeouts.pods_running
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
         )

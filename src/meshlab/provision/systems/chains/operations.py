@@ -16,7 +16,7 @@ class WaitForChainRpc(PodWatchingOperation, WaitOperation):
     """Wait until a chain node serves RPC on its assigned worker. It does not have to be in sync."""
 
     name = "chains.serves"
-    patience = "chains_ready"
+    timeout_name = "chains_ready"
     """The name of the target's timeout that limits this wait."""
     namespace = NAMESPACE
 

@@ -69,7 +69,7 @@ class RestartSystemPods(PodWatchingOperation):
         return Absent(f"rollout pending: {', '.join(sorted(outdated))}") if outdated else Found()
 
     def perform(self, context: OperationContext) -> Result:
-        timeout_s = context.target.patience.pods_running
+        timeout_s = context.target.timeouts.pods_running
         context.wait_until(
             lambda: tolerate_transient_errors(lambda: self._check_ca_published(context)),
             timeout_s,
@@ -96,7 +96,7 @@ class WaitForOldCaRemoval(WaitOperation):
     """Wait until kube-root-ca.crt contains no old CA. Settings: `former`, the old fingerprints."""
 
     name = "kubernetes.authority-told"
-    patience = "pods_running"
+    timeout_name = "pods_running"
 
     def permissions(self) -> set[Permission]:
         return allow_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")

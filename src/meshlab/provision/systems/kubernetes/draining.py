@@ -78,7 +78,7 @@ class DrainNode(Operation):
 
         return context.wait_until(
             lambda: tolerate_transient_errors(evict_remaining),
-            context.target.patience.pods_running,
+            context.target.timeouts.pods_running,
             self.step.title,
         )
 

@@ -137,7 +137,7 @@ def _check_image(
         if reference.local and not _get_offline_reason(target):
             raise RegistryError("unavailable", "a loopback address means the node itself, not this machine")
         architectures = fetch_architectures(
-            reference, logins.get(reference.host), timeout_s=min(10.0, target.patience.call)
+            reference, logins.get(reference.host), timeout_s=min(10.0, target.timeouts.call)
         )
     except RegistryError as error:
         detail = f"{image or 'the empty `image` of the workload on ' + machines[0].name}: {error}"

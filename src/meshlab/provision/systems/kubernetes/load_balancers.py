@@ -40,7 +40,7 @@ class LoadBalancerServices(Operation):
             remaining = self._list_services(context)
             return Absent(f"{len(remaining)} LoadBalancer Services remain") if remaining else Found()
 
-        return context.wait_until(check_deleted, context.target.patience.deletion, self.step.title)
+        return context.wait_until(check_deleted, context.target.timeouts.deletion, self.step.title)
 
     @staticmethod
     def _list_services(context: OperationContext) -> list[dict[str, Any]]:

@@ -131,7 +131,7 @@ class ApplyManifest(Operation):
 
         context.wait_until(
             lambda: tolerate_transient_errors(delete_stuck_pods),
-            context.target.patience.pods_running,
+            context.target.timeouts.pods_running,
             self.step.title,
         )
 
@@ -145,7 +145,7 @@ class ApplyManifest(Operation):
 
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.remove(desired)
-        return context.wait_until(check_deleted, context.target.patience.deletion, self.step.title)
+        return context.wait_until(check_deleted, context.target.timeouts.deletion, self.step.title)
 
 
 def _add_last_writer(edits: tuple[FieldDiff, ...], live: Mapping[str, Any]) -> tuple[FieldDiff, ...]:

@@ -205,9 +205,9 @@ def wait_for_pods(
 ) -> Result:
     """Wait like `OperationContext.wait_until`, but fail if over `tolerated` containers of `pods` are stuck.
 
-    The grace period is the target's ``patience.retries``. Pods that cannot be listed do not end the wait.
+    The grace period is the target's ``timeouts.retries``. Pods that cannot be listed do not end the wait.
     """
-    grace_s = context.target.patience.retries
+    grace_s = context.target.timeouts.retries
     watch = FailureWatch(grace_s)
     last_listed_at = time.monotonic()
 

@@ -88,7 +88,7 @@ def remove_probes(context: OperationContext, pods: Placement) -> None:
 
     context.wait_until(
         lambda: tolerate_transient_errors(delete_pods),
-        context.target.patience.retries,
+        context.target.timeouts.retries,
         "deleting the probe pods",
     )
 
@@ -158,7 +158,7 @@ def _start_pods(context: OperationContext, pods: Placement) -> dict[str, Pod]:
         )
         return Absent("; ".join(states)) if unready else Found(existing)
 
-    deadline_s = context.target.patience.pods_running
+    deadline_s = context.target.timeouts.pods_running
     return wait_for_pods(
         context, ensure_running, deadline_s, "probe pods", lambda: _list_probe_pods(context, pods).values()
     )
@@ -187,7 +187,7 @@ def _run_commands(
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.live.kubernetes_streams import CommandFailed, run
 
-    timeouts = context.target.patience
+    timeouts = context.target.timeouts
     deadline = time.monotonic() + timeouts.retries
     for label, (pod, command) in commands.items():
         while True:

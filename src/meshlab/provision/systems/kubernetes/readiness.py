@@ -31,7 +31,7 @@ class MachineReady(WaitOperation):
     """
 
     name = "talos.machine-ready"
-    patience = "nodes_ready"
+    timeout_name = "nodes_ready"
 
     def permissions(self) -> set[Permission]:
         return get_read_permissions("Node") if "node" in self.settings else set()
@@ -110,7 +110,7 @@ class RecordWorkloads(_WorkloadCheck):
         if not self.settings.get("repair"):
             return super().perform(context)
         try:
-            return self.wait_until(context, lambda: self.probe(context), context.target.patience.call)
+            return self.wait_until(context, lambda: self.probe(context), context.target.timeouts.call)
         except StepFailed as error:
             if context.stop.is_set():
                 raise
@@ -155,7 +155,7 @@ class WorkloadsRecovered(_WorkloadCheck):
         )
 
     def perform(self, context: OperationContext) -> Result:
-        timeouts = context.target.patience
+        timeouts = context.target.timeouts
         deadline = timeouts.chains_ready if self.settings.get("chains") else timeouts.pods_running
         return self.wait_until(context, lambda: self.probe(context), deadline)
 

@@ -64,13 +64,13 @@ class UpgradeComponent(ImageVersion):
             client.talos_version()
         ):  # older Talos lacks this call and pulls at startup
             is_pod_image = self.settings["program"] != "kubelet"
-            client.pull(image, of_pods=is_pod_image, timeout_s=context.target.patience.kubernetes_api)
+            client.pull(image, of_pods=is_pod_image, timeout_s=context.target.timeouts.kubernetes_api)
 
     def perform(self, context: OperationContext) -> Result:
         result = super().perform(context)
         if self.settings["program"] == KUBE_PROXY:
             update_proxy(self.step, context)
-        timeout_s = context.target.patience.kubernetes_api
+        timeout_s = context.target.timeouts.kubernetes_api
         return result | self.wait_until(
             context,
             lambda: tolerate_transient_errors(lambda: self._check_running_version(context)),
@@ -127,7 +127,7 @@ class UpgradeKubeProxy(PodWatchingOperation):
 
     def perform(self, context: OperationContext) -> Result:
         update_proxy(self.step, context)
-        timeout_s = context.target.patience.kubernetes_api
+        timeout_s = context.target.timeouts.kubernetes_api
         return self.wait_until(
             context, lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s
         )

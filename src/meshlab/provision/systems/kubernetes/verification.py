@@ -102,7 +102,7 @@ def _wait_for_lease_renewal(context: OperationContext, name: str) -> tuple[str, 
     while holder := str(lease.get("holderIdentity") or "").partition("_")[0]:
         if lease.get("renewTime") != initial_lease.get("renewTime"):
             return f"renewed by {holder}", True
-        if time.monotonic() > deadline or context.stop.wait(min(1.0, context.target.patience.poll)):
+        if time.monotonic() > deadline or context.stop.wait(min(1.0, context.target.timeouts.poll)):
             return f"{holder} has not renewed it since {lease.get('renewTime')}", False
         lease = read()
     return "no holder", False

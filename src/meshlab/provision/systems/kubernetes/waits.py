@@ -1,6 +1,6 @@
 """Operations that wait for the Kubernetes API, nodes, the pod network and pods.
 
-Each class's `patience` names the target's timeout that limits its wait.
+Each class's `timeout_name` names the target's timeout that limits its wait.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class ApiReady(WaitOperation):
     """Wait until all API servers are ready, or as many as the setting `enough` requires."""
 
     name = "kubernetes.api"
-    patience = "kubernetes_api"
+    timeout_name = "kubernetes_api"
 
     def check(self, context: OperationContext) -> Probe:
         control_plane = list(self.settings["control_plane"])
@@ -88,7 +88,7 @@ class NodesReady(PodWatchingOperation, WaitOperation):
     """Wait until every machine has a Ready Node."""
 
     name = "kubernetes.nodes"
-    patience = "nodes_ready"
+    timeout_name = "nodes_ready"
 
     def permissions(self) -> set[Permission]:
         return super().permissions() | allow_kubernetes("list", "nodes")
@@ -118,7 +118,7 @@ class PodNetworkReady(PodWatchingOperation, WaitOperation):
     """Wait until the user has installed a CNI plugin. No node becomes Ready without one."""
 
     name = "kubernetes.pod-network"
-    patience = "machine_running"
+    timeout_name = "machine_running"
 
     def permissions(self) -> set[Permission]:
         return super().permissions() | allow_kubernetes("list", "nodes")
@@ -143,7 +143,7 @@ class PodsRunning(PodWatchingOperation, WaitOperation):
     """Wait until each pod of a StatefulSet runs on its machine, or on distinct machines if `anywhere` is set."""
 
     name = "kubernetes.pods"
-    patience = "pods_running"
+    timeout_name = "pods_running"
 
     @property
     def namespace(self) -> str:

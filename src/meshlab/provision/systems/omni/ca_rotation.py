@@ -106,7 +106,7 @@ class WaitForCaRotation(WaitOperation):
 
     def perform(self, context: OperationContext) -> Result:
         """Wait long enough for every machine to pass through all three phases."""
-        timeout_s = 3 * int(self.settings["machines"]) * context.target.patience.kubernetes_api
+        timeout_s = 3 * int(self.settings["machines"]) * context.target.timeouts.kubernetes_api
         return context.wait_until(lambda: self.probe(context), timeout_s, self.step.title)
 
 

@@ -342,7 +342,7 @@ class SyncOmniCluster(Operation):
                     else Found()
                 )
 
-            context.wait_until(check_removed, context.target.patience.deletion, self.step.title)
+            context.wait_until(check_removed, context.target.timeouts.deletion, self.step.title)
 
         def describe_disconnected() -> str:
             excluded = self.settings.get("left_out", ())
@@ -383,7 +383,7 @@ class OmniClusterReady(WaitOperation):
     """Wait until Omni reports that every machine is configured and that etcd and the Kubernetes API are healthy."""
 
     name = "omni.running"
-    patience = "machine_running"
+    timeout_name = "machine_running"
 
     def check(self, context: OperationContext) -> Probe:
         from meshlab.live.omni import resources as types

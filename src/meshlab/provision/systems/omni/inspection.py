@@ -52,7 +52,7 @@ def read_machine_disks(
     with (
         translate_talos_errors(f"reading the disks of {uuid}"),
         connect_through_omni(
-            omni.endpoint, omni.account, cluster, uuid, timeout_s=context.target.patience.call
+            omni.endpoint, omni.account, cluster, uuid, timeout_s=context.target.timeouts.call
         ) as client,
     ):
         return read_disks(client)

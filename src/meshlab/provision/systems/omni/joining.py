@@ -145,7 +145,7 @@ class RevokeJoinToken(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         context.wait_until(
-            lambda: self._check_installed(context), context.target.patience.machine_running, self.step.title
+            lambda: self._check_installed(context), context.target.timeouts.machine_running, self.step.title
         )
         with connect_to_omni(context, self.step.title, mutating=True) as omni:
             _revoke_owned_tokens(context, omni)
@@ -251,7 +251,7 @@ class MachineJoined(WaitOperation):
     """Wait until a machine has joined Omni. The result is its UUID."""
 
     name = "omni.joined"
-    patience = "machine_maintenance"
+    timeout_name = "machine_maintenance"
 
     def check(self, context: OperationContext) -> Probe:
         # `made_by` lists the steps that launch an EC2 machine, the instance's first. It is empty on premises.

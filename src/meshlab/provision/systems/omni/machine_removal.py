@@ -64,7 +64,7 @@ class OmniClusterMember(Operation):
                 else Found({"machines": ids})
             )
 
-        return context.wait_until(try_release, context.target.patience.deletion, self.step.title)
+        return context.wait_until(try_release, context.target.timeouts.deletion, self.step.title)
 
 
 class StaleOmniMachines(Operation):
@@ -103,7 +103,7 @@ class StaleOmniMachines(Operation):
                 remaining = [uuid for uuid in remaining if not omni.remove(types.LINK, uuid)]
             return Absent(f"Omni still lists {', '.join(remaining)}") if remaining else Found()
 
-        return context.wait_until(try_unlink, context.target.patience.deletion, self.step.title)
+        return context.wait_until(try_unlink, context.target.timeouts.deletion, self.step.title)
 
 
 OPERATIONS = (OmniClusterMember, StaleOmniMachines)

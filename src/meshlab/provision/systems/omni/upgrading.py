@@ -250,7 +250,7 @@ def wait_for_upgrade(
         Called at every poll to describe what else is pending. Its text replaces Omni's progress message.
     """
     tracker = UpgradeTracker(step)
-    timeout_s = context.target.patience.machine_running
+    timeout_s = context.target.timeouts.machine_running
     # Start above any possible count, so that the first poll records the real one.
     remaining_count = len(step.settings["machines"]) + 1
 

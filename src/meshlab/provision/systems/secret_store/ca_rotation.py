@@ -129,7 +129,7 @@ class UpdateMachineCas(Operation):
                 self._connect_talos(context) as client,
             ):
                 client.apply_configuration(desired, mode="no-reboot")
-        timeout_s = context.target.patience.kubernetes_api
+        timeout_s = context.target.timeouts.kubernetes_api
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self._check_in_effect(context, old_process_ids)),
             timeout_s,

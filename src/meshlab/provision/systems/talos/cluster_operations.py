@@ -28,7 +28,7 @@ class ReadyToBootstrap(WaitOperation):
     """Wait until every control-plane node is configured and its etcd is awaiting bootstrap or running."""
 
     name = "talos.ready-to-bootstrap"
-    patience = "machine_running"
+    timeout_name = "machine_running"
 
     def check(self, context: OperationContext) -> Probe:
         if unconfigured_addresses := list_unconfigured(context, self.settings):
@@ -99,7 +99,7 @@ class BootstrapEtcd(Operation):
                     raise
         return context.wait_until(
             lambda: self._check_bootstrapped(context),
-            context.target.patience.etcd_voters,
+            context.target.timeouts.etcd_voters,
             "waiting for etcd to start",
         )
 
@@ -120,7 +120,7 @@ class WaitForEtcdVoters(WaitOperation):
     """
 
     name = "talos.etcd-voters"
-    patience = "etcd_voters"
+    timeout_name = "etcd_voters"
 
     def check(self, context: OperationContext) -> Probe:
         # `reached_by` lists the steps that provide the credentials for these calls.
@@ -250,7 +250,7 @@ class RejoinEtcd(RemoveEtcdMember):
                 context.connections.talos(address) as client,
             ):
                 client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
-        timeout_s = context.target.patience.machine_running
+        timeout_s = context.target.timeouts.machine_running
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
         )
@@ -282,7 +282,7 @@ class FetchKubeconfig(Operation):
             return Found({"kept": KUBECONFIG})
 
         return context.wait_until(
-            lambda: tolerate_transient_errors(fetch), context.target.patience.kubernetes_api, self.step.title
+            lambda: tolerate_transient_errors(fetch), context.target.timeouts.kubernetes_api, self.step.title
         )
 
 
@@ -301,7 +301,7 @@ class WaitForMesh(WaitOperation):
     """Wait until every machine has a KubeSpan tunnel to every other machine."""
 
     name = "talos.mesh"
-    patience = "mesh"
+    timeout_name = "mesh"
 
     def check(self, context: OperationContext) -> Probe:
         context.require_present(*self.settings.get("reached_by", ()))

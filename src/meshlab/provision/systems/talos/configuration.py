@@ -41,7 +41,7 @@ class WaitForMaintenanceMode(WaitOperation):
     """Wait until a machine is in maintenance mode with usable disks, or is already configured."""
 
     name = "talos.waits-for-config"
-    patience = "machine_maintenance"
+    timeout_name = "machine_maintenance"
 
     def probe(self, context: OperationContext) -> Probe:
         """Report a disk problem instead of raising it: a wipe can only be approved once there is a plan."""
@@ -53,7 +53,7 @@ class WaitForMaintenanceMode(WaitOperation):
             return Absent(str(error))
 
     def perform(self, context: OperationContext) -> Result:
-        deadline = context.target.patience.machine_maintenance
+        deadline = context.target.timeouts.machine_maintenance
         return context.wait_until(lambda: WaitOperation.probe(self, context), deadline, self.step.title)
 
     def check(self, context: OperationContext) -> Probe:
@@ -103,7 +103,7 @@ class ApplyConfiguration(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         """Wait for the Talos API, send the config if it is missing or differs, and wait until it is active."""
-        timeouts = context.target.patience
+        timeouts = context.target.timeouts
         state = context.wait_until(
             lambda: self._check_reachable(context), timeouts.machine_running, self.step.title
         )
@@ -204,7 +204,7 @@ class ApplyConfiguration(Operation):
                 return Found()
             return explain_unreachable(context, address, authenticated, insecure)
 
-        return context.wait_until(reset_and_check, context.target.patience.machine_running, self.step.title)
+        return context.wait_until(reset_and_check, context.target.timeouts.machine_running, self.step.title)
 
 
 def _apply_or_stage(client: Any, config: Secret[str]) -> bool:

@@ -28,7 +28,7 @@ def resolve_fingerprint(context: OperationContext, settings: Mapping[str, Any], 
     instance = str(context.require_result(launch_steps[0])["id"])
     result = context.wait_until(
         lambda: _read_console_fingerprint(context, instance, address),
-        context.target.patience.machine_maintenance,
+        context.target.timeouts.machine_maintenance,
         description,
     )
     return str(result["fingerprint"])

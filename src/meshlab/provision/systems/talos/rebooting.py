@@ -83,7 +83,7 @@ class RebootMachine(Operation):
                 else Absent("the node has not rebooted yet")
             )
 
-        timeout_s = context.target.patience.machine_running
+        timeout_s = context.target.timeouts.machine_running
         result = context.wait_until(
             lambda: tolerate_transient_errors(check_rebooted), timeout_s, self.step.title
         )
@@ -147,7 +147,7 @@ class StageTalosUpgrade(Operation):
             context.connections.talos(str(self.settings["address"])) as client,
         ):
             image = _select_installer(self.step, client)
-            client.upgrade(image, timeout_s=context.target.patience.machine_running)
+            client.upgrade(image, timeout_s=context.target.timeouts.machine_running)
         return {"image": image}
 
 

@@ -109,7 +109,7 @@ class ReloadVaultCertificate(WaitsOnVault):
                 run(api, manifests.NAMESPACE, pod, CONTAINER, ["sh", "-c", "kill -HUP 1"])
             return Absent(f"sent SIGHUP to {pod} to reload its certificate")
 
-        timeout_s = context.target.patience.pods_running
+        timeout_s = context.target.timeouts.pods_running
         return self.wait_until(context, lambda: tolerate_transient_errors(reload_if_outdated), timeout_s)
 
 

@@ -155,7 +155,7 @@ class WaitForVaultListening(WaitsOnVault, WaitOperation):
     """Wait until every Vault pod responds, sealed or not."""
 
     name = "vault.listening"
-    patience = "pods_running"
+    timeout_name = "pods_running"
 
     def check(self, context: OperationContext) -> Probe:
         codes = {pod: fetch_health(context, pod).code for pod in self.pods}
@@ -288,7 +288,7 @@ class InitializeVault(WaitsOnVault):
                 return Absent(connection_error or "Vault pods are restarting with an empty data directory")
             return Found({"initialised": initialized})
 
-        timeout_s = context.target.patience.pods_running
+        timeout_s = context.target.timeouts.pods_running
         return bool(self.wait_until(context, check, timeout_s)["initialised"])
 
     def perform(self, context: OperationContext) -> Result:
@@ -352,7 +352,7 @@ class UnsealVault(WaitsOnVault):
                     return Absent(str(error), "" if error.silent else _NO_LEADER_HINT)
             return self.probe(context)
 
-        return self.wait_until(context, try_unseal, context.target.patience.vault_voters)
+        return self.wait_until(context, try_unseal, context.target.timeouts.vault_voters)
 
 
 def submit_unseal_keys(client: VaultClient, share_sets: Sequence[Sequence[Secret[str]]]) -> bool:
@@ -432,7 +432,7 @@ class RestartVaultPod(WaitsOnVault):
             return Found({"code": fetch_health(context, pod).code})
 
         return self.wait_until(
-            context, lambda: tolerate_transient_errors(check_restarted), context.target.patience.pods_running
+            context, lambda: tolerate_transient_errors(check_restarted), context.target.timeouts.pods_running
         )
 
 
@@ -440,7 +440,7 @@ class WaitForVaultLeader(VaultOperation, WaitOperation):
     """Wait until one of the pods is active."""
 
     name = "vault.leads"
-    patience = "vault_voters"
+    timeout_name = "vault_voters"
 
     def check(self, context: OperationContext) -> Probe:
         with connect_to_active(context, self.pods):
@@ -451,7 +451,7 @@ class WaitForVaultVoters(WaitsOnVault, WaitOperation):
     """Wait until autopilot has made every pod a voter. Until then, losing the leader loses quorum permanently."""
 
     name = "vault.voters"
-    patience = "vault_voters"
+    timeout_name = "vault_voters"
 
     def permissions(self) -> set[Permission]:
         return super().permissions() | READ_AUTOPILOT_PERMISSIONS

@@ -83,7 +83,7 @@ class WaitForSnapshots(PodWatchingOperation, WaitOperation):
     """Check that each pod has a recent snapshot, so that a schedule that has stopped shows up as drift."""
 
     name = "vault.saved"
-    patience = "pods_running"
+    timeout_name = "pods_running"
     namespace = manifests.NAMESPACE
 
     def permissions(self) -> set[Permission]:

@@ -109,7 +109,7 @@ class RestartForSealMigration(WaitsOnVault):
             return self._check_responding(context)
 
         self.wait_until(
-            context, lambda: tolerate_transient_errors(check_restarted), context.target.patience.pods_running
+            context, lambda: tolerate_transient_errors(check_restarted), context.target.timeouts.pods_running
         )
         self._wait_for_replication(context, [self._pod])
         return {}
@@ -192,7 +192,7 @@ class RestartForSealMigration(WaitsOnVault):
 
     def _wait(self, context: OperationContext, check: Callable[[], Probe]) -> None:
         self.wait_until(
-            context, lambda: tolerate_transient_errors(check), context.target.patience.vault_voters
+            context, lambda: tolerate_transient_errors(check), context.target.timeouts.vault_voters
         )
 
 
@@ -222,7 +222,7 @@ class WaitForSealMigration(WaitsOnVault, WaitOperation):
     """Wait until every pod has migrated to the setting `seal` and no longer needs the old seal."""
 
     name = "vault.migrated"
-    patience = "vault_voters"
+    timeout_name = "vault_voters"
 
     def check(self, context: OperationContext) -> Probe:
         for pod in self.settings["pods"]:

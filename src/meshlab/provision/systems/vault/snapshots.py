@@ -99,7 +99,7 @@ class RestoreVaultSnapshot(VaultOperation):
         else:
             with connect_to_active(context, self.pods) as client, translate_vault_errors(self.step.title):
                 client.restore(
-                    self._read_snapshot_chunks(context), other_keys=key_set_name not in ("", keys.INIT_REPLY)
+                    self._read_snapshot_chunks(context), force=key_set_name not in ("", keys.INIT_REPLY)
                 )
         if key_set_name:
             keys.revert_to_key_set(store, key_set_name)
@@ -141,7 +141,7 @@ class RestoreVaultSnapshot(VaultOperation):
 
         context.wait_until(
             lambda: tolerate_transient_errors(unseal_and_check_leader),
-            context.target.patience.vault_voters,
+            context.target.timeouts.vault_voters,
             self.step.title,
         )
         with (
@@ -149,7 +149,7 @@ class RestoreVaultSnapshot(VaultOperation):
             context.connections.vault(pod, temporary_keys.root_token) as client,
         ):
             try:
-                client.restore(self._read_snapshot_chunks(context), other_keys=True)
+                client.restore(self._read_snapshot_chunks(context), force=True)
             except VaultError as error:
                 if error.kind not in ("denied", "sealed"):
                     raise

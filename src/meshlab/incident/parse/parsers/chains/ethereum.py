@@ -147,7 +147,7 @@ def _parse_geth(text: str) -> LogRecord | None:
         month, day, parse_time_of_day(hours, minutes, seconds, fraction), fraction
     )
     record = _make_record("erigon" if text[0] == "[" else "geth", timestamp, normalize_level(level), message)
-    return record if message else record._replace(text=_PLACEHOLDER_TEXT, more=_GETH_CONTINUATION)
+    return record if message else record._replace(text=_PLACEHOLDER_TEXT, continuation=_GETH_CONTINUATION)
 
 
 def _parse_logfmt(text: str) -> LogRecord | None:
@@ -196,7 +196,9 @@ def _parse_dated_line(text: str) -> LogRecord | None:
         # Teku's log file uses Besu's layout, but most of its logger names start with "teku".
         program = "teku" if match[4].startswith("teku") else "besu"
         record = _make_record(program, parse_iso_timestamp(match[1]), normalize_level(match[3]), match[5])
-        return record if match[5] else record._replace(text=_PLACEHOLDER_TEXT, more=_BESU_CONTINUATION)
+        return (
+            record if match[5] else record._replace(text=_PLACEHOLDER_TEXT, continuation=_BESU_CONTINUATION)
+        )
     match = _NETHERMIND_LINE_PATTERN.match(text)
     if match:
         return _make_record(
@@ -262,10 +264,10 @@ class EthereumParser(LogParser):
 
     name = "ethereum"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         return _parse_line(text)
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         record = _parse_json_log(item)
         if record is None and ("result" in item or "error" in item) and "jsonrpc" in item:
             record = _parse_rpc_response(item)

@@ -60,7 +60,7 @@ class SolanaParser(LogParser):
 
     name = "solana"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character == "[":
             match = _LOG_LINE_PATTERN.match(text)
@@ -74,7 +74,7 @@ class SolanaParser(LogParser):
             return _parse_catchup(text)
         return None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "jsonrpc" not in item:
             return None
         record = _parse_rpc_response(item.get("result"), item.get("error"))
@@ -114,7 +114,7 @@ def _parse_log_line(timestamp: str, level: str, module: str, text: str) -> LogRe
         kind,
         fields,
         duration_s,
-        more=continuation,
+        continuation=continuation,
     )
 
 
@@ -132,7 +132,7 @@ def _parse_panic(thread: str, body: str) -> LogRecord:
     program = "solana" if is_validator else ""
     text = f"panic in {thread}: {message}"
     return LogRecord(
-        text, None, "critical", program, "", _classify_panic(message), fields, more=_CONTINUATION
+        text, None, "critical", program, "", _classify_panic(message), fields, continuation=_CONTINUATION
     )
 
 

@@ -46,7 +46,7 @@ class TronParser(LogParser):
 
     name = "tron"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         match = _LOG_LINE_PATTERN.match(text) if text[2:3] == ":" else None
         if match is None:
             return None
@@ -58,7 +58,7 @@ class TronParser(LogParser):
             return _parse_peer_stats(timestamp, peers, message)
         return _make_record(timestamp, normalize_level(level), message.strip())
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "solidityBlock" in item and "block" in item:
             return (_parse_node_info(item),)
         header = item.get("block_header")
@@ -91,7 +91,7 @@ def _make_record(timestamp: ParsedTimestamp | None, level: str, text: str) -> Lo
         "",
         kind,
         fields,
-        more=_CONTINUATION,
+        continuation=_CONTINUATION,
     )
 
 
@@ -105,7 +105,7 @@ def _parse_peer_stats(timestamp: ParsedTimestamp | None, stats: re.Match[str], m
     text = f"{peers} peers ({stats[2]} active)" + (f", {behind} blocks behind them" if behind else "")
     level = "warning" if kind else "info"
     fields: dict[str, Any] = {"peers": peers, "behind": behind, **({} if peers else {"lacks": "peers"})}
-    return LogRecord(text, timestamp, level, "tron", "", kind, fields, more=_CONTINUATION)
+    return LogRecord(text, timestamp, level, "tron", "", kind, fields, continuation=_CONTINUATION)
 
 
 def _parse_node_info(item: Item) -> LogRecord:

@@ -108,7 +108,7 @@ def parse_free(text: str) -> LogRecord | None:
         "",
         "sample",
         fields,
-        more=_FREE_CONTINUATION,
+        continuation=_FREE_CONTINUATION,
     )
 
 
@@ -167,7 +167,7 @@ def parse_smart(text: str) -> LogRecord | None:
         device,
         kind,
         fields,
-        more=continuation,
+        continuation=continuation,
     )
 
 

@@ -96,7 +96,7 @@ def parse_ping(text: str) -> LogRecord | None:
             target,
             "",
             fields,
-            more=_PING_CONTINUATION,
+            continuation=_PING_CONTINUATION,
         )
     if unreachable := _UNREACHABLE.search(text):
         fields["error"] = unreachable[0]
@@ -109,7 +109,7 @@ def parse_ping(text: str) -> LogRecord | None:
         summary += f"; the path has MTU {mtu[1]}" if mtu else ""
     else:
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
-    return LogRecord(summary, timestamp, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
+    return LogRecord(summary, timestamp, level, "ping", target, kind, fields, continuation=_PING_CONTINUATION)
 
 
 def _parse_ping_fragment(text: str) -> LogRecord | None:
@@ -119,13 +119,15 @@ def _parse_ping_fragment(text: str) -> LogRecord | None:
     if statistics or (counts and counts.start() == 0):
         target = statistics[1] if statistics else ""
         if counts is None:
-            return LogRecord(f"pings to {target}", None, "info", "ping", target, more=_PING_CONTINUATION)
+            return LogRecord(
+                f"pings to {target}", None, "info", "ping", target, continuation=_PING_CONTINUATION
+            )
         sent = int(counts[1])
         received = int(counts[2])
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
         fields = {"target": target, "sent": sent, "received": received, "passed": received > 0}
         text = f"{received} of {sent} pings to {target or 'an unknown host'} were answered"
-        return LogRecord(text, None, level, "ping", target, kind, fields, more=_PING_CONTINUATION)
+        return LogRecord(text, None, level, "ping", target, kind, fields, continuation=_PING_CONTINUATION)
     dns_error = re.match(
         r"\S*ping6?: (\S+): (Name or service not known|.*[Nn]ame resolution.*|bad address.*)", text
     )
@@ -150,7 +152,7 @@ def parse_traceroute(text: str) -> LogRecord | None:
     fields = {"target": match[2], "hops": number, "passed": reached}
     if not hops:
         return LogRecord(
-            text, None, "info", "traceroute", match[2], "", fields, more=_TRACEROUTE_CONTINUATION
+            text, None, "info", "traceroute", match[2], "", fields, continuation=_TRACEROUTE_CONTINUATION
         )
     summary = f"{match[2]} is reached over {number} hops"
     if not reached:
@@ -159,7 +161,7 @@ def parse_traceroute(text: str) -> LogRecord | None:
         )
     kind, level = ("healthy", "info") if reached else ("timeout", "warning")
     return LogRecord(
-        summary, None, level, "traceroute", match[2], kind, fields, more=_TRACEROUTE_CONTINUATION
+        summary, None, level, "traceroute", match[2], kind, fields, continuation=_TRACEROUTE_CONTINUATION
     )
 
 
@@ -173,7 +175,14 @@ def parse_tracepath(text: str) -> LogRecord | None:
     summary = f"the path has MTU {min(sizes)}" if sizes else "a path"
     summary += ", destination reached" if reached else ""
     return LogRecord(
-        summary, None, "info", "tracepath", "", "mtu" if sizes else "", fields, more=_TRACEPATH_CONTINUATION
+        summary,
+        None,
+        "info",
+        "tracepath",
+        "",
+        "mtu" if sizes else "",
+        fields,
+        continuation=_TRACEPATH_CONTINUATION,
     )
 
 
@@ -188,12 +197,12 @@ def parse_mtr_report(text: str) -> LogRecord | None:
     if timestamp is None and not match["host"]:
         return None
     if not hops:
-        return LogRecord(text, timestamp, "info", "mtr", more=_MTR_CONTINUATION)
+        return LogRecord(text, timestamp, "info", "mtr", continuation=_MTR_CONTINUATION)
     number, target, loss_percent, sent, _, average, _, worst = hops[-1]
     record = _make_hop_record(
         target, int(number), float(loss_percent), int(sent), float(average), float(worst)
     )
-    return record._replace(stamp=timestamp, more=_MTR_CONTINUATION)
+    return record._replace(timestamp=timestamp, continuation=_MTR_CONTINUATION)
 
 
 def parse_mtr_hops(hops: Sequence[Any]) -> LogRecord | None:
@@ -223,7 +232,7 @@ def parse_curl(text: str) -> LogRecord | None:
     failure = _CURL_ERROR_PATTERN.search(text)
     if failure is None:
         return (
-            LogRecord(text.strip(), None, "info", "curl", more=_CURL_CONTINUATION)
+            LogRecord(text.strip(), None, "info", "curl", continuation=_CURL_CONTINUATION)
             if _CURL_BEGIN.match(text)
             else None
         )

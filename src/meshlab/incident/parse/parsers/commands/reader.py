@@ -49,7 +49,7 @@ class CommandOutputParser(LogParser):
 
     name = "commands"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if record := _parse_line(text):
             return record
@@ -58,12 +58,12 @@ class CommandOutputParser(LogParser):
         ).match(text)
         return _PARSERS_BY_GROUP[match.lastgroup](text) if match and match.lastgroup else None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         report = item.get("report")
         if not isinstance(report, dict) or not isinstance(report.get("hubs"), list):
             return None
         record = reachability.parse_mtr_hops(report["hubs"])
         return None if record is None else (record,)
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return disks.parse_disk_row(cells)

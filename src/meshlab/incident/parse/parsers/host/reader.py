@@ -111,10 +111,10 @@ class HostLogParser(LogParser):
 
     name = "host"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         return _parse_line(text)
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "__REALTIME_TIMESTAMP" in item or (
             "MESSAGE" in item and ("_HOSTNAME" in item or "PRIORITY" in item)
         ):
@@ -254,7 +254,7 @@ def _parse_verbose_format(text: str) -> LogRecord | None:
     timestamp = parse_iso_timestamp(match["stamp"][4:])
     item = dict(_VERBOSE_FIELD_PATTERN.findall(match["fields"]))
     return (
-        _parse_journal_entry(item)._replace(stamp=timestamp)
+        _parse_journal_entry(item)._replace(timestamp=timestamp)
         if "MESSAGE" in item
         else LogRecord("an entry of the journal", timestamp, program="journald")
     )
@@ -288,7 +288,7 @@ def _parse_journal_entry(item: Item) -> LogRecord:
     timestamp = None if seconds is None else ParsedTimestamp(seconds, 1e-6)
     record = make_host_record(program, text, timestamp, level, str(item.get("_HOSTNAME", "")), fields)
     is_partial = item.get("CONTAINER_PARTIAL_MESSAGE") == "true" or item.get("_LINE_BREAK") == "line-max"
-    return record._replace(cut=True) if is_partial and record.inner else record
+    return record._replace(is_fragment=True) if is_partial and record.wrapped_line else record
 
 
 def make_host_record(
@@ -303,7 +303,7 @@ def make_host_record(
     if program == "kernel":
         return _make_kernel_record(text, timestamp, level, host, fields)
     if program not in DAEMON_CLASSIFIERS:
-        return LogRecord(text, timestamp, level, program, host, fields=fields, inner=text)
+        return LogRecord(text, timestamp, level, program, host, fields=fields, wrapped_line=text)
     record = _classify(LogRecord(text, timestamp, level, program, host, fields=fields))
     # The manager of a user session logs the same, but without "(userspace)".
     if record.kind and text.startswith("Startup finished") and "(userspace)" in text:
@@ -319,7 +319,7 @@ def _make_kernel_record(
         text = match["text"]
         fields = {**fields, "uptime": float(match["uptime"])}
     if text[:8] == "[talos] ":
-        return LogRecord(text, timestamp, level, "kernel", host, fields=fields, inner=text)
+        return LogRecord(text, timestamp, level, "kernel", host, fields=fields, wrapped_line=text)
     daemon_line = _DAEMON_IN_KERNEL_LOG_PATTERN.match(text)
     if daemon_line and daemon_line["program"] in DAEMON_CLASSIFIERS:
         return make_host_record(daemon_line["program"], daemon_line["text"], timestamp, level, host, fields)
@@ -350,7 +350,7 @@ def _classify(record: LogRecord) -> LogRecord:
         if isinstance(duration, int)
         else parse_log_duration(duration.replace("min", "m").replace(" ", ""))
     )
-    return record._replace(kind=kind, level=level or record.level, fields=fields, took=seconds or 0.0)
+    return record._replace(kind=kind, level=level or record.level, fields=fields, duration_s=seconds or 0.0)
 
 
 def _parse_priority(priority: str | None) -> str:

@@ -125,9 +125,9 @@ def detect_shape(text: str, reader: str) -> LineShape | None:
         return None
     # The first 21 characters are the level and timestamp: "Lmmdd hh:mm:ss.ffffff".
     shape = LineShape(reader, record.program, record.level, record.kind, slice(0, 21), _parse_timestamp)
-    if record.of:
+    if record.subject:
         pod = _POD_FIELD_PATTERN.match(text)
-        if pod is None or record.of != f"pod/{pod[1]}":
+        if pod is None or record.subject != f"pod/{pod[1]}":
             return None
         shape.subject_prefix, shape.name = "pod/", slice(*pod.span(1))
     return shape
@@ -194,7 +194,7 @@ def parse_go_line(text: str) -> LogRecord | None:
     """Parse a line of Go's log package, or one that starts with a Go time. The program is left empty."""
     match = _GO_TIME.match(text)
     if match:
-        return LogRecord(match["text"], parse_iso_timestamp(match["stamp"]), inner=match["text"])
+        return LogRecord(match["text"], parse_iso_timestamp(match["stamp"]), wrapped_line=match["text"])
     match = _GO_LOG.match(text)
     timestamp = match and parse_slashed_timestamp(match["stamp"])
     if match is None or timestamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
@@ -235,7 +235,7 @@ def _make_record(
 ) -> LogRecord:
     """Classify a message and its fields. A logged Kubernetes Event is treated as that Event."""
     if message[:6] == "Event(" and (event := events.parse_logged_event(message)):
-        return event._replace(stamp=timestamp, program=event.program or program)
+        return event._replace(timestamp=timestamp, program=event.program or program)
     if "reason" in fields and "object" in fields:
         return _convert_event_fields(message, fields, timestamp, program)
     full_text = message

@@ -17,7 +17,7 @@ class KubernetesParser(LogParser):
 
     name = "kubernetes"
 
-    def line(self, text: str) -> LogRecord | None:
+    def parse_line(self, text: str) -> LogRecord | None:
         first_character = text[:1]
         if first_character in "IWEF" and (record := klog.parse_text_line(text)):
             return record
@@ -41,7 +41,7 @@ class KubernetesParser(LogParser):
             return record
         return tables.parse_kubectl_message(text)
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+    def parse_item(self, item: Item) -> Iterable[LogRecord] | None:
         if "auditID" in item or str(item.get("apiVersion", "")).startswith("audit.k8s.io/"):
             return (audit.parse_audit_entry(item),) if "verb" in item else None
         if "involvedObject" in item or "regarding" in item:
@@ -56,11 +56,11 @@ class KubernetesParser(LogParser):
             return (
                 objects.parse_watch_event(str(item["type"]), watched_object)
                 if "involvedObject" not in watched_object
-                else self.item(watched_object)
+                else self.parse_item(watched_object)
             )
         return objects.parse_object(item)
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+    def parse_row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return events.parse_event_row(cells) or tables.parse_resource_row(cells)
 
     def detect_shape(self, text: str) -> LineShape | None:

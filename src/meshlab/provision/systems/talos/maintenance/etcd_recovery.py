@@ -82,7 +82,7 @@ class WipeEtcdData(Operation):
             context.connections.talos(address) as client,
         ):
             client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
-        timeout_s = context.target.patience.machine_running
+        timeout_s = context.target.timeouts.machine_running
         return context.wait_until(
             lambda: tolerate_transient_errors(lambda: self.probe(context)), timeout_s, self.step.title
         )
@@ -116,7 +116,7 @@ class RestoreEtcd(Operation):
 
     def perform(self, context: OperationContext) -> Result:
         address = str(self.settings["address"])
-        timeouts = context.target.patience
+        timeouts = context.target.timeouts
         with (
             translate_talos_errors(self.step.title, mutating=True),
             context.connections.talos(address) as client,

@@ -90,7 +90,7 @@ class WaitForClockSync(WaitOperation):
     """Wait until a node's clock agrees with its NTP server. Settings: `address`."""
 
     name = "talos.clock"
-    patience = "machine_running"
+    timeout_name = "machine_running"
 
     def check(self, context: OperationContext) -> Probe:
         health = read_node_health(context, str(self.settings["address"]))
