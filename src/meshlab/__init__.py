@@ -22,7 +22,8 @@ from meshlab.version import __version__
 if TYPE_CHECKING:
     from meshlab.api.accuracy import accuracy
     from meshlab.api.cluster import Cluster, NotBound
-    from meshlab.api.incidents.incident import Incident, load_incident
+    from meshlab.api.incidents.incident import Incident
+    from meshlab.api.incidents.loading import load_incident
     from meshlab.api.loading import connect, import_design, load, new_cluster, reference
     from meshlab.api.result import Result
     from meshlab.api.snapshots import Snapshot, load_snapshot
@@ -36,7 +37,8 @@ if TYPE_CHECKING:
 _EXPORTS = {
     "api.accuracy": ("accuracy",),
     "api.cluster": ("Cluster", "NotBound"),
-    "api.incidents.incident": ("Incident", "load_incident"),
+    "api.incidents.incident": ("Incident",),
+    "api.incidents.loading": ("load_incident",),
     "api.loading": ("connect", "import_design", "load", "new_cluster", "reference"),
     "api.result": ("Result",),
     "api.snapshots": ("Snapshot", "load_snapshot"),

@@ -204,8 +204,8 @@ class TimerGroup(TimedGroup):
             if (
                 leader.is_active
                 and host.is_active
-                and self.reaches(leader, host)
-                and self.reaches(host, leader)
+                and self.links.reaches(leader, host)
+                and self.links.reaches(host, leader)
             ):
                 leader.reconnecting_followers.add(host.member_id)
                 wait = float(self.reconnect.sample(self.rng)) if self.reconnect else self.heartbeat / 10

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from meshlab.incident.clocks import ClockAligner, ClockCorrections
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import LocatedRecord
 from meshlab.incident.parse.timestamps import (
     ParsedTimestamp,
     make_dateless_timestamp,

@@ -17,8 +17,8 @@ from statistics import median
 from typing import NamedTuple
 
 from meshlab.incident.clocks import ClockAligner
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.etcd import EtcdParser
-from meshlab.incident.parse.records import LocatedRecord
 from meshlab.incident.parse.timestamps import LEAP_YEAR, ParsedTimestamp
 
 HOUR = 3600.0

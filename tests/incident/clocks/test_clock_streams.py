@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from meshlab.incident.clocks import ClockAligner
 from meshlab.incident.clocks.constraints.table import EXTRACTORS
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import LocatedRecord
 from meshlab.incident.parse.timestamps import ParsedTimestamp
 from meshlab.model import InputError
 

@@ -10,9 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from meshlab.incident.parse.located import LineCounts, LocatedRecord
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogParser, LogRecord
-from meshlab.incident.parse.records import FileParser, LineCounts, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 from support.clock import WAIT_TIMEOUT_S
 
 JSON_LINE = json.dumps(

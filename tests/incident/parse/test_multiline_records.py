@@ -6,9 +6,10 @@ import io
 import json
 from collections.abc import Iterable, Mapping
 
+from meshlab.incident.parse.located import LineCounts, LocatedRecord
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import Item, LogParser, LogRecord, Reader
-from meshlab.incident.parse.records import FileParser, LineCounts, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 ELECTION = "2026-02-11 10:33:15.822471 I | raft: 3b9c6f21d07e5a84 became leader at term 42"
 TABLE = "NODE       MEMBER   ALARM\n10.8.0.4   5d       NOSPACE\n"

@@ -1,1 +1,1 @@
-"""Post-mortems from Python. Start with `incident.load_incident`; `drill` records one on the emulated cluster."""
+"""Post-mortems from Python. Start with `loading.load_incident`; `drill` records one on the emulated cluster."""

@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.api.arguments import Duration, parse_duration
-from meshlab.api.incidents.incident import Incident, load_incident
+from meshlab.api.incidents.incident import Incident
 from meshlab.api.incidents.inputs import PathArgument
+from meshlab.api.incidents.loading import load_incident
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.panels.fault_injection import BreakPanel

@@ -1,4 +1,4 @@
-"""`load_incident` and `Incident`: the Python API for diagnosing a cluster failure.
+"""`Incident`: the Python API for diagnosing a cluster failure.
 
 The evidence is either saved logs or a "recording", which also has the results of health probes made during the
 failure. A "finding" is one detected symptom or change, and an "episode" is a period of related findings.
@@ -6,14 +6,9 @@ failure. A "finding" is one detected symptom or change, and an "episode" is a pe
 
 from __future__ import annotations
 
-import shutil
-import weakref
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import ExitStack
-from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from tempfile import TemporaryDirectory, mkdtemp
 from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.api.arguments import check_integer, require_widgets
@@ -23,7 +18,6 @@ from meshlab.api.incidents.inputs import (
     TimeArgument,
     parse_time_range,
     parse_timestamp,
-    resolve_source_paths,
 )
 from meshlab.api.incidents.logs import LogTable
 from meshlab.api.incidents.notes import describe_caveats, describe_coverage
@@ -31,7 +25,6 @@ from meshlab.api.incidents.outputs import check_output_file, write_output_file
 from meshlab.api.result import Result, Table, finish_plot
 from meshlab.incident import record
 from meshlab.incident.episodes.selection import select
-from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import get_requested_period
 from meshlab.incident.rank.scenario import NO_DESIGN, modelled
 from meshlab.incident.report.formatting import percent
@@ -45,9 +38,6 @@ from meshlab.incident.report.from_logs.summary import (
 )
 from meshlab.incident.store.events import require_unchanged_sources
 from meshlab.model import InputError, MeshlabError, Topology
-from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.storage import save_snapshot
-from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.progress_bar import NotebookProgressBar
 
@@ -60,108 +50,6 @@ if TYPE_CHECKING:
     from meshlab.incident.report.from_logs.simulated import NotSimulated, Simulated
     from meshlab.views.panels.components.panel import Panel
     from meshlab.views.panels.incident import IncidentPanel
-
-_ARGUMENT_BY_OPTION = {
-    "--since, --until": "since, until",
-    "--zone": "timezone",
-    "--year": "year",
-    "--map": "aliases",
-    "--rules": "rules",
-}
-"""The argument of `load_incident` for each command-line option that an error can name."""
-
-
-def load_incident(
-    source: PathArgument | Iterable[PathArgument] | Snapshot,
-    cluster: Topology | PathArgument | None = None,
-    *,
-    at: TimeArgument = None,
-    since: TimeArgument = None,
-    until: TimeArgument = None,
-    timezone: str | None = None,
-    year: int | None = None,
-    aliases: Mapping[str, str] | None = None,
-    rules: PathArgument | Iterable[PathArgument] | None = None,
-    store: PathArgument | None = None,
-    seed: int = 0,
-) -> Incident:
-    """Parse saved logs, or open a recorded incident. The input is never modified.
-
-    Parameters
-    ----------
-    source
-        A log file, folder, archive (such as a ``talosctl support`` bundle) or glob pattern, or a list of them;
-        a snapshot, or the file that ``meshlab snapshot`` wrote;
-        a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or ``"slow-disk"``, a
-        bundled synthetic example. If only the subfolders tell which machine wrote a file, pass their parent folder.
-    cluster
-        The cluster that wrote the logs, or the path of its spec. By default it is derived from the evidence.
-        An incident folder remembers its cluster.
-    at
-        Select the episode at or nearest to this time, instead of the ongoing or most severe one.
-    since, until
-        Diagnose only the log records in this period: a datetime or ISO 8601 text, UTC unless it has a zone.
-        `Incident.logs` still returns all records.
-    timezone, year
-        For timestamps that have none, such as ``"Europe/Berlin"`` or ``"+02:00"``, and ``2026``.
-    aliases
-        Machine names that the logs do not reveal: ``{"i-0a1b2c3d4e5f60718": "master-2"}``.
-    rules
-        A folder or YAML file with your own fault rules, or a list of them.
-    store
-        A folder in which to keep the masked, parsed evidence; an incident already stored there is replaced.
-        The default is a temporary folder that is deleted with the result.
-    seed
-        Random seed of the simulations.
-
-    Raises
-    ------
-    InputError
-        A path does not exist, no file is readable, an argument is invalid, or `store` holds other files.
-
-    Examples
-    --------
-    >>> incident = load_incident("slow-disk")
-    >>> incident.causes().loc[1, "components"]
-    'cp-1'
-    >>> warnings = incident.logs(program="etcd", level="warning")
-    """
-    paths = [] if isinstance(source, Snapshot) else resolve_source_paths(source)
-    seed = check_integer("seed", seed, 0)
-    if cluster is not None and not isinstance(cluster, Topology):
-        cluster = load(Path(cluster).expanduser())
-    options: dict[str, Any] = {
-        "topology": cluster,
-        "period": None if since is None and until is None else parse_time_range(since, until),
-        "zone": timezone,
-        "year": None if year is None else check_integer("year", year, 1970, 9998),
-        "aliases": aliases,
-        "rules": None if rules is None else resolve_source_paths(rules, "rules"),
-        "at": None if at is None else parse_timestamp("at", at),
-    }
-    with ExitStack() as cleanup, ExitStack() as inputs, NotebookProgressBar("Reading logs") as bar:
-        if isinstance(source, Snapshot):
-            # Findings cite a file and a line, so the snapshot is stored like any other evidence.
-            folder = inputs.enter_context(TemporaryDirectory(prefix="meshlab-"))
-            paths = [save_snapshot(source, Path(folder) / "snapshot.zip")]
-        temporary_dir = Path(mkdtemp(prefix="meshlab-"))
-        cleanup.callback(shutil.rmtree, temporary_dir, ignore_errors=True)
-        try:
-            stored_incident, summary = open_incident(
-                paths,
-                temporary_dir if store is None else Path(store).expanduser().absolute(),
-                reuse=store is None,
-                progress=lambda name: bar.update(0, 0, name),
-                **{name: value for name, value in options.items() if value is not None},
-            )
-        except InputError as error:
-            raise InputError(
-                replace(problem, file=_ARGUMENT_BY_OPTION.get(problem.file, problem.file))
-                for problem in error.problems
-            ) from None
-        incident = Incident(stored_incident, summary, temporary_dir, seed)
-        weakref.finalize(incident, cleanup.pop_all().close)
-    return incident
 
 
 class Incident(Result):
@@ -258,6 +146,7 @@ class Incident(Result):
 
         Examples
         --------
+        >>> from meshlab import load_incident
         >>> load_incident("slow-disk").select(at="2026-03-10 03:15").causes().loc[1, "kind"]
         'slow-disk'
         """
@@ -330,6 +219,7 @@ class Incident(Result):
 
         Examples
         --------
+        >>> from meshlab import load_incident
         >>> elections = load_incident("slow-disk").logs(program="etcd", contains="became leader")
         >>> len(elections)
         1

@@ -21,7 +21,7 @@ from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos import pki as machine_pki
-from meshlab.emulate.talos import status_resources
+from meshlab.emulate.talos import readiness, status_resources
 from meshlab.emulate.talos.api.server import TalosApi
 from meshlab.emulate.talos.api.upgrade import parse_installer_version, parse_schematic_id
 from meshlab.emulate.talos.disk import Disk
@@ -35,18 +35,6 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema.validation import ConfigError, validate
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.resources import ACTIVE_CONFIG, PERSISTENT_CONFIG, TALOS_TYPES
-
-STAGE_NUMBERS = {
-    "off": 0,
-    "booting": 1,
-    "installing": 2,
-    "maintenance": 3,
-    "running": 4,
-    "rebooting": 5,
-    "shutting down": 6,
-    "resetting": 7,
-    "upgrading": 8,
-}
 
 _LOG = logging.getLogger(__name__)
 
@@ -573,7 +561,7 @@ class Machine:
         self._update_status()
 
     def _update_status(self, *, force_event: bool = False) -> None:
-        unmet_conditions = status_resources.list_unmet_service_conditions(self)
+        unmet_conditions = readiness.list_unmet_service_conditions(self)
         if (
             self.stage == "booting"
             and self.config is not None
@@ -585,22 +573,13 @@ class Machine:
             self._emit_sequence_event("boot", "STOP")
             force_event = True
             self._stage_changed.set()
-        unmet_conditions += status_resources.list_unmet_pod_conditions(self)
+        unmet_conditions += readiness.list_unmet_pod_conditions(self)
         if self.config is not None and not self._node_ready:
             unmet_conditions.append(("nodeReady", f'node "{self.hostname}" is not ready'))
         ready = self.stage in ("running", "booting", "maintenance") and not unmet_conditions
-        if (
-            status_resources.publish_status(
-                self.store, self.stage, STAGE_NUMBERS[self.stage], ready, unmet_conditions
-            )
-            or force_event
-        ):
+        if readiness.publish_status(self, ready, unmet_conditions) or force_event:
             self.ready = ready and self.stage != "maintenance"
-            status = {
-                "ready": ready,
-                "unmet_conditions": [{"name": name, "reason": reason} for name, reason in unmet_conditions],
-            }
-            self.events.publish(pb.MachineStatusEvent(stage=STAGE_NUMBERS[self.stage], status=status))
+            readiness.publish_status_event(self, ready, unmet_conditions)
         status_resources.publish_services(self.store, self.services)
 
     def _emit_sequence_event(self, name: str, action: str, actor_id: str = "") -> None:

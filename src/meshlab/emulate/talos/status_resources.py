@@ -50,8 +50,6 @@ VOLUME_FAILED = 1
 VOLUME_READY = 6
 RESOLVERS = ("1.1.1.1", "8.8.8.8")
 """The default DNS resolvers of Talos."""
-REQUIRED_SERVICES = ("apid", "machined", "kubelet")
-REQUIRED_CONTROL_PLANE_SERVICES = ("etcd", "trustd")
 
 
 def publish_config(store: ResourceStore, id: str, text: str) -> None:
@@ -302,42 +300,6 @@ def filter_endpoints(endpoints: Sequence[str], filters: Sequence[str]) -> list[s
         if not included_networks or any(address in network for network in included_networks):
             accepted_endpoints.append(endpoint)
     return accepted_endpoints
-
-
-def list_unmet_service_conditions(machine: MachineProtocol) -> list[tuple[str, str]]:
-    """Return the ``services`` condition and its reason, or nothing if all required services are healthy."""
-    if machine.config is None:
-        return []
-    names = REQUIRED_SERVICES + (REQUIRED_CONTROL_PLANE_SERVICES if machine.config.is_control_plane else ())
-    problems = []
-    for name in names:
-        service = machine.services.get(name)
-        if service is None or service.state != "Running" or service.healthy is False:
-            problem = "not healthy" if service and service.state == "Running" else "not running"
-            problems.append(f"{name} {problem}")
-        elif service.healthy is None:
-            problems.append(f"{name} health unknown")
-    return [("services", ", ".join(problems))] if problems else []
-
-
-def list_unmet_pod_conditions(machine: MachineProtocol) -> list[tuple[str, str]]:
-    """Return the ``staticPods`` condition and its reason, or nothing if all static pods are ready."""
-    pods = sorted(machine.store.specs(types.STATIC_POD_STATUS).items())
-    problems = [f"{id} not ready" for id, pod in pods if pod.pod_status["conditions"][0]["status"] != "True"]
-    return [("staticPods", ", ".join(problems))] if problems else []
-
-
-def publish_status(
-    store: ResourceStore, stage: str, stage_number: int, ready: bool, unmet_conditions: list[tuple[str, str]]
-) -> bool:
-    """Publish MachineStatus and return whether it changed."""
-    old_status = store.get(types.MACHINE_STATUS, "machine")
-    conditions = [{"name": name, "reason": reason} for name, reason in unmet_conditions]
-    spec = runtime_pb.MachineStatusSpec(
-        stage=stage_number, status={"ready": ready, "unmet_conditions": conditions}
-    )
-    new_status = store.put(types.MACHINE_STATUS, "machine", spec)
-    return old_status is not new_status
 
 
 def publish_services(store: ResourceStore, services: ServiceTable) -> None:

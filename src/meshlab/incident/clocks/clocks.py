@@ -21,7 +21,7 @@ from meshlab.incident.clocks.observations import ClockObservations, ClockReading
 from meshlab.incident.clocks.solve import ClockSolver
 from meshlab.incident.clocks.streams import TimestampStream, TimestampStretch
 from meshlab.incident.clocks.zones import QUARTER_HOUR_S, parse_zone
-from meshlab.incident.parse.records import LineRun, LocatedRecord
+from meshlab.incident.parse.located import LineRun, LocatedRecord
 from meshlab.incident.parse.timestamps import parse_utc_offset
 
 if TYPE_CHECKING:

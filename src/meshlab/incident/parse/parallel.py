@@ -23,8 +23,9 @@ from time import process_time
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.parse.blocks import LineBlock
+from meshlab.incident.parse.located import LineCounts, LineRun, LocatedRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import FileParser, LineCounts, LineRun, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.files import EvidenceFile

@@ -16,10 +16,10 @@ import orjson
 
 from meshlab.incident.collect.files.store import SOURCES, find_changed_copies
 from meshlab.incident.collect.times import format_rfc3339 as format_rfc3339
+from meshlab.incident.parse.located import OBJECT, parse_deferred_bytes
 from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import OBJECT, parse_deferred_bytes
 from meshlab.incident.store.burst_folding import FoldableLine, fold_lines
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.incident.store.store import (

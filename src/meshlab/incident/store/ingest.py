@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.clocks import ClockAligner
 from meshlab.incident.collect.files import EvidenceFile, UnreadFile, open_evidence
 from meshlab.incident.collect.files.layouts import find_node_folders, infer_node_file_origin
+from meshlab.incident.parse.located import OBJECT, SECTION, UNPARSED, LineCounts, LineRun, LocatedRecord
 from meshlab.incident.parse.names import NameResolver
 from meshlab.incident.parse.parallel import parse_files
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.snapshot import SnapshotParser
-from meshlab.incident.parse.records import OBJECT, SECTION, UNPARSED, LineCounts, LineRun, LocatedRecord
 from meshlab.incident.store.events import format_rfc3339
 from meshlab.incident.store.origin import infer_file_origin, infer_section_origin
 from meshlab.incident.store.resolution import read_extent, resolve_entries

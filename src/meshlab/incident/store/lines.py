@@ -11,7 +11,7 @@ from typing import Any
 from meshlab.incident.collect.files.names import sanitize_path
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.parse.blocks import clean_line, read_blocks
-from meshlab.incident.parse.records import OBJECT
+from meshlab.incident.parse.located import OBJECT
 from meshlab.incident.store.store import ENTRIES_FILE, is_in, read_batches
 
 MAX_QUOTE_LENGTH = 4_000

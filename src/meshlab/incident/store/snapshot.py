@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import PurePosixPath
 
 from meshlab.incident.collect.files import EvidenceFile, UnreadFile
+from meshlab.incident.parse.located import LineCounts
 from meshlab.incident.parse.names import NameResolver
-from meshlab.incident.parse.records import LineCounts
 from meshlab.incident.store.rows import EvidenceRow
 from meshlab.model import InputError
 from meshlab.model.parsing import JSON_LIMITS

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import orjson
 
 from meshlab.incident.collect.files.layouts import infer_origin
-from meshlab.incident.parse.records import OBJECT, UNPARSED
+from meshlab.incident.parse.located import OBJECT, UNPARSED
 from meshlab.incident.store.store import (
     compute_midpoints,
     is_in,

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, get_type_hi
 
 import orjson
 
+from meshlab.incident.parse.located import LineRun, LocatedRecord
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import LineRun, LocatedRecord
 from meshlab.incident.store.origin import LogOrigin
 from meshlab.model import InputError
 from meshlab.model.formats import check_format, make_format_marker

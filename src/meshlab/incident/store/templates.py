@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.incident.parse.located import OBJECT, SECTION
 from meshlab.incident.parse.names import infer_program
 from meshlab.incident.parse.parsers.fallback import guess_level
-from meshlab.incident.parse.records import OBJECT, SECTION
 from meshlab.incident.store.events import SourceFiles, reparse
 from meshlab.incident.store.lines import SEVERITY_RANKS, shorten
 from meshlab.incident.store.store import (

@@ -257,7 +257,7 @@ class VaultClient:
         threshold: int = 3,
         auto_unseal: bool = False,
     ) -> InitKeys:
-        """Initialise Vault. The response is the only copy of the keys, so `store_response` stores it before it is parsed.
+        """Initialise Vault. The response is the only copy of the keys, so it is stored before it is parsed.
 
         Raises
         ------

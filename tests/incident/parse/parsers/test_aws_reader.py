@@ -9,10 +9,11 @@ import pytest
 from hypothesis import given
 
 from fakes.malformed_input import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.aws import AwsParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 INSTANCE = "i-0123456789abcdef0"
 TERMINATION = {

@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given
 
 from fakes.malformed_input import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.commands.reader import CommandOutputParser
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 PING = "PING 10.7.0.9 (10.7.0.9) {}({}) bytes of data.\n"
 REPLY = "{} bytes from 10.7.0.9: icmp_seq=1 ttl=60 time=4.31 ms\n"

@@ -10,10 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.containers import ContainerParser
 from meshlab.incident.parse.parsers.etcd import EtcdParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 LINE = "2026-03-05 07:01:09.250000 I | raft: ab12 became leader at term 9"
 NANO = "2026-03-05T08:01:09.250000001+01:00"

@@ -10,9 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.host import HostLogParser
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 OOM = "Out of memory: Killed process 812 (reth) total-vm:2048kB, anon-rss:1024kB, file-rss:0kB"
 

@@ -10,10 +10,11 @@ import pytest
 from hypothesis import given
 
 from fakes.malformed_input import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.omni import OmniParser
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 
 def read_located(text: str) -> list[LocatedRecord]:

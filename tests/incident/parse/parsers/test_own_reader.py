@@ -11,9 +11,10 @@ from hypothesis import given
 
 from fakes.malformed_input import mistyped_objects
 from meshlab.incident.collect.observe.samples import ProbeSample, SampleLog
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.meshlab_files import MeshlabFileParser
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 
 def read_located(data: bytes) -> list[LocatedRecord]:

@@ -10,10 +10,11 @@ import pytest
 from hypothesis import given
 
 from fakes.malformed_input import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.parsers.talos import TalosParser
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 NODE = "10.8.0.4"
 KERNEL = f"{NODE}: user: warning: [2026-05-02T03:04:05.250118Z]: [talos] "

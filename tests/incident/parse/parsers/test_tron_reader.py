@@ -8,8 +8,9 @@ import pytest
 from hypothesis import given
 
 from fakes.malformed_input import corrupted_lines, mistyped_objects
+from meshlab.incident.parse.located import LocatedRecord
 from meshlab.incident.parse.parsers.chains.tron import TronParser
-from meshlab.incident.parse.records import FileParser, LocatedRecord
+from meshlab.incident.parse.records import FileParser
 
 PREFIX = "07:01:09.250 ERROR [main] [net](A.java:7) "
 LINES = {

@@ -388,8 +388,8 @@ def add_leftover_check(builder: PlanBuilder, remains: Sequence[str] = ()) -> Non
     key = _build_creation_steps(builder).get("aws/vault-key") if builder.vault_snapshots else None
     caution = (
         f"KMS key {key.settings['alias']} is kept and still billed because Vault snapshots need it"
-        f" ({', '.join(builder.vault_snapshots)}). To delete it, remove them from the cluster's `copies` folder and destroy"
-        " again"
+        f" ({', '.join(builder.vault_snapshots)}). To delete it, remove them from the cluster's `copies` folder"
+        " and destroy again"
         if key
         else ""
     )

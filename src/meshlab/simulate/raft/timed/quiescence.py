@@ -15,6 +15,7 @@ from meshlab.simulate.raft.progress import ReplicationMode
 from meshlab.simulate.raft.quorum import VoteResult
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import RaftRole
+from meshlab.simulate.raft.timed.connectivity import Connectivity
 from meshlab.simulate.raft.timed.election_recorder import ElectionRecorder
 from meshlab.simulate.raft.timed.environment import RaftEnvironment
 from meshlab.simulate.raft.timed.host import RaftHost
@@ -30,10 +31,10 @@ class QuiescentGroup(Protocol):
     retention_s: float
     recorder: ElectionRecorder
     hosts: dict[int, RaftHost]
+    links: Connectivity
     dirty: bool
     """Set to make the group re-evaluate leader contact and timers after the current event."""
 
-    def reaches(self, sender: RaftHost, host: RaftHost) -> bool: ...
     def tick_at(self, host: RaftHost, now: float) -> int: ...
     def on_leader_found(self, host: RaftHost) -> None: ...
     def advance_clock(self, host: RaftHost, now: float) -> None: ...
@@ -77,7 +78,7 @@ def receives_heartbeats(group: QuiescentGroup, host: RaftHost, leader: RaftHost)
         and member.role is RaftRole.FOLLOWER
         and member.lead == leader.member_id
         and member.term == leader.member.term
-        and group.reaches(leader, host)
+        and group.links.reaches(leader, host)
     )
 
 
@@ -151,7 +152,7 @@ def update_responders(group: QuiescentGroup, leader: RaftHost, now: float) -> No
     for host in group.hosts.values():
         if host is leader:
             continue
-        if leader.is_active and host.steady_leader is leader and group.reaches(host, leader):
+        if leader.is_active and host.steady_leader is leader and group.links.reaches(host, leader):
             leader.responders.add(host.member_id)
         elif host.member_id in leader.responders:
             leader.responders.discard(host.member_id)
@@ -173,7 +174,7 @@ def update_leader(group: QuiescentGroup, leader: RaftHost, now: float) -> None:
     for host in group.hosts.values():
         if host is leader or not host.is_active or host.member_id not in member.followers:
             continue
-        if group.reaches(leader, host):
+        if group.links.reaches(leader, host):
             responds = host.member_id in leader.responders
             heartbeat_needed = (
                 heartbeat_needed

@@ -13,7 +13,7 @@ paused process receives its messages when it resumes.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.raft.member import RaftMember
@@ -30,12 +30,12 @@ from meshlab.simulate.raft.messages import (
     RaftMessage,
     RaftSnapshot,
 )
-from meshlab.simulate.raft.quorum import VoteResult
 from meshlab.simulate.raft.ready import RawNode, Ready, UnknownPeer
 from meshlab.simulate.raft.settings import RaftSettings
 from meshlab.simulate.raft.state import ProposalDropped, RaftRole
 from meshlab.simulate.raft.storage import RaftStorage
 from meshlab.simulate.raft.timed import quiescence
+from meshlab.simulate.raft.timed.connectivity import Connectivity, could_win
 from meshlab.simulate.raft.timed.election_recorder import ElectionRecorder, RoleSnapshot
 from meshlab.simulate.raft.timed.environment import ActionQueue, ElectionEvent, Leadership, RaftEnvironment
 from meshlab.simulate.raft.timed.host import RaftHost
@@ -100,8 +100,7 @@ class TimedGroup:
         self._ids = {name: member_id for member_id, name in enumerate(environment.members, 1)}
         self._last_arrival: dict[tuple[int, int], float] = {}
         """The latest delivery time by (sender id, recipient id), which keeps messages in order."""
-        self._open_links: set[tuple[int, int]] = set()
-        self._connected: dict[int, list[RaftHost]] = {}
+        self.links = Connectivity(self._ids, self.hosts)
         self.dirty = True  # whether `_update_hosts` has work to do
         self._create_hosts(phases or {})
         self._start(leader)
@@ -132,7 +131,7 @@ class TimedGroup:
 
     def _start(self, leader: str) -> None:
         environment = self.environment
-        self._refresh_links(0.0)
+        self.links.refresh(environment, 0.0)
         active_voters = [voter for voter in environment.voters_at(0.0) if environment.is_active(voter, 0.0)]
         electable_voters = [
             voter
@@ -149,7 +148,7 @@ class TimedGroup:
             initial_leader = self.hosts[self._ids[leader_name]]
             quiescence.install_leader(initial_leader, list(self.hosts.values()))
             for host in self.hosts.values():
-                if host is not initial_leader and host.is_active and self.reaches(initial_leader, host):
+                if host is not initial_leader and host.is_active and self.links.reaches(initial_leader, host):
                     host.member.lead = initial_leader.member_id
                     host.node.sync_state()
                     host.steady_leader = initial_leader
@@ -163,48 +162,11 @@ class TimedGroup:
 
     # --- environment changes
 
-    def _refresh_links(self, now: float) -> None:
-        """Cache the open links until the next environment change."""
-        self._connected.clear()
-        flows = self.environment.flows.items()
-        self._open_links = {(self._ids[a], self._ids[b]) for (a, b), track in flows if track.at(now)}
-
-    def reaches(self, sender: RaftHost, host: RaftHost) -> bool:
-        """Return whether messages from `sender` currently reach `host`."""
-        return (sender.member_id, host.member_id) in self._open_links
-
-    def list_connected(self, host: RaftHost) -> list[RaftHost]:
-        """Return the members with two-way connectivity to `host`, including itself."""
-        connected = self._connected.get(host.member_id)
-        if connected is None:
-            connected = [
-                other
-                for other in self.hosts.values()
-                if other is host
-                or (
-                    other.is_active
-                    and host.is_active
-                    and self.reaches(host, other)
-                    and self.reaches(other, host)
-                )
-            ]
-            self._connected[host.member_id] = connected
-        return connected
-
-    def could_win(self, host: RaftHost, supporters: Collection[RaftHost]) -> bool:
-        """Return whether `supporters` form a quorum in the configuration that `host` knows."""
-        voters = host.member.configuration.voters
-        supporter_ids = {other.member_id for other in supporters}
-        return (
-            voters.tally({member_id: member_id in supporter_ids for member_id in voters.ids})
-            is VoteResult.WON
-        )
-
     def _apply_environment(self, now: float) -> None:
         if now > 0:
             quiescence.apply_background_write(self, now)
         self.dirty = True
-        self._refresh_links(now)
+        self.links.refresh(self.environment, now)
         for host in self.hosts.values():
             running = self.environment.running[host.name].at(now)
             if host.up and not running:
@@ -218,7 +180,7 @@ class TimedGroup:
                 self.disarm(host)
             elif host.frozen and not frozen:
                 self._resume(host, now)
-        self._connected.clear()
+        self.links.invalidate()
         for host in self.hosts.values():
             if host.is_leader and host.is_active:
                 self._reconcile_voters(host, now)
@@ -289,7 +251,7 @@ class TimedGroup:
         host.last_tick = self.tick_at(host, now)
         for leader in self.hosts.values():
             sent_heartbeats = leader is not host and leader.is_leader and leader.is_active
-            if sent_heartbeats and self.reaches(leader, host):
+            if sent_heartbeats and self.links.reaches(leader, host):
                 host.backlog.append(
                     self._make_delivery(leader, host, quiescence.build_heartbeat(leader, host))
                 )
@@ -352,14 +314,12 @@ class TimedGroup:
         """
         if not self.settings.prevote:
             return any(
-                self.could_win(other, self.list_connected(other))
+                could_win(other, self.links.list_connected(other))
                 for other in self.hosts.values()
                 if other.is_active
             )
-        connected_hosts = self.list_connected(host)
-        return self.could_win(
-            host, [other for other in connected_hosts if other is host or self.may_grant(other)]
-        )
+        connected_hosts = self.links.list_connected(host)
+        return could_win(host, [other for other in connected_hosts if other is host or self.may_grant(other)])
 
     def may_grant(self, host: RaftHost) -> bool:
         """Return whether a voter would vote for a candidate whose log is up to date."""
@@ -484,7 +444,7 @@ class TimedGroup:
     def send(self, sender: RaftHost, message: RaftMessage, now: float) -> None:
         """Schedule a message's delivery if the recipient is reachable."""
         host = self.hosts.get(message.to)
-        if host is None or not host.up or not self.reaches(sender, host):
+        if host is None or not host.up or not self.links.reaches(sender, host):
             return
         # A follower that is in sync needs no simulated heartbeat, unless the heartbeat confirms a read.
         if (
