@@ -21,6 +21,7 @@ def alias_members(base: type[Any], new_names: Mapping[str, str]) -> None:
     """Let callers use, and subclasses override, the old names of a class's members."""
     if renamed_fields := {old: new for old, new in new_names.items() if new in getattr(base, "_fields", ())}:
         for method in ("__new__", "_replace"):  # a named tuple takes its fields as keywords
+            getattr(base, method).__module__ = base.__module__  # for the warning
             setattr(base, method, alias_parameters(vars(base)[method], renamed_fields))
     pending = [base]
     while pending:

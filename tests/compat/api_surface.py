@@ -44,7 +44,9 @@ def parameters(value: Any, released_names: Container[str] = ()) -> list[str]:
     except (TypeError, ValueError):
         return []
     found: list[str] = []
-    function = value.__init__ if inspect.isclass(value) else value
+    function = value
+    if inspect.isclass(value):
+        function = value.__new__ if issubclass(value, tuple) else value.__init__
     old_names = {new: old for old, new in getattr(function, "renamed_parameters", {}).items()}
     for parameter in signature.parameters.values():
         if parameter.name in old_names.values():

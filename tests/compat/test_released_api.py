@@ -200,7 +200,7 @@ def test_parser_that_overrides_line_is_still_called() -> None:
 
 def test_patience_is_the_old_name_and_the_file_key_of_timeouts(tmp_path: Path) -> None:
     patience = resolve("meshlab.live.target:Patience")(poll=7.0)
-    target = Target.for_loopback(tmp_path, patience=patience)
+    target = Target.for_loopback(tmp_path, patience=patience, aws_endpoint="http://127.0.0.1:1")
     assert target.patience == target.timeouts == patience
     assert replace(target, patience=replace(patience, poll=8.0)).timeouts.poll == 8.0
     target.save(tmp_path / "target.json")

@@ -28,7 +28,7 @@ from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
 from meshlab.model import LiveError, MeshlabError, Topology, extras
 from meshlab.model.snapshot import Snapshot
-from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, WORKLOAD_KINDS
+from meshlab.model.snapshot.kinds import IMPORT_KINDS, KUBERNETES_KINDS
 from meshlab.model.suggestions import suggest_names
 from meshlab.provision.plan.builder import Mode
 from meshlab.review.interface import is_specified
@@ -115,7 +115,7 @@ class Binding:
 
     def workloads(self, topology: Topology, *, timeout: float = WORKLOADS_TIMEOUT_S) -> Topology:
         """Return the topology with the workloads that run in the cluster."""
-        snapshot = self.snapshot(topology, timeout=timeout, kinds=WORKLOAD_KINDS, systems=("kubernetes",))
+        snapshot = self.snapshot(topology, timeout=timeout, kinds=IMPORT_KINDS, systems=("kubernetes",))
         if reason := snapshot.why_unread("Pod"):
             raise LiveError(f"cannot list pods in all namespaces: {reason}")
         return from_snapshot.with_workloads(topology, snapshot)

@@ -238,7 +238,7 @@ def _fill_columns(matches: ShapeMatches, block: LineBlock, shape: LineShape, row
     )
     if outer := shape.outer:
         matches.outer_seconds[rows] = _convert_timestamps(
-            outer, _extract_column(data, block.line_starts[rows], outer.timestamp)
+            outer, _extract_column(data, block.line_starts[rows], outer.stamp)
         )
     if shape.duration:
         matches.durations_s[rows] = _extract_column(data, starts, shape.duration).astype(float) * shape.unit_s
