@@ -21,6 +21,7 @@ from meshlab.importers.configs.kubernetes.controllers import PodSet
 from meshlab.model import Topology
 from meshlab.model.components import Service, Workload
 from meshlab.model.parsing.coercion import as_number, as_string
+from meshlab.model.platform.profiles import UNKNOWN_STATEFUL
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.model.snapshot.health import unix_time
 
@@ -174,7 +175,14 @@ class Assessment:
         desired_count = count_desired_pods(pod_set)
         if pod_set.controller != "daemonset" and (pod_set.owner is None or not desired_count):
             desired_count = max(desired_count, application.replicas)
-        return self._assess_pod_set(pod_set, desired_count, application.min_ready)
+        return self._assess_pod_set(pod_set, desired_count, self._count_required_pods(application))
+
+    def _count_required_pods(self, application: Workload) -> int:
+        """Return how many Ready pods an application needs. An assumed quorum does not count."""
+        group = self.inventory.topology.platform.get_group(application)
+        is_known = group.profile is not None and group.profile.name != UNKNOWN_STATEFUL
+        # The quorum of a group with several members counts the pods of all of them.
+        return group.min_ready if is_known and len(group.members) == 1 else application.min_ready
 
     def _assess_pod_set(self, pod_set: PodSet, desired_count: int, min_ready: int = 1) -> HealthReading:
         if reason := self.inventory.explain_unread("Pod", pod_set.namespace):
