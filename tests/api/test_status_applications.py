@@ -41,12 +41,15 @@ def test_a_deleted_deployment_is_down_and_missing(app):
     assert cluster.simulate(fail="node-0", duration="10m", replicates=2).to_frame().downtime_p50_s[app] > 590
 
 
-@pytest.mark.parametrize(("image", "state"), [("zookeeper:3.9", "down"), ("nginx:1.27", "degraded")])
-def test_one_of_three_pods_is_down_only_for_software_with_a_quorum(image, state):
+@pytest.mark.parametrize(
+    ("software", "state"), [("zookeeper", "down"), ("unknown-stateful", "degraded"), ("", "degraded")]
+)
+def test_one_of_three_pods_is_down_only_for_software_with_a_quorum(software, state):
     lost = select(make_shop_objects(), "web", "Pod")[1:]
     cluster = make_cluster([item for item in make_shop_objects() if item not in lost])
-    cluster = cluster.with_component(replace(cluster["web"], image=image, controller="statefulset"))
-    assert cluster.status()["web"].state == state
+    cluster = cluster.with_component(replace(cluster["web"], software=software))
+    reading = cluster.status()["web"]
+    assert reading.state == state and "1 of 3" in reading.detail
 
 
 def test_pods_that_outlive_their_deployment_do_not_hide_its_deletion():
