@@ -25,8 +25,10 @@ from meshlab.model.snapshot import Coverage, Outcome, Snapshot, kubernetes_recor
 from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 from meshlab.model.snapshot.storage import save_snapshot
 from meshlab.model.spec import dump, parse, reference
+from meshlab.planning.capacity.fits import fits
 from meshlab.planning.capacity.projection import n_plus_one_date
 from meshlab.provision.bringup import plan_bringup
+from meshlab.review.addresses import check_pod_network_size
 
 Object = dict[str, Any]
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
@@ -206,6 +208,13 @@ def test_every_result_reports_an_incomplete_import() -> None:
     assert failure.to_frame()["state"][["dns", "etcd"]].tolist() == ["unknown", "up"]
     assert "import-incomplete" in partial.review().to_frame().index
     assert "● yes" not in set(report.to_frame()["verdict"][["Is it available?", "Is it big enough?"]])
+
+
+def test_an_assumed_pod_cidr_proves_no_shortage() -> None:
+    topology = topology_of(snapshot([*cluster(), *(node(f"wk-{number}") for number in range(4, 300))]))
+    [fit] = (fit for fit in fits(topology) if fit.resource == "nodes")
+    assert fit.fits and fit.unknown
+    assert [finding.severity for finding in check_pod_network_size(topology)] == ["info"]
 
 
 def test_a_not_ready_node_does_not_vote() -> None:

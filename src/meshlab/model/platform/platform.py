@@ -152,7 +152,7 @@ class Platform:
 
     def list_implied_dependencies(self, workload: Workload) -> list[str]:
         """Return the workloads that one needs without stating it: the daemons behind its volumes, and cluster DNS."""
-        groups = []
+        groups: list[ServingGroup] = []
         for volume in workload.claims:
             if profile := self.registry.find_driver(volume.driver):
                 for needed in profile.needs:

@@ -529,6 +529,12 @@ def _check_node_count(topology: Topology) -> tuple[Fit, ...]:
     subnet_count = 2.0 ** max(0, NODE_CIDR_PREFIX_LENGTH - ip_network(topology.networks.pods).prefixlen)
     count = float(len(topology.machines))
     limit = min(MAX_NODES, subnet_count)
+    if subnet_count < count <= MAX_NODES and not all(is_specified(s, "pods") for s in topology.services):
+        return (
+            _make_unknown_fit(
+                topology.name, "nodes", "pod CIDR (the assumed one is too small)", "networks.pods"
+            ),
+        )
     description = (
         f"the pod CIDR {topology.networks.pods} has subnets for"
         if subnet_count <= MAX_NODES

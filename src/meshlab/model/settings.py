@@ -1,0 +1,71 @@
+"""The settings of a cluster as a whole: versions, control plane, networks and planning tables."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from meshlab.model.constraints import Labels
+
+
+@dataclass(frozen=True)
+class Versions:
+    """Software versions. Set `etcd` only to override the version in Talos, and `omni` only if self-hosted.
+
+    `flannel_policies` adds kube-network-policies, because flannel alone does not enforce network policies.
+    """
+
+    talos: str = "v1.13.9"
+    kubernetes: str = "v1.36.3"
+    cni: str = "flannel"
+    vault: str = "openbao"
+    etcd: str = ""
+    omni: str = ""
+    flannel_policies: bool = False
+
+    @property
+    def enforces_network_policies(self) -> bool:
+        """Whether the CNI is known to enforce Kubernetes' network policies."""
+        return self.cni in ("cilium", "calico") or (self.cni == "flannel" and self.flannel_policies)
+
+    @property
+    def network_policy_warning(self) -> str:
+        """A description of the risk when the CNI is not known to enforce network policies."""
+        reason = (
+            "flannel does not enforce network policies"
+            if self.cni == "flannel"
+            else "the CNI is not known to enforce network policies"
+        )
+        return f"{reason}, so any pod may reach any port of any other pod"
+
+
+@dataclass(frozen=True)
+class ControlPlane:
+    """Talos settings: `allowSchedulingOnControlPlanes`, API server `certSANs` and etcd `advertisedSubnets`."""
+
+    allow_scheduling: bool = False
+    cert_sans: tuple[str, ...] = ()
+    advertised_subnets: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Networks:
+    """Address ranges and the API endpoint. `operators` are the CIDRs that administrators connect from.
+
+    If `time_servers` is empty, Talos uses time.cloudflare.com.
+    """
+
+    pods: str = "10.244.0.0/16"
+    services: str = "10.96.0.0/12"
+    operators: tuple[str, ...] = ()
+    endpoint: str = ""
+    pod_mtu: int = 0
+    time_servers: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Tables:
+    """The user's planning tables. Each is a file name relative to the spec, or rows of (column, text) pairs."""
+
+    prices: str | tuple[Labels, ...] = ()
+    growth: str | tuple[Labels, ...] = ()
+    requirements: str | tuple[Labels, ...] = ()
