@@ -30,6 +30,7 @@ from meshlab.simulate.kernels.event_queue import (
     push,
     rebuild_tree,
 )
+from meshlab.simulate.kernels.raft_messages import receive
 from meshlab.simulate.kernels.raft_rules import (
     abandon_requests,
     apply_committed,
@@ -39,7 +40,6 @@ from meshlab.simulate.kernels.raft_rules import (
     draw_timeout,
     handle_election_timeout,
     maybe_commit,
-    receive,
     schedule_event,
     schedule_heartbeat,
     tick_leader,
