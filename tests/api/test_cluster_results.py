@@ -134,7 +134,7 @@ def test_unknown_inputs_yield_nan():
         (lambda c: c.simulate(fail="master-1", replicates=0), "replicates"),
         (lambda c: c.latency(request="api-wirte"), "'api-write'"),
         (lambda c: c.latency("worker-1"), "two machines"),
-        (lambda c: c.latency(fail="etcd"), "etcd"),
+        (lambda c: c.latency(fail="control-plane-firewall"), "control-plane-firewall"),
         (lambda c: c.explore(master=[3]), "'masters'"),
         (lambda c: c.to_networkx("netwrok"), "'network'"),
         (lambda c: c.status(), "bind"),

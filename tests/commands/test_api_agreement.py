@@ -79,7 +79,7 @@ def test_advice_for_a_stopped_member_agrees(run):
 
 # The last option of each line is the invalid one.
 REFUSALS = {
-    "latency --without etcd": lambda: CLUSTER.latency(fail="etcd"),
+    "latency --without control-plane-firewall": lambda: CLUSTER.latency(fail="control-plane-firewall"),
     "latency --without mastr-1": lambda: CLUSTER.latency(fail="mastr-1"),
     "latency --request api-wirte": lambda: CLUSTER.latency(request="api-wirte"),
     "latency --load inf": lambda: CLUSTER.latency(load=math.inf),

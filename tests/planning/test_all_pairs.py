@@ -13,7 +13,8 @@ from scipy.sparse.csgraph import floyd_warshall
 
 from meshlab.model.spec import reference
 from meshlab.planning.latency import all_pairs, latency, relays
-from meshlab.planning.latency.all_pairs import direct_delays, relayed_ways
+from meshlab.planning.latency.all_pairs import compute_direct_delays, find_relay_routes
+from meshlab.simulate.run.steady_state import PermanentFailures
 
 
 def make_random_mesh(count: int, density: float, seed: int) -> np.ndarray:
@@ -90,25 +91,24 @@ def test_third_zone_relays_around_cut_link() -> None:
     cluster = reference()
     link = cluster.link_between("master-1", "master-2")
     assert link is not None
-    names, direct = direct_delays(cluster, frozenset({link.name}))
+    names, direct = compute_direct_delays(PermanentFailures(cluster, [link.name], []))
     assert np.isinf(direct[names.index("master-1"), names.index("master-2")])
-    routes = relayed_ways(cluster, frozenset({link.name}))
+    routes = find_relay_routes(PermanentFailures(cluster, [link.name], []))
     assert routes == {("master-1", "master-2"): ("master-3",), ("master-2", "master-1"): ("master-3",)}
 
 
 def test_cut_link_fails_requests_unless_relayed() -> None:
     cluster = reference()
-    link = cluster.link_between("us-east-1a", "us-east-1b")
-    assert link is not None
-    direct = latency(cluster, "etcd-put", without=[link.name], samples=4_000)
-    relayed = latency(cluster, "etcd-put", without=[link.name], relayed=True, samples=4_000)
-    assert direct.failing > 0.1
+    links = ["us-east-1a--us-east-1b", "us-east-1a--us-east-1c"]
+    direct = latency(cluster, "api-write", without=links, samples=4_000)
+    relayed = latency(cluster, "api-write", without=links, relayed=True, samples=4_000)
+    assert direct.failing == pytest.approx(1 / 6, abs=0.001)  # the clients on master-1
     assert relayed.failing == 0
-    assert relayed.p50.value < 0.005
+    assert relayed.p99.value > direct.p50.value + 0.008  # two more crossings of the link to the workers
 
 
 def test_down_machine_does_not_relay() -> None:
     cluster = reference()
     link = cluster.link_between("us-east-1a", "us-east-1b")
     assert link is not None
-    assert relayed_ways(cluster, frozenset({link.name, "master-3", "dc-1"})) == {}
+    assert find_relay_routes(PermanentFailures(cluster, [link.name, "master-3", "dc-1"], [])) == {}

@@ -326,6 +326,6 @@ def test_tunnel_cost_is_delay_times_crossings() -> None:
     mean = (20e-6 + 50e-6 + 150e-6) / 3
     remote_fraction = 15 / 18  # 3 of the 6 x 3 client-server pairs share a machine
     assert cost.seconds == pytest.approx(2 * mean * remote_fraction, rel=0.1)
-    assert (cost.mtu, cost.overhead) == (1420, 80)
+    assert (cost.mtu, cost.overhead) == (1420, 60)
     bare = reference().without("kubespan")
     assert tunnel_cost(bare, "api-read", samples=500).seconds == 0.0

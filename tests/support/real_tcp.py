@@ -137,7 +137,9 @@ class _Testbed:
             # With segmentation offload, nftables would drop many segments as one packet.
             _run("ip link set wire gso_max_segs 1 txqueuelen 10000 up")
             if experiment.bandwidth_bps:
-                _run(f"tc qdisc add dev wire root tbf rate {experiment.bandwidth_bps:.0f} burst 1600 limit 9m")
+                _run(
+                    f"tc qdisc add dev wire root tbf rate {experiment.bandwidth_bps:.0f} burst 1600 limit 9m"
+                )
 
     def _create_namespace(self) -> int:
         _call_libc("unshare", _CLONE_NEWNET)
@@ -200,7 +202,10 @@ class _Testbed:
                 if case.loss
             )
             self._enter(namespace)
-            _run("nft -f -", f"table ip loss {{\nchain input {{\ntype filter hook input priority 0\n{rules}\n}}\n}}")
+            _run(
+                "nft -f -",
+                f"table ip loss {{\nchain input {{\ntype filter hook input priority 0\n{rules}\n}}\n}}",
+            )
 
     def poll(self, wait_s: float) -> list[selectors.SelectorKey]:
         """Relay delayed packets, and return the sockets that can be read."""

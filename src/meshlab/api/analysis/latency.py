@@ -1,32 +1,129 @@
-"""The result of `Cluster.latency`: estimated round-trip time between machines, or latency of requests."""
+"""The results of `Cluster.latency`: latency in the steady state, and through a scenario."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, replace
+from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.arguments import Names
+from meshlab.api.analysis.failures import SteadyState, resolve_failure_targets
+from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, build_frame, finish_plot, format_name_list
 from meshlab.model import InputError, Topology, UnknownComponent, units
+from meshlab.model.scope import compute_scope
 from meshlab.planning.assumptions import describe_assumed_fields
-from meshlab.planning.latency import REQUESTS, request_latencies, round_trip
+from meshlab.planning.latency import REQUESTS, Latency, NoSuchRequest
+from meshlab.planning.latency.hops import replace_infinities
+from meshlab.planning.latency.notes import UNUSED_FIELDS
+from meshlab.planning.latency.questions import Request, trace_request
+from meshlab.planning.latency.state import SettledState
+from meshlab.planning.latency.trace import RequestOptions
+from meshlab.views.progress_bar import NotebookProgressBar
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_REQUEST_PATH_KINDS = ("machine", "group", "zone", "site", "link", "orchestrator")
+    from meshlab.api.live.binding import InitialClusterState
+    from meshlab.planning.latency.over_time import LatencyPeriod
+    from meshlab.simulate import Scenario
+
+Payload = str | tuple[str, str]
+"""The size of each message, such as ``"64KiB"``, or the sizes of the request and of the response."""
+MAX_PAYLOAD_BYTES = 1e12
+_MATERIAL_DIFFERENCE = 0.1
+"""The relative difference from which the latency on the actual paths is worth a note."""
+
+
+def build_options(
+    load: float, payload: Payload | None, timeout: Duration | None, samples: int, seed: int
+) -> RequestOptions:
+    """Check the arguments that say how to sample a request."""
+    samples, seed = arguments.check_sampling(samples, seed)
+    return RequestOptions(
+        arguments.check_number("load", load),
+        None if payload is None else _parse_payload(payload),
+        None if timeout is None else arguments.parse_duration("timeout", timeout),
+        samples,
+        seed,
+    )
+
+
+def _parse_payload(payload: Payload) -> tuple[float, float]:
+    hint = "give one size, such as 64KiB, or the sizes of the request and the response"
+    sizes = payload if isinstance(payload, tuple | list) else (payload, payload)
+    if len(sizes) != 2:
+        raise InputError.single("payload", f"expected one or two sizes, got {len(sizes)}", hint)
+    try:
+        request_bytes, response_bytes = (units.parse_with_unit(str(size), "size") for size in sizes)
+    except units.UnitError as error:
+        raise InputError.single("payload", str(error), hint) from None
+    if not all(0 <= size <= MAX_PAYLOAD_BYTES for size in (request_bytes, response_bytes)):
+        raise InputError.single("payload", "must be between 0 and 1TB", hint)
+    return request_bytes, response_bytes
+
+
+def resolve_request(topology: Topology, endpoints: Sequence[str], request: str | None) -> Request | None:
+    """Return the round trip or the request that the arguments name, or None if they name neither."""
+    if endpoints:
+        if len(endpoints) != 2 or request:
+            raise InputError.single("latency", "pass either two machines or workloads, or request=")
+        return topology[endpoints[0]].name, topology[endpoints[1]].name
+    if request is None:
+        return None
+    known = [*REQUESTS, *(workload.name for workload in topology.all_workloads)]
+    name = arguments.get_name(request)
+    if name not in known:
+        raise UnknownComponent(name, known, "request")
+    return name
+
+
+def format_latency(seconds: float) -> str:
+    """Format a percentile, which is infinite if it falls among the failed requests."""
+    return "fails" if math.isinf(seconds) else units.humanize_duration(seconds)
+
+
+def format_failed_share(fraction: float) -> str:
+    """Format a fraction of requests, without rounding it to none or all."""
+    percent = 100 * fraction
+    return f"{math.floor(10 * percent) / 10:g} %" if percent >= 99 else f"{percent:.2g} %"
+
+
+def _list_general_notes(topology: Topology, options: RequestOptions) -> list[str]:
+    scope = compute_scope(topology)
+    notes = [
+        *scope.notes,
+        *scope.not_ready_notes(),
+        *describe_assumed_fields(topology, "Latency", "latency"),
+        *describe_assumed_fields(topology, "Bandwidth", "bandwidth"),
+    ]
+    if options.payload_bytes:
+        request, response = map(units.humanize_bytes, options.payload_bytes)
+        notes.append(f"Each hop carries a request of {request} and a response of {response}.")
+    return notes
+
+
+def _qualify_title(topology: Topology, title: str) -> str:
+    return f"{title} (for the imported part only)" if compute_scope(topology).missing else title
 
 
 class Latencies(Result):
-    """Latency quantiles of a round trip or of requests. Returned by `Cluster.latency`.
+    """Latency percentiles of a round trip or of requests, in the steady state. Returned by `Cluster.latency`.
 
-    `endpoints` holds the two machines of a round trip. If it is empty, `request` (None for every kind) is
-    estimated at `load` requests per second. `relayed` lets peers forward traffic that has no direct path, which
+    `endpoints` holds the two ends of a round trip. If it is empty, `request` (None for every built-in kind) is
+    estimated. `observed` is the live state, if any. `relayed` lets peers forward traffic that has no direct path, which
     KubeSpan does not do.
+
+    Attributes
+    ----------
+    requests
+        The `Latency` of each request, in seconds.
+    down
+        The failed components, including NotReady nodes and those observed to be down.
     """
 
     def __init__(
@@ -40,74 +137,91 @@ class Latencies(Result):
         samples: int,
         seed: int,
         relayed: bool = False,
+        payload: Payload | None = None,
+        timeout: Duration | None = None,
+        observed: InitialClusterState | None = None,
     ) -> None:
-        failed_names = arguments.resolve_names(topology, fail)
-        load = arguments.check_number("load", load)
-        samples, seed = arguments.check_sampling(samples, seed)
-        if endpoints and (len(endpoints) != 2 or request or load):
-            raise InputError.single("latency", "pass either two machines, or request= and load=")
-        if request is not None and str(request) not in REQUESTS:
-            raise UnknownComponent(str(request), REQUESTS, "request")
-        if unsupported_names := [
-            name for name in failed_names if topology[name].kind not in _REQUEST_PATH_KINDS
-        ]:
-            message = f"the latency model does not cover the failure of {format_name_list(unsupported_names)}"
-            raise InputError.single(
-                "fail",
-                message,
-                "use cluster.fail() or `meshlab simulate` to see which services stay available",
-            )
+        failed_names = resolve_failure_targets(topology, () if fail is None else fail)
+        self._options = build_options(load, payload, timeout, samples, seed)
+        chosen_request = resolve_request(topology, endpoints, request)
         self._topology = topology
-        self.requests = (
-            (
-                round_trip(
-                    topology, endpoints[0], endpoints[1], without=failed_names, samples=samples, seed=seed
-                ),
-            )
-            if endpoints
-            else request_latencies(
-                topology,
-                request,
-                load=load,
-                without=failed_names,
-                relayed=relayed,
-                samples=samples,
-                seed=seed,
-            )
+        self._observed = observed
+        steady_state = SteadyState(topology, failed_names, observed)
+        self.down = steady_state.down
+        leaders = observed.leaders if observed else None
+        self._state = SettledState(topology, self.down, steady_state.stopped, leaders, relayed=relayed)
+        self._has_failures = bool(self.down or steady_state.stopped)
+        if chosen_request is not None:
+            self.requests: tuple[Latency, ...] = (self._estimate(chosen_request),)
+            return
+        latencies = []
+        with NotebookProgressBar("Estimating latency") as bar:
+            for done, kind in enumerate(REQUESTS):
+                bar.update(done, len(REQUESTS), kind)
+                with suppress(NoSuchRequest):
+                    latencies.append(self._estimate(kind))
+        self.requests = tuple(latencies)
+
+    def _estimate(self, request: Request) -> Latency:
+        latency = trace_request(request, self._state, self._options).summarize()
+        if not self._has_failures or latency.failing == 1:
+            return latency
+        actual = trace_request(request, self._state, replace(self._options, actual_paths=True)).summarize()
+        pairs = ((actual.p50, latency.p50), (actual.p99, latency.p99))
+        if all(ours.value >= (1 - _MATERIAL_DIFFERENCE) * bound.value for ours, bound in pairs):
+            return latency
+        note = (
+            f"{latency.request}: a failure is never counted as a speed-up. On the paths that remain, "
+            f"p50 is {format_latency(actual.p50.value)} and p99 is {format_latency(actual.p99.value)}."
         )
+        return replace(latency, notes=(note, *latency.notes))
 
     @property
     def title(self) -> str:
-        if failing_requests := [
-            latency.request for latency in self.requests if latency.failing or latency.saturated
-        ]:
-            return f"Some or all requests fail: {format_name_list(failing_requests)}"
         if not self.requests:
             return "The spec has no service whose requests are modelled"
+        failing = sorted((r for r in self.requests if r.failing), key=lambda latency: -latency.failing)
+        if failing:
+            shares = (f"{latency.request} ({format_failed_share(latency.failing)})" for latency in failing)
+            return _qualify_title(self._topology, f"Requests fail: {format_name_list(shares)}")
         slowest = max(self.requests, key=lambda latency: latency.p99.value)
         prefix = "Slowest: " if len(self.requests) > 1 else ""
-        return f"{prefix}{slowest.request}, {units.humanize_duration(slowest.p99.value)} at p99"
+        return _qualify_title(
+            self._topology, f"{prefix}{slowest.request}, {format_latency(slowest.p99.value)} at p99"
+        )
 
     @property
     def notes(self) -> Sequence[str]:
-        saturation_notes = (
-            f"{latency.request}: {latency.saturated} saturates at {latency.most:,.0f} requests per second."
-            for latency in self.requests
-            if latency.saturated
+        requests_by_cause: dict[str, list[str]] = {}
+        for latency in self.requests:
+            for cause in latency.causes:
+                requests_by_cause.setdefault(cause, []).append(latency.request)
+        return (
+            *(f"{format_name_list(names, 8)}: {cause}." for cause, names in requests_by_cause.items()),
+            *(
+                f"{latency.request} saturates at {latency.most:,.4g} requests per second."
+                for latency in self.requests
+                if latency.saturated
+            ),
+            *(self._observed.notes if self._observed else ()),
+            *dict.fromkeys(note for latency in self.requests for note in latency.notes),
+            *_list_general_notes(self._topology, self._options),
+            UNUSED_FIELDS,
         )
-        return (*saturation_notes, *describe_assumed_fields(self._topology, "Latency", "latency"))
 
     def to_frame(self) -> pd.DataFrame:
-        """Return ``p50_ms``, ``p95_ms`` and ``p99_ms`` of the requests that succeed; infinite if none does."""
+        """Return ``p50_ms``, ``p95_ms``, ``p99_ms`` and ``failed_fraction`` by request.
+
+        The percentiles cover all requests. A failed request counts as infinitely slow, so ``p99_ms`` is infinite if
+        1 % fail.
+        """
         rows = (
             (
                 latency.request,
                 *(1000 * quantile.value for quantile in (latency.p50, latency.p95, latency.p99)),
-                *(
-                    latency.failing,
-                    latency.most if math.isfinite(latency.most) else math.nan,
-                    latency.dominant,
-                ),
+                latency.failing,
+                latency.most if math.isfinite(latency.most) else math.nan,
+                latency.dominant,
             )
             for latency in self.requests
         )
@@ -115,7 +229,7 @@ class Latencies(Result):
         return build_frame(rows, {"request": str, **numeric_columns, "slowest_hop": str})
 
     def hops(self) -> pd.DataFrame:
-        """Return the mean time of each hop of each request, in milliseconds."""
+        """Return the mean time of each hop among the requests that succeed, in milliseconds."""
         rows = (
             (latency.request, hop.name, hop.kind, 1000 * hop.mean)
             for latency in self.requests
@@ -127,4 +241,118 @@ class Latencies(Result):
         """Draw where each request spends its time, on `ax` or on a new figure."""
         from meshlab.views.plots.plan_figures import plot_latency
 
-        return finish_plot(plot_latency(self.requests, ax), ax)
+        return finish_plot(plot_latency(self.requests, ax), ax, self.title)
+
+
+class ScenarioLatency(Result):
+    """Latency percentiles and failed requests over time. Returned by `Cluster.latency` for a scenario.
+
+    Attributes
+    ----------
+    scenario
+        What was simulated, including the components that are down from the start.
+    history
+        The periods in seconds.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        scenario: Scenario,
+        request: Request | None,
+        options: RequestOptions,
+        *,
+        replicates: int,
+        fail: Names = (),
+        observed: InitialClusterState | None = None,
+        progress: Callable[[int, int], None] | None = None,
+    ) -> None:
+        from meshlab.api.live.initial_state import InitialClusterState
+        from meshlab.planning.latency.over_time import trace_scenario
+
+        initial = observed or InitialClusterState()
+        failed_names = resolve_failure_targets(topology, () if fail is None else fail)
+        initial = replace(initial, down=tuple(dict.fromkeys((*initial.down, *failed_names))))
+        self.scenario = initial.apply_to(scenario)
+        self._topology = topology
+        self._options = options
+        self._observed_notes = initial.notes
+        self._replicates = arguments.check_integer("replicates", replicates, 1, options.samples)
+        with NotebookProgressBar("Simulating latency") as bar:
+            self.history = trace_scenario(
+                topology,
+                self.scenario,
+                request or "api-write",
+                options,
+                replicates=self._replicates,
+                progress=progress or bar.update,
+            )
+
+    @property
+    def title(self) -> str:
+        history = self.history
+        p99s = [period.p99_s for period in history.periods if math.isfinite(period.p99_s)]
+        failures = "no request fails"
+        if peak := max(period.failing for period in history.periods):
+            outage = units.humanize_duration(history.failed_s)
+            failures = f"up to {format_failed_share(peak)} fail, equal to an outage of {outage}"
+        title = f"{history.request} through {self.scenario.name}: {failures}"
+        if p99s:
+            p99_range = " to ".join(dict.fromkeys(map(format_latency, (min(p99s), max(p99s)))))
+            title += f"; {'otherwise ' if len(p99s) < len(history.periods) else ''}p99 {p99_range}"
+        return _qualify_title(self._topology, title)
+
+    @property
+    def notes(self) -> Sequence[str]:
+        options = self._options
+        return (
+            *self._observed_notes,
+            *self.history.notes,
+            "A request fails if it starts while its service is unavailable, even briefly. "
+            "Client retries and connections that hang on a lost server are not included.",
+            *_list_general_notes(self._topology, options),
+            UNUSED_FIELDS,
+            f"{self._replicates} replicates share {options.samples} samples, seed {options.seed}.",
+        )
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per period, by ``start_s``: ``end_s``, the percentiles, ``failed_fraction`` and ``cause``.
+
+        A failed request counts as infinitely slow.
+        """
+        return _tabulate_periods(self.history.periods)
+
+    def _display_frame(self) -> pd.DataFrame:
+        return _tabulate_periods(self.history.list_phases()).rename(index=lambda start_s: round(start_s, 2))
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab latency --scenario NAME --json``, with null for infinity."""
+        return {
+            "request": self.history.request,
+            "scenario": self.scenario.name,
+            "replicates": self._replicates,
+            "failed_s": self.history.failed_s,
+            "periods": replace_infinities([asdict(period) for period in self.history.periods]),
+            "notes": list(self.notes),
+        }
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw the percentiles and the failed share over time, on `ax` or on a new figure."""
+        from meshlab.views.plots.latency_history import plot_latency_history
+
+        return finish_plot(plot_latency_history(self.history, self.title, ax), ax, self.title)
+
+
+def _tabulate_periods(periods: Sequence[LatencyPeriod]) -> pd.DataFrame:
+    rows = (
+        (
+            period.start_s,
+            period.end_s,
+            *(1000 * seconds for seconds in (period.p50_s, period.p95_s, period.p99_s)),
+            period.failing,
+            period.cause,
+        )
+        for period in periods
+    )
+    numeric_columns = ("start_s", "end_s", "p50_ms", "p95_ms", "p99_ms", "failed_fraction")
+    return build_frame(rows, {**dict.fromkeys(numeric_columns, float), "cause": str})

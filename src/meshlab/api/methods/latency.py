@@ -2,59 +2,125 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, overload
 
 from meshlab.api import arguments
-from meshlab.api.arguments import Names
+from meshlab.api.arguments import Duration, Names
 from meshlab.api.methods.base import AnalysedDesign
 
 if TYPE_CHECKING:
-    from meshlab.api.analysis.latency import Latencies
+    from pathlib import Path
+
+    from meshlab.api.analysis.latency import Latencies, Payload, ScenarioLatency
     from meshlab.model import Component
+    from meshlab.simulate import Scenario
 
 
 class LatencyMethods(AnalysedDesign):
     """Latency analyses; see `Cluster`."""
 
+    @overload
     def latency(
+        self,
+        a: str | Component | None = ...,
+        b: str | Component | None = ...,
+        *,
+        scenario: None = ...,
+        **options: Any,
+    ) -> Latencies: ...
+
+    @overload
+    def latency(
+        self,
+        a: str | Component | None = ...,
+        b: str | Component | None = ...,
+        *,
+        scenario: Scenario | str | Path,
+        **options: Any,
+    ) -> ScenarioLatency: ...
+
+    def latency(  # type: ignore[misc]  # the overloads abbreviate the keyword arguments
         self,
         a: str | Component | None = None,
         b: str | Component | None = None,
         *,
         request: str | None = None,
         load: float = 0.0,
+        payload: Payload | None = None,
+        timeout: Duration | None = None,
         fail: Names = (),
+        scenario: Scenario | str | Path | None = None,
+        replicates: int = 10,
         samples: int = 20_000,
         seed: int = 0,
-    ) -> Latencies:
-        """Estimate the round trip between two machines, or the latency of requests, in milliseconds.
+    ) -> Latencies | ScenarioLatency:
+        """Estimate the latency of a round trip or of requests, and the share that fails.
+
+        A request fails if `fail` reports its service as unavailable, if it has no network path, or if it times out. A
+        bound cluster starts from its observed state.
 
         Parameters
         ----------
         a, b
-            Two machines. Without them, requests are estimated.
+            The two ends of a round trip: machines, workloads, Raft groups or the Kubernetes API. If `a` reaches `b`
+            through `needs`, the request follows that chain.
         request
-            One kind instead of all: ``api-read``, ``api-write``, ``etcd-put``, ``vault-read``, ``vault-write``,
-            ``kubectl-omni``, ``kubelet-api`` or ``chain-rpc``.
+            A workload, whose `needs` are followed, or one built-in kind instead of all: ``api-read``, ``api-write``,
+            ``etcd-put``, ``vault-read``, ``vault-write``, ``kubectl-omni``, ``kubelet-api`` or ``chain-rpc``.
         load
             Requests per second, of one kind at a time.
+        payload
+            The size of each message (``"64KiB"``), or of the request and the response (``("1KB", "5MB")``). The
+            default is about 4 kB, or one small packet between two machines.
+        timeout
+            The client's timeout. The default depends on the request, and is at most a minute.
         fail
-            Machines, groups, zones, sites, links or the orchestrator, taken to be down.
+            Components that are down, as for `fail`.
+        scenario, replicates
+            A scenario as for `simulate`, and its number of runs. The result then covers one request (by default
+            ``api-write``) over time.
         samples, seed
             Number of Monte Carlo samples, and the random seed.
 
         Raises
         ------
         MeshlabError
-            A name is unknown, or nothing in the cluster serves the request.
+            A name is unknown, an argument is invalid, or nothing in the cluster serves the request.
 
         Examples
         --------
         >>> import meshlab
-        >>> round(meshlab.reference().latency("worker-1", "master-1").to_frame()["p50_ms"].item())
+        >>> cluster = meshlab.reference()
+        >>> round(cluster.latency("worker-1", "master-1").to_frame()["p50_ms"].item())
         8
+        >>> cluster.latency(request="api-read", fail=["master-1", "master-2"]).to_frame()["failed_fraction"].item()
+        1.0
         """
-        from meshlab.api.analysis.latency import Latencies
+        from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_options, resolve_request
+        from meshlab.api.analysis.simulation import build_scenario
 
-        endpoints = [self[arguments.get_name(endpoint)].name for endpoint in (a, b) if endpoint is not None]
-        return Latencies(self._validated_topology, endpoints, request, load, fail, samples=samples, seed=seed)
+        design = self._prepare_design()
+        endpoints = [design[arguments.get_name(end)].name for end in (a, b) if end is not None]
+        observed = self._observe_state(design)
+        if scenario is None:
+            return Latencies(
+                design,
+                endpoints,
+                request,
+                load,
+                fail,
+                samples=samples,
+                seed=seed,
+                payload=payload,
+                timeout=timeout,
+                observed=observed,
+            )
+        return ScenarioLatency(
+            design,
+            build_scenario(design, scenario),
+            resolve_request(design, endpoints, request),
+            build_options(load, payload, timeout, samples, seed),
+            replicates=replicates,
+            fail=fail,
+            observed=observed,
+        )

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import time
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -12,11 +15,14 @@ from meshlab.commands.output import (
     Samples,
     Seed,
     Spec,
+    ensure_writable,
     errors_as_options,
     load_topology,
     parse_duration_option,
     print_notice,
     print_result,
+    progress_bar,
+    report_write_errors,
     show_activity,
     table,
 )
@@ -24,14 +30,25 @@ from meshlab.model.errors import InputError
 from meshlab.model.units import humanize_duration
 
 if TYPE_CHECKING:
+    from meshlab.api.analysis.latency import Latencies, Payload, ScenarioLatency
     from meshlab.model import Estimate, RaftGroup, Topology
     from meshlab.planning.latency import Choice, Latency, TunnelCost
 
 
 def latency(
     spec: Spec,
-    request: Annotated[str, typer.Option("--request", help="show only this request type")] = "",
+    request: Annotated[
+        str, typer.Option("--request", help="one request type, or a workload with needs")
+    ] = "",
+    between: Annotated[
+        str, typer.Option("--between", metavar="A,B", help="a round trip between two machines or workloads")
+    ] = "",
     load: Annotated[float, typer.Option("--load", min=0, help="requests per second (0: idle)")] = 0,
+    payload: Annotated[
+        str,
+        typer.Option("--payload", metavar="SIZE", help="size of each message, or REQUEST,RESPONSE: 1KB,5MB"),
+    ] = "",
+    timeout: Annotated[str, typer.Option("--timeout", help="the client's timeout, e.g. 5s")] = "",
     without: Annotated[
         str, typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down")
     ] = "",
@@ -44,44 +61,84 @@ def latency(
     relay: Annotated[
         bool, typer.Option("--relay", help="assume that nodes relay around failed links (KubeSpan does not)")
     ] = False,
+    scenario: Annotated[
+        str, typer.Option("--scenario", help="show one request over time, through a scenario name or file")
+    ] = "",
+    replicates: Annotated[int, typer.Option("--replicates", min=1, help="runs of the scenario")] = 10,
+    plot: Annotated[
+        Path | None, typer.Option("--plot", metavar="FILE", help="write a PNG, SVG or PDF chart")
+    ] = None,
     samples: Samples = 20_000,
     seed: Seed = 0,
     as_json: Json = False,
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
-    from meshlab.api.analysis.latency import Latencies
-    from meshlab.planning.assumptions import describe_assumed_fields
-    from meshlab.planning.latency import choices, stretched, tunnel_cost
+    from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_options, resolve_request
+    from meshlab.api.analysis.simulation import build_scenario
+    from meshlab.planning.latency import REQUESTS, choices, stretched, tunnel_cost
 
+    _check_plot_file(plot)
     original_topology = load_topology(spec)
-    for note in describe_assumed_fields(original_topology, "the latency", "latency"):
-        print_notice(note)
     round_trips_s = {
         "masters": _parse_round_trip("--control-plane-rtt", stretch),
         "workers": _parse_round_trip("--worker-rtt", away),
     }
     topology = stretched(original_topology, **round_trips_s)
-    failed_names = [name.strip() for name in without.split(",") if name.strip()]
-    has_overrides = bool(failed_names) or any(round_trips_s.values())
+    failed_names = _split_names(without)
+    endpoints = _split_names(between)
+    if between and (len(endpoints) != 2 or request):
+        raise InputError.single("--between", "takes two names, and excludes --request", "for example web,db")
+    if scenario and relay:
+        raise InputError.single(
+            "--relay", "cannot be combined with --scenario", "the simulator does not relay"
+        )
     start = time.perf_counter()
-    with errors_as_options(fail="--without"), show_activity("estimating latency"):
-        latencies = Latencies(
-            topology, (), request or None, load, failed_names, samples=samples, seed=seed, relayed=relay
-        ).requests
-        baseline: tuple[Latency, ...] = ()
-        if has_overrides:
-            baseline = Latencies(
-                original_topology, (), request or None, load, (), samples=samples, seed=seed
-            ).requests
-        tunnel_costs = [
-            tunnel_cost(topology, estimate.request, samples=samples, seed=seed) for estimate in latencies
-        ]
-        timer_choices = []
-        for group in topology.raft_groups:
-            if group.engine == "etcd":
-                timer_choices.append(
-                    (group, choices(topology, group, seed=seed) if round_trips_s["masters"] else ())
+    with errors_as_options(fail="--without", payload="--payload", timeout="--timeout", simulate="--scenario"):
+        chosen_request = resolve_request(topology, endpoints, request or None)
+        options = build_options(load, _split_payload(payload), timeout or None, samples, seed)
+        if scenario:
+            with progress_bar("simulating") as update:
+                history = ScenarioLatency(
+                    topology,
+                    build_scenario(topology, scenario),
+                    chosen_request,
+                    options,
+                    replicates=replicates,
+                    fail=failed_names,
+                    progress=lambda done, total: update(done, total, ""),
                 )
+            document = history.to_dict() | {"elapsed_s": time.perf_counter() - start}
+            _print_answer(history, document, _format_history(history), plot, as_json)
+            return
+        estimate = partial(
+            Latencies,
+            endpoints=endpoints,
+            request=request or None,
+            load=load,
+            samples=samples,
+            seed=seed,
+            payload=_split_payload(payload),
+            timeout=timeout or None,
+        )
+        with show_activity("estimating latency"):
+            result = estimate(topology, fail=failed_names, relayed=relay)
+            has_overrides = bool(failed_names) or any(round_trips_s.values())
+            baseline = estimate(original_topology, fail=()).requests if has_overrides else ()
+            tunnel_costs = [
+                tunnel_cost(
+                    topology,
+                    chosen_request or answer.request,
+                    payload_bytes=options.payload_bytes,
+                    samples=samples,
+                    seed=seed,
+                )
+                for answer in result.requests
+            ]
+            timer_choices = [
+                (group, choices(topology, group, seed=seed) if round_trips_s["masters"] else ())
+                for group in topology.raft_groups
+                if group.engine == "etcd"
+            ]
     timer_reports = [_evaluate_timers(topology, group, candidates) for group, candidates in timer_choices]
     document = {
         "load_per_s": load,
@@ -89,19 +146,50 @@ def latency(
         "relayed": relay,
         "round_trips_s": round_trips_s,
         "requests": [
-            {**estimate.to_dict(), "tunnel": tunnel.to_dict()}
-            for estimate, tunnel in zip(latencies, tunnel_costs, strict=True)
+            {**answer.to_dict(), "tunnel": tunnel.to_dict()}
+            for answer, tunnel in zip(result.requests, tunnel_costs, strict=True)
         ],
-        "before": [estimate.to_dict() for estimate in baseline],
+        "before": [answer.to_dict() for answer in baseline],
         "timers": timer_reports,
+        "notes": list(result.notes),
         "elapsed_s": time.perf_counter() - start,
     }
-    text = _format_latencies(latencies, baseline, tunnel_costs)
-    for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
-        text += "\n" + (
-            _format_timer_choices(group.name, candidates) if candidates else _format_timers(report)
+    text = _format_latencies(result, baseline, tunnel_costs)
+    if chosen_request is None or request in REQUESTS:
+        for (group, candidates), report in zip(timer_choices, timer_reports, strict=True):
+            text += "\n" + (
+                _format_timer_choices(group.name, candidates) if candidates else _format_timers(report)
+            )
+    _print_answer(result, document, text, plot, as_json)
+
+
+def _print_answer(
+    result: Latencies | ScenarioLatency, document: dict[str, Any], text: str, plot: Path | None, as_json: bool
+) -> None:
+    if plot:
+        figure: Any = result.plot()
+        with report_write_errors(plot):
+            figure.savefig(plot, dpi=150, format=plot.suffix[1:].lower())
+        print_notice(f"wrote {plot}")
+    print_result(document, as_json, "\n".join([text, *(f"note: {note}" for note in result.notes)]))
+
+
+def _check_plot_file(plot: Path | None) -> None:
+    if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
+        raise InputError.single(
+            "--plot", f"cannot tell the format of {plot}", "end it with .png, .svg or .pdf"
         )
-    print_result(document, as_json, text)
+    ensure_writable(plot)
+
+
+def _split_names(text: str) -> list[str]:
+    return [name.strip() for name in text.split(",") if name.strip()]
+
+
+def _split_payload(text: str) -> Payload | None:
+    """Split REQUEST,RESPONSE at a comma that follows a unit; other commas group digits."""
+    sizes = re.split(r"(?<=[A-Za-z]),|(?<=^0),", text, maxsplit=1)
+    return (sizes[0], sizes[1]) if len(sizes) == 2 else text or None
 
 
 def _parse_round_trip(option: str, text: str) -> float:
@@ -165,31 +253,40 @@ def _format_timer_choices(group: str, candidates: tuple[Choice, ...]) -> str:
     return table(f"{group} timeouts", columns, rows)
 
 
-def _format_latencies(
-    latencies: tuple[Latency, ...], baseline: tuple[Latency, ...], tunnels: list[TunnelCost]
-) -> str:
-    rows = []
-    baseline_by_request = {estimate.request: estimate for estimate in baseline}
-    for estimate, tunnel in zip(latencies, tunnels, strict=True):
-        problems = [f"saturated: {estimate.saturated}"] if estimate.saturated else []
-        problems += (
-            [f"{estimate.failing:.0%} have no route"] if estimate.failing and not estimate.saturated else []
-        )
-        rows.append(
-            [
-                estimate.request,
-                *(_format_time(quantile.value) for quantile in (estimate.p50, estimate.p95, estimate.p99)),
-                *([_format_time(baseline_by_request[estimate.request].p99.value)] if baseline else []),
-                estimate.dominant,
-                f"{_format_time(tunnel.seconds)} ({tunnel.share:.1%})" if estimate.failing < 1 else "",
-                f"{estimate.most:,.0f}" if estimate.most < 1e9 else "",
-                "; ".join(problems),
-            ]
-        )
-    columns = ["request", "p50", "p95", "p99", *(["p99 before"] if baseline else [])]
-    slowest = max(latencies, key=lambda estimate: estimate.p99.value, default=None)
-    title = f"highest p99 latency: {_format_time(slowest.p99.value)} ({slowest.request})" if slowest else ""
-    return table(title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s", "note"], rows)
+def _format_latencies(result: Latencies, baseline: tuple[Latency, ...], tunnels: list[TunnelCost]) -> str:
+    from meshlab.api.analysis.latency import format_failed_share, format_latency
+
+    baseline_p99s = {answer.request: answer.p99.value for answer in baseline}
+    rows = [
+        [
+            answer.request,
+            *(format_latency(quantile.value) for quantile in (answer.p50, answer.p95, answer.p99)),
+            *([format_latency(baseline_p99s[answer.request])] if baseline else []),
+            format_failed_share(answer.failing),
+            answer.dominant,
+            f"{_format_time(tunnel.seconds)} ({tunnel.share:.1%})" if answer.failing < 1 else "",
+            f"{answer.most:,.0f}" if answer.most < 1e9 else "",
+        ]
+        for answer, tunnel in zip(result.requests, tunnels, strict=True)
+    ]
+    columns = ["request", "p50", "p95", "p99", *(["p99 before"] if baseline else []), "failed"]
+    return table(result.title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s"], rows)
+
+
+def _format_history(result: ScenarioLatency) -> str:
+    from meshlab.api.analysis.latency import format_failed_share, format_latency
+
+    rows = [
+        [
+            humanize_duration(period.start_s),
+            humanize_duration(period.end_s - period.start_s),
+            *map(format_latency, (period.p50_s, period.p95_s, period.p99_s)),
+            format_failed_share(period.failing),
+            period.cause,
+        ]
+        for period in result.history.list_phases()
+    ]
+    return table(result.title, ["from", "for", "p50", "p95", "p99", "failed", "cause"], rows)
 
 
 def _format_interval(seconds: Estimate) -> str:

@@ -1,8 +1,7 @@
-"""The quickest way between every two machines of a dense mesh, over others if need be; and which others.
+"""The shortest delay between every two machines of a dense mesh, and the relays on that path.
 
-A full mesh has an edge for each pair, so it is a matrix, and Floyd and Warshall's recurrence on it: in tiles that
-stay in the processor's cache, four intermediate machines at a time, rows of tiles side by side on several threads.
-A tile's sums do not depend on the others of its round, so the number of threads cannot change a bit.
+This is the Floyd-Warshall algorithm on a matrix, in tiles that fit the processor's cache. Rows of tiles run on several
+threads. The tiles of one round are independent, so the number of threads does not change the result.
 
 References
 ----------
@@ -17,34 +16,35 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Distribution
+from meshlab.model.serving import network_classes
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-    from meshlab.model import Topology
+    from meshlab.model.serving import BooleanConditions
 
     Matrix = NDArray[np.float64]
 
 TILE = 64
 NEIGHBOUR = Distribution.lognormal(50e-6, 0.3, source="two machines on one switch [E]")
+"""The one-way delay within a site where the spec has no link."""
 
 
 def all_pairs(direct: Matrix, *, threads: int = 0) -> Matrix:
-    """Gives the quickest delay between every two machines.
+    """Return the shortest delay between every two machines.
 
     Parameters
     ----------
     direct : (n, n)
-        Seconds from a to b over their own way; infinite without one, and never negative. The way from a machine to
-        itself counts as nothing.
+        Seconds from a to b on the direct path; infinite without one, and never negative. The diagonal is ignored.
     threads
-        0 is one for each processor, four at the most.
+        0 means one per processor, up to four.
 
     Returns
     -------
     (n, n)
-        Seconds; infinite where there is no way at all. The argument is left as it is.
+        Seconds; infinite where there is no path. The argument is not modified.
 
     Examples
     --------
@@ -64,98 +64,93 @@ def all_pairs(direct: Matrix, *, threads: int = 0) -> Matrix:
     delay = np.full((size, size), np.inf)
     delay[:count, :count] = direct
     np.fill_diagonal(delay, 0.0)
-    _rounds(delay, threads or min(4, os.cpu_count() or 1))
+    _run_rounds(delay, threads or min(4, os.cpu_count() or 1))
     return np.ascontiguousarray(delay[:count, :count])
 
 
-def _rounds(delay: Matrix, threads: int) -> None:
+def _run_rounds(delay: Matrix, threads: int) -> None:
     from concurrent.futures import ThreadPoolExecutor
 
-    corner, cross, rest = _kernels()
+    update_diagonal, update_cross, update_remaining = _load_kernels()
     tiles = delay.shape[0] // TILE
     if threads == 1 or tiles < 4:
         for via in range(tiles):
-            corner(delay, via)
-            cross(delay, via, 0, tiles)
-            rest(delay, via, 0, tiles)
+            update_diagonal(delay, via)
+            update_cross(delay, via, 0, tiles)
+            update_remaining(delay, via, 0, tiles)
         return
     bounds = [tiles * i // threads for i in range(threads + 1)]
     with ThreadPoolExecutor(threads) as pool:
         for via in range(tiles):
-            corner(delay, via)
-            for part in (cross, rest):
+            update_diagonal(delay, via)
+            for part in (update_cross, update_remaining):
                 jobs = [pool.submit(part, delay, via, low, high) for low, high in pairwise(bounds)]
                 for job in jobs:
                     job.result()
 
 
 @cache
-def _kernels() -> tuple[Any, Any, Any]:
-    from meshlab.planning.latency.all_pairs_kernels import corner, cross, rest
+def _load_kernels() -> tuple[Any, Any, Any]:
+    from meshlab.planning.latency.all_pairs_kernels import update_cross, update_diagonal, update_remaining
 
-    return corner, cross, rest
+    return update_diagonal, update_cross, update_remaining
 
 
 def relays(direct: Matrix, quickest: Matrix, a: int, b: int) -> tuple[int, ...]:
-    """Gives the machines in between on the quickest way from a to b; none where the direct way is it.
+    """Return the relays on the shortest path from a to b; none if that is the direct path.
 
     Raises
     ------
     ValueError
-        There is no way from a to b.
+        There is no path from a to b.
     """
     import numpy as np
 
     if not np.isfinite(quickest[a, b]):
         raise ValueError(f"no network path from {a} to {b}")
-    found: list[int] = []
-    here = a
-    while here != b and len(found) < direct.shape[0]:
-        # Rounding: the sum along the way may differ from the recurrence's in its last digits.
-        if direct[here, b] <= quickest[here, b] * (1 + 1e-12):
+    route: list[int] = []
+    current = a
+    while current != b and len(route) < direct.shape[0]:
+        # The sum along the path may differ from the matrix in its last digits.
+        if direct[current, b] <= quickest[current, b] * (1 + 1e-12):
             break
-        legs = direct[here] + quickest[:, b]
-        legs[[a, *found]] = np.inf  # a way of no length must not go back and forth
-        here = int(legs.argmin())
-        found.append(here)
-    return tuple(found)
+        legs = direct[current] + quickest[:, b]
+        legs[[a, *route]] = np.inf  # prevents a cycle over links without delay
+        current = int(legs.argmin())
+        route.append(current)
+    return tuple(route)
 
 
-def relayed_ways(topology: Topology, down: frozenset[str]) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Gives, for each pair of machines that are up and have no way of their own, those over which they have one."""
+def find_relay_routes(conditions: BooleanConditions) -> dict[tuple[str, str], tuple[str, ...]]:
+    """Return the relays between each two running machines that have an indirect path, but no direct one."""
     import numpy as np
 
-    names, direct = direct_delays(topology, down)
+    names, direct = compute_direct_delays(conditions)
     if not names:
         return {}
     quickest = all_pairs(direct)
-    apart = np.argwhere(np.isinf(direct) & np.isfinite(quickest))
+    relayed_pairs = np.argwhere(np.isinf(direct) & np.isfinite(quickest))
     return {
         (names[a], names[b]): tuple(names[k] for k in relays(direct, quickest, a, b))
-        for a, b in apart.tolist()
+        for a, b in relayed_pairs.tolist()
     }
 
 
-def direct_delays(topology: Topology, down: frozenset[str]) -> tuple[tuple[str, ...], Matrix]:
-    """Gives the machines that are up, and the median one-way delay of each pair's own way, with what is down."""
+def compute_direct_delays(conditions: BooleanConditions) -> tuple[tuple[str, ...], Matrix]:
+    """Return the running machines, and the median one-way delay of the direct path between each two."""
     import numpy as np
 
-    gone = {m.name for part in down for m in topology.machines_in(part)}
-    names = tuple(m.name for m in topology.machines if m.name not in gone)
-    delay = np.full((len(names), len(names)), np.inf)
-    known: dict[str, float] = {}
-    for i, a in enumerate(names):
-        for j, b in enumerate(names):
-            if i == j:
-                delay[i, j] = 0.0
-                continue
-            link = topology.link_between(a, b)
-            if link is None and topology.machine(a).site != topology.machine(b).site:
-                continue
-            if link is not None and link.name in down:
-                continue
-            key = link.name if link else ""
-            if key not in known:
-                known[key] = (link.latency if link else NEIGHBOUR).quantile(0.5)
-            delay[i, j] = known[key]
-    return names, delay
+    topology = conditions.topology
+    running = [machine for machine in topology.machines if conditions.running(machine.name)]
+    positions = {machine.name: position for position, machine in enumerate(running)}
+    classes = network_classes(topology, running)
+    rows = [[positions[machine.name] for machine in members] for members in classes]
+    delay = np.full((len(running), len(running)), np.inf)
+    for sources, source_rows in zip(classes, rows, strict=True):
+        for targets, target_rows in zip(classes, rows, strict=True):
+            a, b = sources[0].name, targets[-1].name
+            if a != b and conditions.path(a, b):
+                link = topology.link_between(a, b)
+                delay[np.ix_(source_rows, target_rows)] = (link.latency if link else NEIGHBOUR).quantile(0.5)
+    np.fill_diagonal(delay, 0.0)
+    return tuple(positions), delay

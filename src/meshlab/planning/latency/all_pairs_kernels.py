@@ -1,4 +1,4 @@
-"""The tiles of Floyd and Warshall's recurrence, compiled; `all_pairs` says in which order they go."""
+"""Compiled tile updates of the Floyd-Warshall algorithm. `all_pairs` decides their order."""
 
 from __future__ import annotations
 
@@ -16,23 +16,23 @@ _TILE = 64
 
 
 @inlined
-def _in_order(delay: Matrix, row: int, via: int, column: int) -> None:
-    """One tile through the machines of `via`, one after the other: needed where the tile is among its own ways."""
+def _relax_in_order(delay: Matrix, row: int, via: int, column: int) -> None:
+    """Relax a tile through the machines of `via` in order, which is required if the tile is one of its own inputs."""
     for k in range(via, via + _TILE):
         second = delay[k, column : column + _TILE]
         for a in range(row, row + _TILE):
             first = delay[a, k]
             best = delay[a, column : column + _TILE]
             for b in range(_TILE):
-                way = first + second[b]
-                best[b] = way if way < best[b] else best[b]
+                relayed = first + second[b]
+                best[b] = relayed if relayed < best[b] else best[b]
 
 
 @inlined
-def _at_once(delay: Matrix, row: int, via: int, column: int) -> None:
-    """One tile through the machines of `via`, four at a time: both legs are settled, so their order is free.
+def _relax_unrolled(delay: Matrix, row: int, via: int, column: int) -> None:
+    """Relax a tile through the machines of `via`, four at a time. Both legs are final, so any order works.
 
-    Slices, not pairs of indices: only so does numba's loop over b become vector instructions.
+    numba vectorises the loop over b only with slices, not with pairs of indices.
     """
     for a in range(row, row + _TILE):
         best = delay[a, column : column + _TILE]
@@ -47,39 +47,39 @@ def _at_once(delay: Matrix, row: int, via: int, column: int) -> None:
             four = delay[k + 3, column : column + _TILE]
             for b in range(_TILE):
                 least = best[b]
-                way = first + one[b]
-                least = way if way < least else least
-                way = second + two[b]
-                least = way if way < least else least
-                way = third + three[b]
-                least = way if way < least else least
-                way = fourth + four[b]
-                best[b] = way if way < least else least
+                relayed = first + one[b]
+                least = relayed if relayed < least else least
+                relayed = second + two[b]
+                least = relayed if relayed < least else least
+                relayed = third + three[b]
+                least = relayed if relayed < least else least
+                relayed = fourth + four[b]
+                best[b] = relayed if relayed < least else least
 
 
 @compiled
-def corner(delay: Matrix, via: int) -> None:
-    """The tile on the diagonal: ways within it over itself."""
-    _in_order(delay, via * _TILE, via * _TILE, via * _TILE)
+def update_diagonal(delay: Matrix, via: int) -> None:
+    """Update the tile on the diagonal."""
+    _relax_in_order(delay, via * _TILE, via * _TILE, via * _TILE)
 
 
 @compiled
-def cross(delay: Matrix, via: int, low: int, high: int) -> None:
-    """The tiles low..high - 1 of its row and of its column."""
-    here = via * _TILE
+def update_cross(delay: Matrix, via: int, low: int, high: int) -> None:
+    """Update tiles `low` to `high` - 1 in the row and the column of the diagonal tile."""
+    offset = via * _TILE
     for tile in range(low, high):
         if tile != via:
-            _in_order(delay, here, here, tile * _TILE)
-            _in_order(delay, tile * _TILE, here, here)
+            _relax_in_order(delay, offset, offset, tile * _TILE)
+            _relax_in_order(delay, tile * _TILE, offset, offset)
 
 
 @compiled
-def rest(delay: Matrix, via: int, low: int, high: int) -> None:
-    """The other tiles of the rows low..high - 1."""
-    here = via * _TILE
+def update_remaining(delay: Matrix, via: int, low: int, high: int) -> None:
+    """Update the other tiles of rows `low` to `high` - 1."""
+    offset = via * _TILE
     tiles = delay.shape[0] // _TILE
     for row in range(low, high):
         if row != via:
             for column in range(tiles):
                 if column != via:
-                    _at_once(delay, row * _TILE, here, column * _TILE)
+                    _relax_unrolled(delay, row * _TILE, offset, column * _TILE)

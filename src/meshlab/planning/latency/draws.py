@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from hashlib import blake2b
 from typing import TYPE_CHECKING
+
+from meshlab.simulate.streams import RandomStreams
 
 if TYPE_CHECKING:
     import numpy as np
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from meshlab.model import Distribution
 
     Samples = NDArray[np.float64]
+    Indices = NDArray[np.intp]
 
 
 class CommonDraws:
@@ -24,6 +26,7 @@ class CommonDraws:
         self.key = key
         self.count = count
         self._uniforms: dict[str, Samples] = {}
+        self._normals: dict[str, Samples] = {}
         self._samples: dict[tuple[str, Distribution], Samples] = {}
 
     def branch(self, name: str, count: int | None = None) -> CommonDraws:
@@ -32,10 +35,7 @@ class CommonDraws:
 
     def create_generator(self, name: str) -> np.random.Generator:
         """Return a generator at the start of a quantity's stream."""
-        import numpy as np
-
-        digest = blake2b(f"{self.key}/{name}".encode(), digest_size=16).digest()
-        return np.random.default_rng(int.from_bytes(digest))
+        return RandomStreams(0, 0).get(f"{self.key}/{name}")
 
     def uniform(self, name: str) -> Samples:
         """Return numbers in (0, 1]. The array is shared and must not be modified."""
@@ -43,12 +43,18 @@ class CommonDraws:
             self._uniforms[name] = 1.0 - self.create_generator(name).random(self.count)
         return self._uniforms[name]
 
-    def sample(self, name: str, distribution: Distribution) -> Samples:
-        """Return samples of a distribution. The array is shared and must not be modified."""
+    def sample(self, name: str, distribution: Distribution, samples: Indices | None = None) -> Samples:
+        """Return the given samples of a distribution, or all."""
         import numpy as np
 
+        wanted = slice(None) if samples is None else samples
+        if distribution.kind == "lognormal":
+            # Links differ in their parameters, and can share the numbers that take long to draw.
+            if name not in self._normals:
+                self._normals[name] = self.create_generator(name).standard_normal(self.count)
+            return np.asarray(distribution.a * np.exp(distribution.b * self._normals[name][wanted]))
         key = (name, distribution)
         if key not in self._samples:
             drawn = distribution.sample(self.create_generator(name), self.count)
             self._samples[key] = np.asarray(drawn, dtype=np.float64)
-        return self._samples[key]
+        return self._samples[key][wanted].copy()

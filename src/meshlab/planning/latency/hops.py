@@ -1,4 +1,4 @@
-"""A request's way as a list of hops, and what that comes to: quantiles, and which hop dominates."""
+"""A request as a list of hops, and its summary: quantiles, failures and the share of each hop."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ Kind = Literal["network", "disk", "quorum", "queue", "processor"]
 
 @dataclass(frozen=True)
 class Hop:
-    """One stretch of the way: what it is, and its seconds in every world."""
+    """One stage of a request. `seconds` has one value per sample, which is infinite if the request fails there."""
 
     name: str
     kind: Kind
@@ -25,7 +25,7 @@ class Hop:
 
 @dataclass(frozen=True)
 class Share:
-    """What a hop contributes: its mean in seconds, its share of the mean, and of the slowest hundredth."""
+    """A hop's mean in seconds, and its share of the mean and of the slowest 1 %, among the requests that succeed."""
 
     name: str
     kind: str
@@ -37,7 +37,7 @@ class Share:
 
 @dataclass(frozen=True)
 class Quantile:
-    """A quantile in seconds with its 95 % interval from the order statistics (binomial)."""
+    """A quantile in seconds, with its 95 % confidence interval from the order statistics."""
 
     value: float
     low: float
@@ -46,12 +46,22 @@ class Quantile:
 
 @dataclass(frozen=True)
 class Latency:
-    """How long a kind of request takes at a load; seconds.
+    """The latency of one kind of request at a load, in seconds.
 
-    ``failing`` is the share of worlds in which there is no way (a quorum is lost, a link is cut); the quantiles are
-    of the others. ``saturated`` names the station that cannot keep up, empty when all can; then the quantiles are
-    infinite. ``most`` is the load, in requests a second, at which the first station saturates; 0 where no world has a
-    way.
+    The quantiles cover all requests, and a failed request counts as infinitely slow.
+
+    Attributes
+    ----------
+    failing
+        The fraction of requests that fail.
+    causes
+        Why they fail, most frequent first.
+    saturated
+        The stage that cannot keep up with the load, or an empty string.
+    most
+        The requests per second at which the first stage saturates; 0 if no request can succeed.
+    notes
+        What the estimate assumes or leaves out for this request.
     """
 
     request: str
@@ -65,62 +75,66 @@ class Latency:
     saturated: str
     most: float
     method: str
+    causes: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the answer as plain data; infinities are null."""
-        document: dict[str, Any] = _finite(asdict(self))
+        """Return JSON data, with null for infinity."""
+        document: dict[str, Any] = replace_infinities(asdict(self))
         return document
 
 
 def latency_of(
     request: str, load: float, hops: list[Hop], *, most: float, saturated: str, method: str
 ) -> Latency:
-    """Adds up hops, world by world."""
+    """Add up the hops of each sample, and summarise the totals."""
     import numpy as np
 
     total = np.sum([hop.seconds for hop in hops], axis=0)
-    there = np.isfinite(total)
-    failing = float(1 - there.mean())
-    if not there.any():
-        never = Quantile(math.inf, math.inf, math.inf)
+    succeeded = np.isfinite(total)
+    failing = float(np.mean(~succeeded))
+    p50, p95, p99 = compute_percentiles(total)
+    if not succeeded.any():
         most = most if saturated else 0.0
-        return Latency(request, load, never, never, never, "", (), failing, saturated, most, method)
-    good = total[there]
-    slow = good >= np.quantile(good, 0.99)
-    mean = good.mean()
-    slow_mean = good[slow].mean()
+        return Latency(request, load, p50, p95, p99, "", (), failing, saturated, most, method)
+    successes = total[succeeded]
+    is_slowest = successes >= np.quantile(successes, 0.99)
+    mean_s = successes.mean()
+    slowest_mean_s = successes[is_slowest].mean()
 
-    def share_of(hop: Hop) -> Share:
-        own = hop.seconds[there]
-        usual = own.mean()
-        return Share(
-            hop.name,
-            hop.kind,
-            float(usual),
-            float(usual / mean),
-            float(own[slow].mean() / slow_mean),
-            hop.source,
-        )
+    def compute_share(hop: Hop) -> Share:
+        seconds = hop.seconds[succeeded]
+        hop_mean_s = float(seconds.mean())
+        of_slowest = float(seconds[is_slowest].mean() / slowest_mean_s)
+        return Share(hop.name, hop.kind, hop_mean_s, float(hop_mean_s / mean_s), of_slowest, hop.source)
 
-    shares = tuple(map(share_of, hops))
-    ordered = np.sort(good)
-    p50, p95, p99 = (_quantile(ordered, p) for p in (0.5, 0.95, 0.99))
+    shares = tuple(map(compute_share, hops))
     dominant = max(shares, key=lambda share: share.of_mean).name
     return Latency(request, load, p50, p95, p99, dominant, shares, failing, saturated, most, method)
 
 
-def _quantile(ordered: NDArray[np.float64], p: float) -> Quantile:
-    """The p-quantile and the order statistics between which it lies with 95 % (normal approximation)."""
-    n = len(ordered)
-    spread = 1.96 * math.sqrt(n * p * (1 - p))
-    low = max(0, math.floor(n * p - spread))
-    high = min(n - 1, math.ceil(n * p + spread))
-    return Quantile(float(ordered[min(n - 1, int(n * p))]), float(ordered[low]), float(ordered[high]))
+def compute_percentiles(seconds: NDArray[np.float64]) -> tuple[Quantile, ...]:
+    """Return p50, p95 and p99 of samples that may be infinite."""
+    import numpy as np
+
+    ordered = np.sort(seconds)
+    return tuple(_find_quantile(ordered, probability) for probability in (0.5, 0.95, 0.99))
 
 
-def _finite(value: Any) -> Any:
+def _find_quantile(ordered: NDArray[np.float64], probability: float) -> Quantile:
+    """Return a quantile. Its interval uses the normal approximation of the binomial distribution."""
+    count = len(ordered)
+    rank = count * probability
+    margin = 1.96 * math.sqrt(rank * (1 - probability))
+    low = max(0, math.floor(rank - margin))
+    high = min(count - 1, math.ceil(rank + margin))
+    return Quantile(float(ordered[min(count - 1, int(rank))]), float(ordered[low]), float(ordered[high]))
+
+
+def replace_infinities(value: Any) -> Any:
+    """Return nested data with None in place of each number that JSON cannot represent."""
     if isinstance(value, dict):
-        return {key: _finite(item) for key, item in value.items()}
+        return {key: replace_infinities(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [_finite(item) for item in value]
+        return [replace_infinities(item) for item in value]
     return None if isinstance(value, float) and not math.isfinite(value) else value

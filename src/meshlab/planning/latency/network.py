@@ -1,123 +1,129 @@
-"""The way between two machines, drawn: the link's latency, the tunnel, and the time to put the bytes on the wire."""
+"""The delay, packet loss, rate and MTU of the network path between two machines."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Hashable
+from dataclasses import dataclass
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from meshlab.model import Distribution, Topology
-from meshlab.model.reachability import can_never_connect
-from meshlab.planning.latency.all_pairs import NEIGHBOUR, relayed_ways
-from meshlab.planning.latency.hops import Hop, Latency, latency_of
+from meshlab.model import Distribution, Link, Topology
+from meshlab.model.serving import WIREGUARD_OVERHEAD
+from meshlab.planning.latency.all_pairs import NEIGHBOUR
+from meshlab.planning.latency.tcp import TcpPath, sample_transfer_time
+from meshlab.review.network import VXLAN_OVERHEAD_BYTES
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
+    from meshlab.planning.latency.draws import CommonDraws
+    from meshlab.planning.latency.state import ClusterState
+
     Samples = NDArray[np.float64]
+    Indices = NDArray[np.intp]
 
 WIREGUARD_DELAY = Distribution.triangular(20e-6, 50e-6, 150e-6, source="E.wireguard added_latency_kernel [E]")
-"""Per direction, unloaded."""
-WIREGUARD_OVERHEAD = 80
-"""Bytes per packet: 40 IPv6 + 8 UDP + 32 [D E.wireguard overhead_ipv6]."""
-SEGMENT_OVERHEAD = 52
-"""Bytes per packet inside the tunnel: 20 IPv4 + 32 TCP with time stamps."""
+"""Seconds per direction, without load."""
 LOOPBACK = Distribution.lognormal(20e-6, 0.3, source="loopback latency [E]")
+ETHERNET_MTU = 1500
+_LOOPBACK_MTU = 65_535
 
 
-class Ways:
-    """Draws one-way delays between machines of a topology while some components are down.
+@dataclass(frozen=True)
+class Direction:
+    """One direction of a connection. `delays` has the named random parts of its one-way delay."""
 
-    Parameters
-    ----------
-    down
-        Names of components that are down; a link among them cuts its pair.
-    count
-        How many worlds.
-    rng
-        Everything random comes from it, in the order of the calls.
-    relayed
-        Where two machines have no way of their own, go over others, the quickest way at the links' medians. KubeSpan
-        does not do that (a peer is reached directly or not at all); a routed mesh or a gateway would.
-    """
+    delays: tuple[tuple[str, Distribution], ...]
+    added_delay_s: float
+    tcp: TcpPath
 
-    def __init__(
-        self,
-        topology: Topology,
-        down: frozenset[str],
-        count: int,
-        rng: np.random.Generator,
-        relayed: bool = False,
-    ) -> None:
-        self.relayed = relayed
-        self._over: dict[tuple[str, str], tuple[str, ...]] | None = None
-        self.topology = topology
-        self.down = down
-        self.count = count
-        self.rng = rng
+    def sample_delivery(
+        self, size_bytes: float, draws: CommonDraws, samples: Indices, message_gap_s: float = math.inf
+    ) -> Samples:
+        """Return the seconds until a whole message has arrived; see `sample_transfer_time`."""
+        seconds = sample_transfer_time(self.tcp, size_bytes, draws, samples, message_gap_s)
+        for name, delay in self.delays:
+            seconds += draws.sample(name, delay, samples)
+        return seconds + self.added_delay_s
 
-    def draw(self, spread: Distribution) -> Samples:
-        import numpy as np
 
-        return np.asarray(spread.sample(self.rng, self.count), dtype=np.float64)
+@dataclass(frozen=True, eq=False)
+class Connection:
+    """Both directions between a client and a server. `links` is empty on one machine, or if the spec states none."""
 
-    def one_way(self, a: str, b: str, size: float = 0.0) -> Samples:
-        """Gives seconds from a to b for a message of `size` bytes; infinite where there is no way."""
-        import numpy as np
+    request: Direction
+    response: Direction
+    links: tuple[Link, ...] = ()
+    is_local: bool = False
 
+
+_LOCAL_DIRECTION = Direction((("link 0", LOOPBACK),), 0.0, TcpPath(2 * LOOPBACK.mean, mtu=_LOOPBACK_MTU))
+_LOCAL_CONNECTION = Connection(_LOCAL_DIRECTION, _LOCAL_DIRECTION, is_local=True)
+
+
+class Network:
+    """The connections of a cluster in one state. Machines of one network class share their `Connection` objects."""
+
+    def __init__(self, state: ClusterState) -> None:
+        self.state = state
+        self._connections: dict[Hashable, Connection | None] = {}
+
+    def find_connection(self, a: str, b: str, between_pods: bool = False) -> Connection | None:
+        """Return how the path from a to b performs while it works, or None if no link joins their sites.
+
+        `ClusterState.connected` says whether it works.
+        """
         if a == b:
-            return self.draw(LOOPBACK)
-        link = self.topology.link_between(a, b)
-        one = self.topology.machine(a)
-        two = self.topology.machine(b)
-        gone = (link is not None and link.name in self.down) or (link is None and one.site != two.site)
-        if gone or can_never_connect(self.topology, one, two):
-            over = self._relays(a, b) if self.relayed else ()
-            if not over:
-                return np.full(self.count, np.inf)
-            legs = [self.one_way(*leg, size) for leg in pairwise((a, *over, b))]
-            return np.asarray(np.sum(legs, axis=0))
-        delay = self.draw(link.latency if link is not None else NEIGHBOUR)
-        # Drawn with or without a tunnel, so that the two can be compared world by world.
-        tunnel = self.draw(WIREGUARD_DELAY)
-        if self.topology.overlay is not None:
-            delay = delay + tunnel
-        rate = min(
-            r for r in (one.network_rate, two.network_rate, link.bandwidth if link else 0.0, 1e12) if r
+            return _LOCAL_CONNECTION
+        key = (self.state.get_network_class(a), self.state.get_network_class(b), between_pods)
+        if key not in self._connections:
+            self._connections[key] = self._build_connection(a, b, between_pods)
+        return self._connections[key]
+
+    def _build_connection(self, a: str, b: str, between_pods: bool) -> Connection | None:
+        topology = self.state.topology
+        machines = [topology.machine(name) for name in (a, *self.state.find_relays(a, b), b)]
+        legs = list(pairwise(machine.name for machine in machines))
+        delays = []
+        links = []
+        for index, (source, target) in enumerate(pairwise(machines)):
+            link = topology.link_between(source.name, target.name)
+            if link is None and source.site != target.site:
+                return None
+            links += [link] if link else []
+            delays.append((f"link {index}", link.latency if link else NEIGHBOUR))
+            delays += [(f"tunnel {index}", WIREGUARD_DELAY)] if topology.overlay else []
+        request_delay_s, request_loss = self._combine_quality(legs)
+        response_delay_s, response_loss = self._combine_quality([(target, source) for source, target in legs])
+        round_trip_s = 2 * sum(delay.mean for _, delay in delays) + request_delay_s + response_delay_s
+        rates = (*(machine.network_rate for machine in machines), *(link.bandwidth for link in links))
+        rate_bps = min(filter(None, rates), default=math.inf)
+        mtu, tunnel_bytes = _compute_packet_size(topology, links, between_pods)
+
+        def build_direction(added_delay_s: float, loss: float, ack_loss: float) -> Direction:
+            tcp = TcpPath(round_trip_s, loss, ack_loss, rate_bps, mtu, tunnel_bytes)
+            return Direction(tuple(delays), added_delay_s, tcp)
+
+        return Connection(
+            build_direction(request_delay_s, request_loss, response_loss),
+            build_direction(response_delay_s, response_loss, request_loss),
+            tuple(links),
         )
-        return delay + self._bits(size) / rate
 
-    def round_trip(self, a: str, b: str, size: float = 0.0) -> Samples:
-        """Gives seconds there and back; the request is of `size` bytes, the answer too."""
-        return self.one_way(a, b, size) + self.one_way(b, a, size)
-
-    def _relays(self, a: str, b: str) -> tuple[str, ...]:
-        """Gives the machines over which a reaches b; none where nothing that is up does."""
-        if self._over is None:
-            self._over = relayed_ways(self.topology, self.down)
-        return self._over.get((a, b), ())
-
-    def _bits(self, size: float) -> float:
-        """Gives the bits on the wire: the payload and what each packet of the tunnel's MTU adds."""
-        mtu = self.topology.overlay.mtu if self.topology.overlay is not None else 1500
-        packets = max(1, -(-int(size) // (mtu - SEGMENT_OVERHEAD)))
-        each = SEGMENT_OVERHEAD + (WIREGUARD_OVERHEAD if self.topology.overlay is not None else 0)
-        return 8.0 * (size + packets * each)
+    def _combine_quality(self, legs: list[tuple[str, str]]) -> tuple[float, float]:
+        qualities = [self.state.get_path_quality(*leg) for leg in legs]
+        return sum(delay_s for delay_s, _ in qualities), 1 - math.prod(1 - loss for _, loss in qualities)
 
 
-def round_trip(
-    topology: Topology, a: str, b: str, *, without: Iterable[str] = (), samples: int, seed: int
-) -> Latency:
-    """Return the round-trip time of a small packet between two machines while some components are down."""
-    import numpy as np
-
-    down = frozenset(without)
-    ends = {topology.machine(a).name, topology.machine(b).name}
-    seconds = Ways(topology, down, samples, np.random.default_rng(seed)).round_trip(a, b)
-    if any(machine.name in ends for name in down for machine in topology.machines_in(name)):
-        seconds = np.full(samples, np.inf)
-    hops = [Hop("round trip", "network", seconds)]
-    method = f"{samples} samples, seed {seed}"
-    return latency_of(f"{a} to {b}", 0.0, hops, most=math.inf, saturated="", method=method)
+def _compute_packet_size(topology: Topology, links: list[Link], between_pods: bool) -> tuple[int, int]:
+    """Return the sender's MTU, and the bytes that WireGuard and VXLAN add to each packet."""
+    if topology.overlay is not None:
+        mtu, tunnel_bytes = topology.overlay.mtu, WIREGUARD_OVERHEAD
+    else:
+        mtu, tunnel_bytes = min((link.mtu for link in links), default=ETHERNET_MTU), 0
+    if not between_pods:
+        return mtu, tunnel_bytes
+    max_pod_mtu = mtu - VXLAN_OVERHEAD_BYTES
+    return min(topology.networks.pod_mtu or max_pod_mtu, max_pod_mtu), tunnel_bytes + VXLAN_OVERHEAD_BYTES

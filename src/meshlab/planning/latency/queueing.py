@@ -1,4 +1,4 @@
-"""Waiting for one of c servers: exact where arrivals and services are exponential, Allen-Cunneen otherwise."""
+"""The wait for one of c servers: exact for M/M/c, and the Allen-Cunneen approximation otherwise."""
 
 from __future__ import annotations
 
@@ -13,53 +13,41 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Queue:
-    """A station: `servers` in parallel, a mean service time in seconds, its squared coefficient of variation."""
+    """Parallel `servers` with Poisson arrivals. `variation` is the squared coefficient of variation of a service."""
 
     servers: int
-    service: float
+    service_s: float
     variation: float = 1.0
 
-    def load(self, rate: float) -> float:
-        """Gives the share of the servers' time that is used at `rate` requests a second."""
-        return rate * self.service / self.servers
-
     @property
-    def most(self) -> float:
-        """Requests a second at which it is saturated."""
-        return self.servers / self.service if self.service else math.inf
+    def max_rate(self) -> float:
+        """The requests per second at which the queue saturates."""
+        return self.servers / self.service_s if self.service_s else math.inf
 
-    def waits(self, rate: float) -> float:
-        """Gives the probability that a request has to wait (Erlang's C formula)."""
-        load = self.load(rate)
-        if load >= 1:
+    def compute_wait_probability(self, rate: float) -> float:
+        """Return the probability that a request has to wait (Erlang C) at `rate` requests per second."""
+        if rate >= self.max_rate:
             return 1.0
-        offered = rate * self.service
-        term = 1.0
-        total = 1.0
-        for k in range(1, self.servers):
-            term *= offered / k
-            total += term
-        last = term * offered / self.servers / (1 - load)
-        return last / (total + last)
+        offered = rate * self.service_s
+        blocking = 1.0
+        for count in range(1, self.servers + 1):  # the recurrence of Erlang B cannot overflow
+            blocking = offered * blocking / (count + offered * blocking)
+        return blocking / (1 - offered / self.servers * (1 - blocking))
 
     def mean_wait(self, rate: float) -> float:
-        """Gives the mean wait in seconds; infinite at saturation.
-
-        M/M/c exactly for variation 1; else times (1 + variation) / 2 (Allen and Cunneen, Poisson arrivals).
-        """
-        if self.load(rate) >= 1:
+        """Return the mean wait in seconds: that of M/M/c, times (1 + variation) / 2. It is infinite at saturation."""
+        if rate >= self.max_rate:
             return math.inf
-        spare = self.servers / self.service - rate
-        return self.waits(rate) / spare * (1 + self.variation) / 2
+        return self.compute_wait_probability(rate) / (self.max_rate - rate) * (1 + self.variation) / 2
 
     def sample(self, rate: float, count: int, rng: np.random.Generator) -> NDArray[np.float64]:
-        """Draws waits: none with probability 1 - C, else exponential, which M/M/c is exactly."""
+        """Draw waits. A request that has to wait does so for an exponential time, which is exact for M/M/c."""
         import numpy as np
 
-        if self.load(rate) >= 1:
+        if rate >= self.max_rate:
             return np.full(count, np.inf)
-        waits = self.waits(rate)
-        if waits == 0:
+        probability = self.compute_wait_probability(rate)
+        if probability == 0:
             return np.zeros(count)
-        mean = self.mean_wait(rate) / waits
-        return np.where(rng.random(count) < waits, rng.exponential(mean, count), 0.0)
+        mean_s = self.mean_wait(rate) / probability
+        return np.where(rng.random(count) < probability, rng.exponential(mean_s, count), 0.0)

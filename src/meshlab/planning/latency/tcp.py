@@ -107,6 +107,7 @@ def sample_transfer_time(
     return seconds
 
 
+@lru_cache(maxsize=1024)
 def compute_sending_time(path: TcpPath, size_bytes: float) -> float:
     """Return the seconds until the last segment has left the bottleneck, without any wait for a retransmission.
 

@@ -1,4 +1,4 @@
-"""What WireGuard adds to a kind of request: time in each direction, bytes on each packet, packets by its MTU."""
+"""The time that WireGuard adds to a request, through its own delay, its headers and its smaller MTU."""
 
 from __future__ import annotations
 
@@ -6,12 +6,17 @@ from dataclasses import asdict, dataclass, replace
 from typing import Any
 
 from meshlab.model import Link, Overlay, Topology
+from meshlab.model.serving import WIREGUARD_OVERHEAD
+from meshlab.planning.latency.network import ETHERNET_MTU
+from meshlab.planning.latency.questions import trace_request
+from meshlab.planning.latency.state import SettledState
+from meshlab.planning.latency.trace import RequestOptions
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 
 
 @dataclass(frozen=True)
 class TunnelCost:
-    """The mean seconds that the tunnel adds to a request, and their share of its mean; nothing without an overlay."""
+    """The mean seconds that the tunnel adds to a request, and their share of its mean. `overhead` is in bytes."""
 
     request: str
     seconds: float
@@ -24,25 +29,34 @@ class TunnelCost:
 
 
 def tunnel_cost(
-    topology: Topology, request: str, *, samples: int = DEFAULT_SAMPLE_COUNT, seed: int = 0
+    topology: Topology,
+    request: str | tuple[str, str],
+    *,
+    payload_bytes: tuple[float, float] | None = None,
+    samples: int = DEFAULT_SAMPLE_COUNT,
+    seed: int = 0,
 ) -> TunnelCost:
-    """Gives what the tunnel costs a request at rest: with it less without it, world by world on the same draws."""
+    """Compare a request without load, with and without the tunnel, on the samples that succeed in both."""
     import numpy as np
 
-    from meshlab.planning.latency.network import WIREGUARD_OVERHEAD
-    from meshlab.planning.latency.requests import walk
-
+    options = RequestOptions(payload_bytes=payload_bytes, samples=samples, seed=seed)
+    trace = trace_request(request, SettledState(topology), options)
     overlay = topology.overlay
     if overlay is None:
-        return TunnelCost(request, 0.0, 0.0, 1500, 0)
-    # The same ways without the tunnel, as if a line of one's own joined the sites.
-    parts = (c for c in topology if not isinstance(c, Overlay))
-    bare = replace(
-        topology, components=tuple(replace(c, routed=True) if isinstance(c, Link) else c for c in parts)
+        return TunnelCost(trace.request, 0.0, 0.0, ETHERNET_MTU, 0)
+    # Without the tunnel, the sites have to be joined by routed links.
+    components = tuple(
+        replace(component, routed=True) if isinstance(component, Link) else component
+        for component in topology
+        if not isinstance(component, Overlay)
     )
-    total = []
-    for cluster in (topology, bare):
-        path = walk(request, cluster, load=0.0, down=frozenset(), samples=samples, seed=seed)
-        total.append(float(np.mean(np.sum([hop.seconds for hop in path.hops], axis=0))))
-    added = total[0] - total[1]
-    return TunnelCost(request, added, added / total[0], overlay.mtu, WIREGUARD_OVERHEAD)
+    tunnelled = trace.sum_hops()
+    direct = trace_request(
+        request, SettledState(replace(topology, components=components)), options
+    ).sum_hops()
+    succeeded = np.isfinite(tunnelled) & np.isfinite(direct)
+    if not succeeded.any():
+        return TunnelCost(trace.request, 0.0, 0.0, overlay.mtu, WIREGUARD_OVERHEAD)
+    mean_s = float(tunnelled[succeeded].mean())
+    added_s = mean_s - float(direct[succeeded].mean())
+    return TunnelCost(trace.request, added_s, added_s / mean_s, overlay.mtu, WIREGUARD_OVERHEAD)
