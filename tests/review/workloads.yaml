@@ -34,3 +34,6 @@ quorum-on-one-host:
 tolerates-lost-node:
   warning: {applications: {web: {tolerations: ["*:NoSchedule"]}}}
   sound: {applications: {agent: {controller: daemonset, tolerations: ["*"]}}}
+webhook-blocks-recovery:
+  warning: {applications: {guard: {machines: [worker-1], namespace: policy, webhooks: [{}]}}}
+  sound: {applications: {guard: {machines: [worker-1], namespace: policy, webhooks: [{except-namespaces: [policy]}]}}}

@@ -95,6 +95,7 @@ RULES: tuple[Rule, ...] = (
     workloads.check_pods_unschedulable,
     workloads.check_replicas_share_failure_domain,
     workloads.check_tolerates_lost_node,
+    workloads.check_webhook_blocks_recovery,
     coverage.check_unreviewed_components,
     machines.check_node_not_ready,
     coverage.check_import_incomplete,

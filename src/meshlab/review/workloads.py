@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from meshlab.model.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 
@@ -204,3 +205,27 @@ def check_tolerates_lost_node(topology: Topology) -> Iterator[Finding]:
             f"workloads {workload.name}: tolerations {', '.join(workload.tolerations)}",
             "Tolerate only the taints that the workload needs, by key.",
         )
+
+
+@review_rule(
+    "webhook-blocks-recovery",
+    sources=["https://kubernetes.io/docs/concepts/cluster-administration/admission-webhooks-good-practices/"],
+)
+def check_webhook_blocks_recovery(topology: Topology) -> Iterator[Finding]:
+    """Flag fail-closed webhooks whose pods are all on one node and would not be replaced after its loss."""
+    for server in topology.platform.webhook_servers:
+        group = topology.platform.get_group(server)
+        nodes = {node for member in group.members for node in member.machines}
+        checks_itself = server.name in topology.admission_webhooks_of(server)
+        blocker = "it checks its own pods" if checks_itself else REASONS.get(find_failover_blocker(server))
+        if server.name == group.name and len(nodes) == 1 and blocker:
+            [node] = nodes
+            yield Finding(
+                "webhook-blocks-recovery",
+                "warning",
+                (server.name, node),
+                f"the fail-closed webhook {server.name} runs only on {node}, and is not replaced: {blocker}",
+                "While it is down, no pod that it checks can be created, so the other pods of that node stay down too.",
+                f"workloads {server.name}: webhooks, machines",
+                "Run replicas on several nodes, and exclude the webhook's own namespace from its selector.",
+            ).on((server, "webhooks"))

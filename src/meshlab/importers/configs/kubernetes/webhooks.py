@@ -59,7 +59,9 @@ def _blocks_pod_creation(entry: Mapping[str, Any]) -> bool:
     """`failurePolicy` defaults to Fail in admissionregistration.k8s.io/v1."""
     return entry.get("failurePolicy") != "Ignore" and any(
         rule.get("scope") != "Cluster"
-        and all(values.intersection(as_strings(rule.get(key))) for key, values in _POD_CREATION.items())
+        and all(
+            values.intersection(as_strings(rule.get(key, ["*"]))) for key, values in _POD_CREATION.items()
+        )
         for rule in as_mappings(entry.get("rules"))
     )
 
