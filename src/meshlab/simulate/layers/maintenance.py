@@ -196,10 +196,11 @@ class MaintenanceSimulation:
             block.end, block.is_cleared = now, True
         for name, refusal in refusal_by_workload.items():
             if name not in open_blocks:
-                open_blocks[name] = Block(machine, "budget", name, refusal.budget, "", now)
+                open_blocks[name] = Block(machine, "budget", name, refusal.budget, refusal.detail, now)
                 self.blocks.append(open_blocks[name])
                 self._record_event(machine, f"the budget {refusal.budget} blocks the drain of {machine}")
-            open_blocks[name].detail = refusal.detail
+            elif refusal.valid_until == FOREVER:  # an obstacle that stays explains more than a pod that is starting
+                open_blocks[name].detail = refusal.detail
 
     def _wait_for_exits(
         self, machine: str, exit_times: list[tuple[Workload, float]], deadline: float

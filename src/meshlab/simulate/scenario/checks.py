@@ -85,6 +85,8 @@ def _check_targets(index: int, fault: Fault, topology: Topology) -> Iterator[Sce
         )
         return
     kind = KINDS[fault.kind]
+    for key, option_problem in kind.check_options(fault):
+        yield ScenarioIssue(index, key, *option_problem)
     unknown_names = [name for name in fault.names if name not in topology]
     for name in fault.names:
         if name in unknown_names:

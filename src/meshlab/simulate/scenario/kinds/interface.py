@@ -173,6 +173,10 @@ class FaultKind(ABC):
         """Yield any inconsistencies in the fault's arguments."""
         yield from ()
 
+    def check_options(self, fault: FaultArguments) -> Iterator[tuple[str, FaultProblem]]:
+        """Yield the key and the problem of each invalid option."""
+        yield from ()
+
     @abstractmethod
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         """Add the fault's consequences to `effects`."""

@@ -29,9 +29,9 @@ class MaintenanceKind(FaultKind):
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         return
 
-    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
+    def check_options(self, fault: FaultArguments) -> Iterator[tuple[str, FaultProblem]]:
         if not fault.timeout > 0:
-            yield "the drain's timeout must be positive", "omit `timeout` to wait indefinitely"
+            yield "timeout", ("the drain's timeout must be positive", "omit `timeout` to wait indefinitely")
 
 
 class Drain(MaintenanceKind):
@@ -85,21 +85,20 @@ class RollingReboot(MaintenanceKind):
             )
         return None if topology.machines_in(component.name) else (f"{component.name!r} has no machines", "")
 
-    def check_arguments(self, fault: FaultArguments, topology: Topology) -> Iterator[FaultProblem]:
-        yield from super().check_arguments(fault, topology)
+    def check_options(self, fault: FaultArguments) -> Iterator[tuple[str, FaultProblem]]:
+        yield from super().check_options(fault)
         if not fault.targets:
-            yield f"{self.name} has no machines", "for example $worker.all"
+            yield self.name, (f"{self.name} has no machines", "for example $worker.all")
         if type(fault.parallel) is not int or fault.parallel < 1:
-            yield (
-                f"parallel must be a whole number from 1, got {str(fault.parallel)[:60]!r}",
-                "it is the number of workers that are drained at once",
-            )
+            message = f"parallel must be a whole number from 1, got {str(fault.parallel)[:60]!r}"
+            yield "parallel", (message, "it is the number of workers that are drained at once")
         if fault.on_timeout not in _TIMEOUT_ACTIONS:
-            yield f"unknown on-timeout {str(fault.on_timeout)[:60]!r}", f"use {' or '.join(_TIMEOUT_ACTIONS)}"
+            message = f"unknown on-timeout {str(fault.on_timeout)[:60]!r}"
+            yield "on-timeout", (message, "use stop or reboot; omit `timeout` to wait indefinitely")
         elif fault.on_timeout == "reboot" and fault.timeout == math.inf:
-            yield "on-timeout needs a timeout", "add timeout: 5m, which is the limit of Talos"
+            yield "on-timeout", ("on-timeout needs a timeout", "add timeout: 5m, which is the limit of Talos")
         if not 0 <= fault.delay < math.inf:
-            yield "the delay between nodes must be finite and not negative", ""
+            yield "delay", ("the delay between nodes must be finite and not negative", "")
 
     def describe(self, fault: FaultArguments) -> str:
         return f"a {self.name.replace('-', ' ')} of {join_truncated(fault.targets)} starts"
