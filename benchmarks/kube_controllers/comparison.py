@@ -114,8 +114,11 @@ class Comparison:
         return Fate(stopped, moved, len(starts) - moved, stopped - len(starts))
 
 
-def compare(cases: Sequence[Case], stagger_s: float = 2.0) -> list[Comparison]:
-    """Run the cases on a fresh control plane, starting `stagger_s` apart."""
+def compare(cases: Sequence[Case], stagger_s: float = 2.0, patience_s: float = 0.0) -> list[Comparison]:
+    """Run the cases on a fresh control plane, starting `stagger_s` apart.
+
+    On a busy machine, `patience_s` extends each case until as many pods have started as the simulator predicts.
+    """
     flags = (
         f"--controllers={_CONTROLLERS}",
         f"--node-monitor-grace-period={NODE_GRACE_S}s",
@@ -138,14 +141,18 @@ def compare(cases: Sequence[Case], stagger_s: float = 2.0) -> list[Comparison]:
                 [*kubectl, "get", _RESOURCES, "-A", "-o", "json"], capture_output=True, check=True
             )
             items = json.loads(export.stdout)["items"]
-            runs = [_RealRun(case, plane.connect(), nodes, webhook, kubectl) for case in cases]
-            with ThreadPoolExecutor(len(runs)) as pool:
-                futures = [pool.submit(run.observe, number * stagger_s) for number, run in enumerate(runs)]
-                real_courses = [future.result() for future in futures]
-        return [
-            Comparison(case, course, simulate_case(case, import_case(case, items, folder), folder))
-            for case, course in zip(cases, real_courses, strict=True)
-        ]
+            predictions = [simulate_case(case, import_case(case, items, folder), folder) for case in cases]
+            with ThreadPoolExecutor(len(cases)) as pool:
+                futures = [
+                    pool.submit(
+                        _RealRun(case, plane.connect(), nodes, webhook, kubectl).observe,
+                        number * stagger_s,
+                        sum(map(len, prediction.starts.values())),
+                        patience_s,
+                    )
+                    for number, (case, prediction) in enumerate(zip(cases, predictions, strict=True))
+                ]
+                return list(map(Comparison, cases, (future.result() for future in futures), predictions))
 
 
 def _create_clusters(
@@ -205,7 +212,7 @@ class _RealRun:
         self._started_at = math.inf
         self._course = Course()
 
-    def observe(self, delay_s: float) -> Course:
+    def observe(self, delay_s: float, expected_starts: int, patience_s: float) -> Course:
         time.sleep(delay_s)
         first_change = len(self._nodes.changes)
         try:
@@ -213,7 +220,12 @@ class _RealRun:
         finally:
             self._api.connection.close()
         self._sleep_until(self._case.horizon_s)
-        changes = [c for c in self._nodes.changes[first_change:] if c.namespace == self._case.name]
+        while True:
+            changes = [c for c in self._nodes.changes[first_change:] if c.namespace == self._case.name]
+            is_overdue = time.monotonic() >= self._started_at + self._case.horizon_s + patience_s
+            if is_overdue or sum(change.is_ready for change in changes) >= expected_starts:
+                break
+            time.sleep(0.5)
         for group in {app.group for app in self._case.apps}:
             times = [(c.time - self._started_at, c.is_ready) for c in changes if c.group == group]
             self._course.stops[group] = [time_s for time_s, is_ready in times if not is_ready]

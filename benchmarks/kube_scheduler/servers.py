@@ -118,6 +118,11 @@ class ControlPlane:
         path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
         wait_for(lambda: self.call("POST", path, review)["status"]["allowed"], "the role binding")
 
+    def is_healthy(self) -> bool:
+        """Return whether all of the API server's health checks pass."""
+        self.connection.request("GET", "/healthz", headers={"Authorization": f"Bearer {self._token}"})
+        return self.connection.getresponse().read() == b"ok"
+
     def ready(self) -> bool:
         """Return whether the API server has created the default namespace."""
         try:
@@ -215,8 +220,15 @@ def control_plane(
         if scheduler:
             plane.scheduler = psutil.Process(start("kube-scheduler", *client_flags))
         if controller_flags:
+            # kube-controller-manager exits if the API server is not healthy within 10 s.
+            wait_for(plane.is_healthy, "kube-apiserver to be healthy")
             start("kube-controller-manager", *client_flags, *controller_flags)
-        yield plane
+        try:
+            yield plane
+        except TimeoutError as error:
+            if controller_flags:
+                error.add_note(Path(folder, "kube-controller-manager.log").read_text()[-2000:])
+            raise
 
 
 def _render_kubeconfig(server: Object, token: str) -> str:
