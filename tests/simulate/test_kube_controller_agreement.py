@@ -24,8 +24,12 @@ def test_the_same_pods_move_wait_and_stay_stuck(monkeypatch: pytest.MonkeyPatch)
     comparisons = compare(list_quick_cases(), stagger_s=0.5, patience_s=120.0)
 
     fates = [pair for comparison in comparisons for pair in comparison.list_fates().values()]
-    assert [(real.stopped, real.stuck) for real, _ in fates] == [(ours.stopped, ours.stuck) for _, ours in fates]
-    assert [real.waited for real, ours in fates if ours.waited] == [ours.waited for _, ours in fates if ours.waited]
+    assert [(real.stopped, real.stuck) for real, _ in fates] == [
+        (ours.stopped, ours.stuck) for _, ours in fates
+    ]
+    assert [real.waited for real, ours in fates if ours.waited] == [
+        ours.waited for _, ours in fates if ours.waited
+    ]
     assert all(any(getattr(real, name) for real, _ in fates) for name in ("moved", "waited", "stuck"))
     assert [len(c.real.drains) for c in comparisons] == [len(c.simulated.drains) for c in comparisons]
     # A busy machine only delays the real programs, so single events may be late but never early.

@@ -165,3 +165,10 @@ def test_the_command_prints_where_an_upgrade_blocks(tmp_path: Path) -> None:
     assert "default/keep-db" in CliRunner().invoke(app, command).stdout
     (block,) = json.loads(CliRunner().invoke(app, [*command, "--json"]).stdout)["maintenance"]["blocks"]
     assert (block["machine"], block["workload"], block["reason"]) == ("w1", "db", "budget")
+
+
+@pytest.mark.parametrize(("parallel", "is_outage"), [(2, False), (3, True)])
+def test_rebooting_every_worker_at_once_is_an_outage(parallel: int, is_outage: bool) -> None:
+    result = build_simulation(make_rack(), Fault.rolling_reboot(*WORKERS, at=100, parallel=parallel))
+    assert result.worker_outage.endswith(" 1 min") == is_outage
+    assert ("no downtime" in result.title) != is_outage

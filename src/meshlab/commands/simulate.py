@@ -77,6 +77,8 @@ def simulate(
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
     lines += describe_omitted(len(prediction.services) - len(displayed_services), "--json")
+    if worker_outage := result.worker_outage:
+        lines.insert(0, f"{worker_outage.capitalize()}.")
     if maintenance := prediction.maintenance:
         lines = [f"{experiment.name}: {maintenance.verdict}", *lines, *_format_maintenance(maintenance)]
     if result.coverage.missing:

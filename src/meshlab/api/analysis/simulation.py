@@ -18,6 +18,7 @@ from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
 from meshlab.parameters.overrides import with_file
 from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate.layers.objectives import measure_common_outage
 from meshlab.simulate.run.maintenance_outlook import (
     BlockOutlook,
     Interruption,
@@ -143,6 +144,15 @@ class Simulation(Result):
         return self._observed.apply_to(scenario) if self._observed else scenario
 
     @property
+    def worker_outage(self) -> str:
+        """For how long every worker is down or unreachable in the worst replicate; empty if one always works."""
+        workers = [machine.name for machine in self._topology.workers]
+        outage_s = max(measure_common_outage(timeline, workers) for timeline in self.prediction.timelines)
+        if not outage_s:
+            return ""
+        return f"every worker is down or unreachable for up to {units.humanize_duration(outage_s)}"
+
+    @property
     def title(self) -> str:
         services = self.prediction.services
         downtimes = [
@@ -151,16 +161,13 @@ class Simulation(Result):
             if forecast.p95
         ]
         degraded_names = [name for name, forecast in services.items() if forecast.degraded_p50]
-        if downtimes:
-            outcome = f"p95 downtime {format_name_list(downtimes, 3)}"
-        else:
-            outcome = "no downtime at p95" if services else "no services"
+        outages = [self.worker_outage, f"p95 downtime {format_name_list(downtimes, 3)}" if downtimes else ""]
+        outcome = "; ".join(filter(None, outages))
         if self.coverage.missing:
             outcome = (
-                f"{outcome}; otherwise {INCOMPLETE_IMPORT_OUTCOME}"
-                if downtimes
-                else INCOMPLETE_IMPORT_OUTCOME
+                f"{outcome}; otherwise {INCOMPLETE_IMPORT_OUTCOME}" if outcome else INCOMPLETE_IMPORT_OUTCOME
             )
+        outcome = outcome or ("no downtime at p95" if services else "no services")
         if maintenance := self.prediction.maintenance:
             return f"{self.scenario.name}: {maintenance.verdict}; {outcome}"
         return f"{self.scenario.name}: {outcome}" + (

@@ -199,7 +199,9 @@ class MaintenanceSimulation:
                 open_blocks[name] = Block(machine, "budget", name, refusal.budget, refusal.detail, now)
                 self.blocks.append(open_blocks[name])
                 self._record_event(machine, f"the budget {refusal.budget} blocks the drain of {machine}")
-            elif refusal.valid_until == FOREVER:  # an obstacle that stays explains more than a pod that is starting
+            elif (
+                refusal.valid_until == FOREVER
+            ):  # an obstacle that stays explains more than a pod that is starting
                 open_blocks[name].detail = refusal.detail
 
     def _wait_for_exits(

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Service
@@ -73,6 +74,23 @@ def summarize_services(
             [timeline.get_intervals(service) for timeline in timelines], horizon
         )
     return by_service
+
+
+def measure_common_outage(timeline: Timeline, components: Sequence[str]) -> float:
+    """Return the seconds in which none of the components serves; 0 if there are none."""
+    changes = sorted(
+        change
+        for name in components
+        for interval in timeline.get_intervals(name)
+        if not interval.state.serving
+        for change in ((interval.start, 1), (interval.end, -1))
+    )
+    down_counts = accumulate(step for _, step in changes)
+    return sum(
+        end - start
+        for down_count, ((start, _), (end, _)) in zip(down_counts, pairwise(changes), strict=False)
+        if down_count == len(components)
+    )
 
 
 def summarize_clients(timelines: Sequence[Timeline], horizon: float) -> dict[str, dict[str, ServiceOutlook]]:

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 BlockOutcome = Literal["cleared", "gave-up", "still-blocked"]
 _OUTCOMES_WORST_FIRST = ("still-blocked", "gave-up", "cleared")
 _COMPLETED_OUTCOMES = ("done", "forced")
+_DEFAULT_GRACE_S = 30.0
 _OBSTACLES = {
     "budget": "the disruption budget {budget} refuses to evict {workload}",
     "pod-terminating": "a pod of {workload} stays Terminating",
@@ -183,6 +184,13 @@ def list_maintenance_assumptions(topology: Topology) -> tuple[str, ...]:
         notes.append(
             f"The time to readiness of {join_truncated(names)} is estimated (parameter pod.start); "
             "set `startup` to state it."
+        )
+    if names := [
+        w.name for w in (*topology.workloads, *evicted_workloads) if w.grace_period > _DEFAULT_GRACE_S
+    ]:
+        notes.append(
+            f"The `grace-period` of {join_truncated(names)} is only an upper bound: the time that a pod takes to exit "
+            "is estimated (parameter pod.stop-exponent)."
         )
     return tuple(notes)
 

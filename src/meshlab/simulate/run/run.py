@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.gc_tuning import reduce_gc_frequency
 from meshlab.model.errors import InputError
 from meshlab.model.failover import failover_assumptions
+from meshlab.model.omissions import list_omissions
 from meshlab.model.scope import compute_scope
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.maintenance import list_operations
@@ -85,7 +86,7 @@ def simulate(
         )
     check_scenario(scenario, topology)
     scope = compute_scope(topology)
-    assumptions = failover_assumptions(topology)
+    assumptions = (*failover_assumptions(topology), *list_omissions(topology, "simulate"))
     if list_operations(scenario):
         assumptions += list_maintenance_assumptions(topology)
     if fail_not_ready:
