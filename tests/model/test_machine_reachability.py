@@ -14,9 +14,7 @@ from meshlab.model.reachability import can_never_connect
 from meshlab.model.spec import reference
 from meshlab.planning.explore import explore
 from meshlab.planning.latency import latency
-from meshlab.planning.report.answers import answers
-from meshlab.planning.report.chapters import verdict
-from meshlab.planning.report.chapters.sources import Sources
+from meshlab.planning.report import answers, capacity_plan
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.simulate import Scenario, compute_steady_state, simulate
@@ -83,11 +81,8 @@ def test_latency_without_route_is_infinite() -> None:
 
 def test_capacity_verdicts_fail_without_route() -> None:
     cluster = reference().without("kubespan", "discovery")
-    results = answers(cluster, samples=100)
-    sources = Sources(cluster, "apart")
-    for evaluate in (verdict.available, verdict.fast):
-        row = evaluate(results, sources)
-        assert row is not None and row[1] == (verdict.BAD,)
+    verdicts = {row[0]: row[1] for row in capacity_plan(answers(cluster, samples=100)).summary.list_rows()}
+    assert verdicts["Is it available?"] == verdicts["Is it fast enough?"] == "✖ no"
 
 
 def test_explore_rejects_isolated_worker() -> None:

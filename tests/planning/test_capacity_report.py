@@ -187,15 +187,15 @@ def test_summary_explains_capacity_shortfall() -> None:
     cluster = reference()
     tron = replace(cluster.workload("tron"), machines=("worker-2",))
     plan = capacity_plan(answers(cluster.with_component(tron), samples=200))
-    answer = {to_plain_text(row[0]): row for row in get_table_rows(plan, "Question by question")}
-    assert to_plain_text(answer["Is it big enough?"][1]) == "✖ no"
-    assert extract_values(to_plain_text(answer["Is it big enough?"][2])) == ["18.15", "worker-2", "16"]
+    answer = {row[0]: row for row in plan.summary.list_rows()}
+    assert answer["Is it big enough?"][1] == "✖ no"
+    assert extract_values(answer["Is it big enough?"][2]) == ["18.15", "worker-2", "16"]
 
 
 def test_summary_names_saturated_stage() -> None:
     plan = capacity_plan(answers(reference(), load=600.0, samples=200))
-    answer = {to_plain_text(row[0]): row for row in get_table_rows(plan, "Question by question")}
-    assert "chain node saturates at 383 " in to_plain_text(answer["Is it fast enough?"][2])
+    answer = {row[0]: row for row in plan.summary.list_rows()}
+    assert "chain node saturates at 383 " in answer["Is it fast enough?"][2]
     assert parse_page(html(plan)).ids
 
 
@@ -219,7 +219,7 @@ def test_spec_text_is_escaped(analysis: Answers) -> None:
 def test_search_section_follows_comparison(report: Report) -> None:
     titles = [section.title for section in report.sections]
     assert titles.index("Design search") == titles.index("Design comparison") + 1
-    table, _ = [b for b in report.sections[-2].blocks if isinstance(b, Table)]
+    table, _ = [b for b in report.sections[titles.index("Design search")].blocks if isinstance(b, Table)]
     assert [to_plain_text(row[0]) for row in table.rows] == ["today", "spare-workers=1"]
     assert to_plain_text(table.rows[1][-1]) == "recommended"
 
@@ -265,9 +265,12 @@ def test_progress_counts_every_step() -> None:
     other = {"far": apply_change(reference(), Change(distance=2.0))}
     answers(reference(), samples=100, changed=other, progress=lambda *step: updates.append(step))
     *steps, last = updates
-    assert [done for done, _, _ in steps] == list(range(len(steps)))
-    assert {count for _, count, _ in updates} == {len(steps)} and last == (len(steps), len(steps), "")
-    assert steps[0][2] == "latency of api-read" and steps[len(steps) // 2][2] == "far: latency of api-read"
+    completed = [done for done, _, _ in steps]  # a long step repeats its number
+    step_count = last[1]
+    assert completed == sorted(completed) and set(completed) == set(range(step_count))
+    assert {count for _, count, _ in updates} == {step_count} and last == (step_count, step_count, "")
+    assert steps[0][2] == "latency of api-read"
+    assert steps[completed.index(step_count // 2)][2] == "far: latency of api-read"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from meshlab.model import Topology
 from meshlab.planning.cost import monthly_cost
 from meshlab.planning.explore import EvaluatedDesign, default_search, explore
 from meshlab.planning.explore.dimensions import list_applicable_dimensions
-from meshlab.planning.explore.formatting import format_scope_notes
+from meshlab.planning.explore.formatting import format_design_row, format_scope_notes
 from meshlab.planning.latency import latency
 
 SAMPLES = 200
@@ -82,3 +82,13 @@ def test_a_large_cluster_keeps_the_fix_and_names_what_was_not_varied(monkeypatch
     assert fixed.design.topology == result.sizing.fix.apply(cluster)
     assert today.rejected and result.recommendation.design == fixed.design.name
     assert "masters" in result.to_dict()["omitted_dimensions"] and "masters" in format_scope_notes(result)[1]
+
+
+def test_failed_requests_are_shown_and_miss_a_latency_limit() -> None:
+    cluster = meshlab.reference()
+    for name in ("master-1", "master-2"):
+        cluster = cluster.update(name, not_ready=True)
+    result = cluster.explore(disk=["gp3"], max_latency={"api-write": "1s"}, samples=SAMPLES).exploration
+    assert result.to_dict()["designs"][0]["latency_p99_s"]["api-write"]["failing"] == 1
+    assert "100 % fail" in format_design_row(result.today, result)
+    assert "max-latency api-write" in {miss.constraint for miss in result.today.missed_limits}

@@ -7,8 +7,7 @@ import pytest
 from meshlab.model.spec import reference
 from meshlab.planning.explore import Exploration, explore, parse_limits
 from meshlab.planning.explore.formatting import count_rejections, format_recommendation, format_rejections
-from meshlab.planning.report import Answers, Table, answers, capacity_plan
-from meshlab.planning.report.document import to_plain_text
+from meshlab.planning.report import Answers, answers, capacity_plan
 
 MAX_LINE_LENGTH = 200
 """Two terminal lines, or three in a narrow terminal."""
@@ -83,6 +82,5 @@ def test_summary_flags_search_from_other_design(analysis: Answers) -> None:
 
 
 def build_summary_table(results: Answers, exploration: Exploration) -> dict[str, tuple[str, str]]:
-    section = capacity_plan(results, exploration=exploration).sections[0]
-    [table] = [block for block in section.blocks if isinstance(block, Table)]
-    return {to_plain_text(row[0]): (to_plain_text(row[1]), to_plain_text(row[2])) for row in table.rows}
+    rows = capacity_plan(results, exploration=exploration).summary.list_rows()
+    return {question: (mark, answer) for question, mark, answer in rows}

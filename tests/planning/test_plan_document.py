@@ -25,6 +25,9 @@ from meshlab.planning.report import (
     html,
     markdown,
 )
+from meshlab.planning.report.chapters.actions import MAX_ACTIONS
+from meshlab.planning.report.chapters.risks import rank_risks
+from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import to_plain_text
 from meshlab.planning.tables import SourceDocument, load_source_documents
 from meshlab.views.plots.plan_figures import availability_figure, cost_figure, latency_figure, runout_figure
@@ -58,29 +61,26 @@ def test_header_has_date_author_and_version(plan: Report, analysis: Answers) -> 
 def test_summary_leads_with_fix_gain_and_cost(
     plan: Report, exploration: Exploration, analysis: Answers
 ) -> None:
-    headroom, lead = plan.sections[0].blocks[:2]
-    assert isinstance(lead, Sentence) and lead.lead
-    assert to_plain_text(headroom.line).startswith(analysis.sizing.headroom.summary)
-    assert analysis.findings[0].fix[:30] in to_plain_text(lead.line)
-    assert f"{analysis.sizing.fix.description} ({analysis.sizing.fix.price})" in to_plain_text(lead.line)
+    answer, fix = plan.sections[0].blocks[:2]
+    assert isinstance(fix, Sentence) and fix.lead
+    assert to_plain_text(answer.line) == f"{analysis.sizing.headroom.answer}."
+    assert f"{analysis.sizing.fix.description} ({analysis.sizing.fix.price})" in to_plain_text(fix.line)
     [row] = [row for row in plan.sections[1].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
     assert "121 min" in to_plain_text(row[2])
     assert to_plain_text(row[3]) == f"{exploration.recommendation.buys.costs.mid:+,.0f}"
 
 
-def test_changes_list_errors_first_and_count_rest(plan: Report, analysis: Answers) -> None:
+def test_changes_list_fix_then_design_then_risks(plan: Report, analysis: Answers) -> None:
     section = plan.sections[1]
     assert section.title == "Recommended changes"
     [table] = [block for block in section.blocks if isinstance(block, Table)]
     rows = [[to_plain_text(cell) for cell in row] for row in table.rows]
-    errors = sum(f.severity == "error" for f in analysis.findings)
-    assert [row[0] for row in rows] == [str(n) for n in range(1, len(rows) + 1)]
-    assert rows[errors][1].lower() == analysis.sizing.fix.description.lower()
-    assert "spare-workers=1" in rows[errors + 1][1]
-    assert all(row[3] == "not priced" for row in rows[:errors])
-    assert any(row[1].startswith("Increase worker-1's memory within ") for row in rows)
-    omitted = sum(f.severity == "warning" for f in analysis.findings) + errors + 3 - len(rows)
-    assert f"; {omitted} more " in to_plain_text(table.caption)
+    assert [row[0] for row in rows] == [str(n) for n in range(1, MAX_ACTIONS + 1)]
+    assert rows[0][1].lower() == analysis.sizing.fix.description.lower()
+    assert "spare-workers=1" in rows[1][1]
+    assert analysis.findings[0].message in rows[2][2] and rows[2][3] == "not priced"
+    risks = rank_risks(analysis, Sources(analysis.topology, "reference.yaml"))
+    assert f"; {2 + len(risks) - MAX_ACTIONS} more " in to_plain_text(table.caption)
 
 
 def test_compared_design_becomes_priced_proposal(analysis: Answers) -> None:
@@ -107,8 +107,8 @@ def test_single_region_quorum_gets_warning(plan: Report, analysis: Answers) -> N
     [table] = [block for block in plan.sections[0].blocks if isinstance(block, Table)]
     rows = {to_plain_text(row[0]): row for row in table.rows}
     assert any(group.now.critical_components for group in analysis.advice)
-    assert to_plain_text(rows["Is a quorum safe?"][1]) == "▲ look at it"
-    text = to_plain_text(rows["Is a quorum safe?"][2])
+    assert to_plain_text(rows["Quorum is safe"][1]) == "▲ at risk"
+    text = to_plain_text(rows["Quorum is safe"][2])
     assert "any 1 of its 3 voters" in text and "loses quorum if us-east-1" in text
 
 

@@ -71,7 +71,7 @@ def test_status_symbol_matches_first_statement(cluster: Topology) -> None:
     for settings, symbol, first in (
         ({"months": 12}, "▲", "Monthly cost: at least"),
         ({}, "▲", "worker-1's memory runs out first"),
-        ({"growth": 4.0}, "✖", "worker-1's memory runs out first"),
+        ({"growth": 4.0}, "✖", "N+1 capacity ends on"),
         ({"load": 600.0}, "✖", "Overloaded: chain-rpc saturates"),
     ):
         panel.reset()

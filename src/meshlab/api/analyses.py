@@ -104,7 +104,7 @@ class Analyses(FailureMethods, LatencyMethods, PlanningMethods):
         samples: int = 20_000,
         seed: int = 0,
     ) -> CapacityReport:
-        """Answer all capacity-planning questions at once, and optionally write the plan with its sources.
+        """Find the N+1 date, its fix and the main risks, and optionally write the full plan with its sources.
 
         Parameters
         ----------

@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from html import escape
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model.suggestions import suggest_names
@@ -58,6 +57,7 @@ class Result(ABC):
         return text
 
     def _repr_html_(self) -> str:
+        from meshlab.reporting.html import render_message
         from meshlab.views.tables import Prose, Sheet
 
         frame = self._display_frame()
@@ -69,7 +69,7 @@ class Result(ABC):
             cells = cells.reset_index(list(range(1, cells.index.nlevels)))
         table = Sheet(cells.rename(columns=lambda name: str(name).replace("_", " ")))
         return (
-            f"<p><strong>{escape(self.title)}</strong></p>"
+            f"<p><strong>{render_message(self.title)}</strong></p>"
             + (table._repr_html_() if len(frame) else "")
             + (Prose(notes)._repr_html_() if notes else "")
         )

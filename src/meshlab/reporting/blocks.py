@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+
+CODE_SPAN_PATTERN = re.compile(r"`([^`\n]+)`")
+"""meshlab's messages put commands and spec keys in backticks."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +58,14 @@ class Sentence:
 
     line: Text
     lead: bool = False
+
+
+@dataclass(frozen=True)
+class ItemList:
+    """A list with bullets, or with numbers if it `is_ordered`."""
+
+    items: tuple[Text, ...]
+    is_ordered: bool = False
 
 
 @dataclass(frozen=True)
@@ -130,7 +142,7 @@ class Definitions:
     entries: tuple[tuple[str, str, Text], ...]
 
 
-Block = Sentence | Statement | Fact | Code | Table | Figure | Heading | Definitions
+Block = Sentence | ItemList | Statement | Fact | Code | Table | Figure | Heading | Definitions
 
 
 @dataclass(frozen=True)
@@ -148,7 +160,8 @@ class Document:
     """A complete report, as input to the HTML and Markdown writers.
 
     `cite` turns a citation (``file:line``) into a link, and `quotes` holds the text of the cited lines. `bases`
-    maps the provenance of each `Number` to the link that explains it.
+    maps the provenance of each `Number` to the link that explains it. With `has_code_spans`, text in backticks is
+    shown as code; a report that quotes logs must keep their backticks.
     """
 
     title: str
@@ -157,3 +170,4 @@ class Document:
     cite: Callable[[str], Link] = Link
     bases: Mapping[Basis, Link] = field(default_factory=dict)
     quotes: Mapping[str, str] = field(default_factory=dict)
+    has_code_spans: bool = False

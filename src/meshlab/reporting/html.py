@@ -7,15 +7,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
+from html import escape
 from itertools import groupby
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.model import sanitize
-from meshlab.reporting.blocks import Document, Text, get_fragments, to_plain_text
+from meshlab.reporting.blocks import CODE_SPAN_PATTERN, Document, Text, get_fragments, to_plain_text
 
 if TYPE_CHECKING:
     from jinja2 import Environment
+    from markupsafe import Markup
 
 _PACKAGE_DIR = Path(__file__).parents[1]
 _CSS_CLASS_BY_SYMBOL = {"●": "good", "▲": "look", "✖": "bad"}
@@ -72,6 +74,13 @@ def html_report(document: Document, figures: Mapping[str, bytes | str], kind: st
     )
 
 
+def render_message(text: str) -> Markup:
+    """Escape one of meshlab's messages, and show its text in backticks as code."""
+    from markupsafe import Markup
+
+    return Markup(CODE_SPAN_PATTERN.sub(r"<code>\1</code>", escape(sanitize.sanitize_text(text))))
+
+
 def _choose_cell_class(cell: Text) -> str:
     """Choose a cell's colour and line wrapping from its text."""
     text = to_plain_text(cell)
@@ -102,6 +111,7 @@ def _get_environment() -> Environment:
     environment.globals.update(asset=read_asset, Cell=Cell)
     environment.filters.update(
         plain=to_plain_text,
+        message=render_message,
         pieces=get_fragments,
         cell_class=_choose_cell_class,
         by_type=lambda blocks: groupby(blocks, lambda block: type(block).__name__),

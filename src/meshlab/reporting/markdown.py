@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import count, groupby
 from urllib.parse import quote
 
 from meshlab.model import sanitize
@@ -31,6 +31,15 @@ def _escape(text: str) -> str:
     return _SPECIAL_CHAR_PATTERN.sub(r"\\\1", sanitize.sanitize_text(re.sub(r"\s+", " ", text)))
 
 
+def _escape_around_code(text: str) -> str:
+    """Escape text but keep its code spans. A span that could end a table cell or look like HTML becomes text."""
+    parts = blocks.CODE_SPAN_PATTERN.split(sanitize.sanitize_text(re.sub(r"\s+", " ", text)))
+    return "".join(
+        f"`{part}`" if index % 2 and not re.search("[|<>]", part) else _escape(part)
+        for index, part in enumerate(parts)
+    )
+
+
 @dataclass(frozen=True)
 class _MarkdownWriter:
     document: blocks.Document
@@ -40,6 +49,9 @@ class _MarkdownWriter:
         match block:
             case blocks.Sentence():
                 return self.render_text(block.line)
+            case blocks.ItemList():
+                markers = (f"{number}." if block.is_ordered else "-" for number in count(1))
+                return "\n".join(f"{next(markers)} {self.render_text(item)}" for item in block.items)
             case blocks.Heading():
                 return f"### {_escape(block.text)}"
             case blocks.Statement():
@@ -95,7 +107,7 @@ class _MarkdownWriter:
 
     def render_fragment(self, fragment: str | blocks.Number | blocks.Link) -> str:
         if isinstance(fragment, str):
-            return _escape(fragment)
+            return _escape_around_code(fragment) if self.document.has_code_spans else _escape(fragment)
         link = self.document.bases[fragment.basis] if isinstance(fragment, blocks.Number) else fragment
         if link.url:
             return f"[{_escape(fragment.text)}]({link.url})"

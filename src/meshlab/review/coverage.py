@@ -36,6 +36,7 @@ def check_unreviewed_components(topology: Topology) -> Iterator[Finding]:
             "; ".join(topology.left_out[:_MAX_LISTED_ITEMS]) + _describe_remainder(topology)
             or "applications, load-balancers",
             "Set `fails` and `repair` on load balancers, and check `left-out` for missing dependencies.",
+            lacks_input=True,
         )
 
 

@@ -53,6 +53,7 @@ def check_api_public(topology: Topology) -> Iterator[Finding]:
             reason,
             "no `firewalls` entry lists these machines",
             f"Add the rules to `firewalls`. {TALOS_AWS_GUIDE} opens 6443 to the internet; do not copy that rule.",
+            lacks_input=True,
         )
     elif topology.control_plane and not public_rules:
         rules = [
@@ -119,6 +120,7 @@ def check_worker_firewall(topology: Topology) -> Iterator[Finding]:
             "no `firewalls` entry lists these machines",
             "Enable the Talos ingress firewall: NetworkDefaultActionConfig ingress: block, plus NetworkRuleConfig for "
             f"{join_names(ports)}. The kubespan and siderolink interfaces stay open.",
+            lacks_input=True,
         )
 
 
@@ -236,6 +238,7 @@ def check_wireguard_port_closed(topology: Topology) -> Iterator[Finding]:
             reason,
             "no `firewalls` entry lists these machines; a new AWS security group denies all inbound traffic",
             f"Allow UDP {port} from all peer addresses. {TALOS_AWS_GUIDE} incorrectly lists TCP.",
+            lacks_input=True,
         )
     firewalls = {
         firewall.name: firewall

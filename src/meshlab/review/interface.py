@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import asdict, dataclass, replace
+from dataclasses import field as dataclass_field
 from typing import Any, Literal, Protocol, Self
 
 from meshlab.model.components import Component, Machine
@@ -42,6 +43,8 @@ class Finding:
 
     ``error``: the design fails or loses data. ``warning``: a foreseeable event breaks it, or a value is unspecified.
     ``info``: a check passed, or the finding is advisory or based on assumed values.
+
+    With ``lacks_input``, the finding concerns something that the spec does not describe, and that may be in order.
     """
 
     rule: str
@@ -51,6 +54,7 @@ class Finding:
     why: str
     evidence: str
     fix: str
+    lacks_input: bool = dataclass_field(default=False, kw_only=True)
 
     def on(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
@@ -62,7 +66,7 @@ class Finding:
         if not assumed_fields:
             return self
         message = f"{self.message}; based on assumed values: {join_names(list(assumed_fields))}"
-        return replace(self, severity="info", message=message)
+        return replace(self, severity="info", message=message, lacks_input=True)
 
     def as_json(self) -> dict[str, Any]:
         """Return the finding as ``meshlab review --json`` prints it."""

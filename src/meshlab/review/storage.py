@@ -44,6 +44,7 @@ def check_disk_endurance_unknown(topology: Topology) -> Iterator[Finding]:
                     f"machines {name}: disks {join_names(unrated_disks) or 'are assumed'}: endurance",
                     "Set the disk's `endurance` to the terabytes written (TBW) in its data sheet, "
                     "and monitor the NVMe wear level.",
+                    lacks_input=True,
                 )
 
 
@@ -95,6 +96,7 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
             "A bring-up needs the size, and capacity checks cannot tell whether the data fits.",
             f"workloads {workload.name}: storage",
             "Set `storage` on the workload.",
+            lacks_input=True,
         )
     regions = {site.name for site in topology.sites if site.place == "aws-region"}
     instances = (machine for machine in topology.machines if machine.site in regions)
@@ -109,6 +111,7 @@ def check_volume_size_unstated(topology: Topology) -> Iterator[Finding]:
             "A bring-up on AWS needs the size, and cost estimates omit these volumes.",
             "machines: disks",
             "List a disk with `system: true` and its `size` for each instance.",
+            lacks_input=True,
         )
 
 

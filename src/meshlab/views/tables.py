@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from html import escape
 from typing import TYPE_CHECKING
 
 import pandas as pd
 
 from meshlab.model.units import humanize_bytes, humanize_duration
 from meshlab.reporting.blocks import to_plain_text
-from meshlab.reporting.html import html_table
+from meshlab.reporting.html import html_table, render_message
 
 if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.explain import Explanation
@@ -61,9 +60,9 @@ class Prose:
         bullets: list[tuple[str, list[str]]] = []
         for line in self.lines:
             if line.startswith(" ") and bullets:
-                bullets[-1][1].append(escape(line.strip()))
+                bullets[-1][1].append(str(render_message(line.strip())))
             else:
-                bullets.append((escape(line), []))
+                bullets.append((str(render_message(line)), []))
         items = "".join(f"<li>{text}{_render_sublist(subitems)}</li>" for text, subitems in bullets)
         return f'<ul style="max-width:60em">{items}</ul>'
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from html import escape
+from collections.abc import Sequence
 
 from meshlab.availability.exact.services import MINUTES_PER_YEAR
+from meshlab.model.sanitize import join_truncated
 from meshlab.planning.capacity import Resource, summarise_capacity
+from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.latency import Latency
-from meshlab.planning.report.chapters.demand import LIKELY
+from meshlab.planning.report.chapters.redundancy import describe_status
+from meshlab.planning.report.dates import NOTABLE_RISK
 from meshlab.planning.report.formatting import (
     DAYS,
     MOST_YEARS,
@@ -22,10 +25,12 @@ from meshlab.planning.report.formatting import (
 )
 from meshlab.planning.whatif import WhatIfResult
 from meshlab.planning.whatif.evaluator import COMPARISON_SAMPLES
-from meshlab.reporting.html import Cell, html_table
+from meshlab.reporting.html import Cell, html_table, render_message
 from meshlab.views.interval_bar import render_interval_bar
+from meshlab.views.shortlist import MAX_WORKLOADS
 
 _MAX_RESOURCE_ROWS = 5
+_MAX_LISTED_PROBLEMS = 2
 _SAMPLING_NOTE = (
     "Results use the same Monte Carlo samples as the capacity plan. "
     f"Latency changes are estimated from {COMPARISON_SAMPLES:,} of them; the exported plan uses all."
@@ -55,9 +60,16 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     capacity = summarise_capacity(result.fits, result.resources)
     statements = [(GOOD_SYMBOL, "All workloads fit today")]
     if capacity.short:
-        statements = [(BAD_SYMBOL, "Insufficient capacity: " + "; ".join(capacity.short))]
+        statements = [(BAD_SYMBOL, f"Insufficient capacity: {_join_problems(capacity.short)}")]
     elif capacity.unknown:
         statements = []
+    if headroom := result.headroom:
+        if headroom.status == "lost" and not capacity.short:
+            statements = []  # that the pods fit without a loss would read as a contradiction
+        symbol = {"lost": BAD_SYMBOL, "ends": BAD_SYMBOL, "unknown": WARNING_SYMBOL}.get(
+            headroom.status, GOOD_SYMBOL
+        )
+        statements.insert(bool(capacity.short), (symbol, headroom.answer))
     if result.first is not None:
         statements.append(_describe_exhaustion(result, result.first))
     saturated = [
@@ -67,6 +79,9 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     ]
     if saturated:
         statements.append((BAD_SYMBOL, "Overloaded: " + "; ".join(saturated)))
+    elif failing := [latency for latency in result.requests if latency.failing]:
+        shares = (f"{format_failure_share(latency.failing)} of {latency.request}" for latency in failing)
+        statements.append((BAD_SYMBOL, f"Requests fail: {join_truncated(shares, 4)}"))
     elif result.requests:
         slowest = max(
             (latency for latency in result.requests if latency.request != "kubectl-omni"),
@@ -82,24 +97,29 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     else:
         statements.append((GOOD_SYMBOL, price))
     if capacity.unknown and not capacity.short:  # after the known problems of the same severity
-        statements.append(
-            (WARNING_SYMBOL, "Workloads with known requirements fit. Unknown: " + "; ".join(capacity.unknown))
-        )
+        statements.append((WARNING_SYMBOL, f"Not checked: {_join_problems(capacity.unknown)}"))
     return statements
 
 
+def _join_problems(problems: Sequence[str]) -> str:
+    omitted_count = len(problems) - _MAX_LISTED_PROBLEMS
+    return "; ".join(problems[:_MAX_LISTED_PROBLEMS]) + (
+        f"; and {omitted_count:,} more" if omitted_count > 0 else ""
+    )
+
+
 def _describe_exhaustion(result: WhatIfResult, earliest: Resource) -> tuple[str, str]:
-    """Describe the first resource to run out. A risk within the horizon above `LIKELY` warns; above 50 % is bad."""
+    """Describe the first resource to run out. A `NOTABLE_RISK` within the horizon warns; over 50 % is bad."""
     text = (
         f"{earliest.subject}'s {earliest.resource} runs out first, in {years(earliest.days_left.mid)}; "
         f"probability of running out within {span(result.horizon)}: {share(earliest.within_horizon)}"
     )
     riskiest = max(result.resources, key=lambda resource: resource.within_horizon)
-    if riskiest.within_horizon > max(earliest.within_horizon, LIKELY):
+    if riskiest.within_horizon > max(earliest.within_horizon, NOTABLE_RISK):
         text += f" ({riskiest.subject}'s {riskiest.resource}: {share(riskiest.within_horizon)})"
     if riskiest.within_horizon > 0.5:
         return BAD_SYMBOL, text
-    if riskiest.within_horizon > LIKELY:
+    if riskiest.within_horizon > NOTABLE_RISK:
         return WARNING_SYMBOL, text
     return GOOD_SYMBOL, text
 
@@ -113,7 +133,7 @@ def render_result(result: WhatIfResult, baseline: WhatIfResult, *, show_bars: bo
     cells = "".join(f'<div style="margin:0 28px 12px 0">{table}</div>' for table in tables if table)
     return (
         '<p class="meshlab-answer" aria-live="polite" style="max-width:70em">'
-        f"{escape(get_status_symbol(result))} {escape(summarize_result(result))}</p>"
+        f"{get_status_symbol(result)} {render_message(summarize_result(result))}</p>"
         f'<div style="display:flex;flex-wrap:wrap;align-items:flex-start">{cells}</div>'
         f'<p style="opacity:.75;margin:0">{_LEGEND if show_bars else ""}{_SAMPLING_NOTE}</p>'
     )
@@ -124,11 +144,25 @@ def render_sections(
 ) -> dict[str, str]:
     """Return the HTML tables by section name. See `render_result` for the arguments."""
     return {
-        "room": _render_capacity(result, baseline, show_bars),
+        "room": _render_pools(result) + _render_capacity(result, baseline, show_bars),
         "requests": _render_latency(result, baseline, show_bars),
         "downtime": _render_availability(result, baseline, show_bars),
         "cost": _render_cost(result, baseline),
     }
+
+
+def _render_pools(result: WhatIfResult) -> str:
+    """Render the N+1 date of each node pool and the exceptions, unless the summary already has the only pool's."""
+    headroom = result.headroom
+    if headroom is None or (len(headroom.pools) <= 1 and not headroom.exceptions and not headroom.maxima):
+        return ""
+    rows = [
+        (pool.name, describe_status(pool), f"{pool.resource}, by {pool.limited_by}" if pool.resource else "")
+        for pool in headroom.pools
+    ]
+    table = html_table("meshlab-pools", "N+1 capacity by node pool", ["pool", "N+1 capacity", "limit"], rows)
+    notes = [*headroom.exception_lines, *([headroom.maxima.summary] if headroom.maxima else [])]
+    return table + "".join(f'<p style="max-width:36em">{render_message(note)}.</p>' for note in notes)
 
 
 def _render_capacity(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
@@ -178,6 +212,8 @@ def _render_latency(result: WhatIfResult, baseline: WhatIfResult, show_bars: boo
             _render_latency_bar(latency, baseline_latencies.get(latency.request)), show_bars
         )
         cause = f"✖ {latency.saturated} saturated" if latency.saturated else latency.dominant
+        if latency.failing and not latency.saturated:
+            cause = f"✖ {format_failure_share(latency.failing)} fail"
         rows.append(
             (latency.request, milliseconds(latency.p50.value), milliseconds(latency.p99.value), *bar, cause)
         )
@@ -206,7 +242,12 @@ def _render_latency_bar(latency: Latency, previous: Latency | None) -> str:
 
 def _render_availability(result: WhatIfResult, baseline: WhatIfResult, show_bars: bool) -> str:
     rows: list[tuple[str | Cell, ...]] = []
-    for name, service in result.services.items():
+    services = list(result.services.items())
+    caption = "Expected downtime"
+    if len(services) > MAX_WORKLOADS:
+        caption += f" of the worst {MAX_WORKLOADS} of {len(services):,} services"
+        services = sorted(services, key=lambda item: -item[1].unavailability)[:MAX_WORKLOADS]
+    for name, service in services:
         previous = baseline.services.get(name)
         low, high = (bound * MINUTES_PER_YEAR for bound in service.interval)
         bar = render_interval_bar(
@@ -222,7 +263,7 @@ def _render_availability(result: WhatIfResult, baseline: WhatIfResult, show_bars
         downtime = minutes_between(low, service.downtime_minutes_per_year, high)
         rows.append((name, downtime, *_make_bar_cells(bar, show_bars), main_cause))
     headings = ["service", "downtime per year", *(["0.1 to 1,000 min"] if show_bars else []), "main cause"]
-    return html_table("meshlab-downtime", "Expected downtime", headings, rows) if rows else ""
+    return html_table("meshlab-downtime", caption, headings, rows) if rows else ""
 
 
 def _render_cost(result: WhatIfResult, baseline: WhatIfResult) -> str:

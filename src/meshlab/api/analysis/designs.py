@@ -20,7 +20,6 @@ from meshlab.model.scope import (
     compute_scope,
 )
 from meshlab.planning.explore import Exploration, explore, formatting, parse_limits
-from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
 from meshlab.planning.explore.sizing import size_workers
 from meshlab.planning.progress import Progress
@@ -144,6 +143,7 @@ class Comparison(Result):
         exploration = self.exploration
         advice = formatting.format_recommendation(exploration.recommendation)
         return (
+            *formatting.format_scope_notes(exploration),
             *formatting.format_n_plus_one(exploration),
             *advice,
             *formatting.format_baseline_notes(exploration),
@@ -152,7 +152,7 @@ class Comparison(Result):
         )
 
     def to_frame(self) -> pd.DataFrame:
-        """Return one row per design. ``downtime_min_per_year`` sums the services that the choices affect."""
+        """Return one row per design. ``downtime_min_per_year`` sums all services, or is that of `service`."""
         exploration = self.exploration
         rows = []
         requests = list(exploration.today.measures.latency)
@@ -166,7 +166,7 @@ class Comparison(Result):
                 (
                     variant.design.name,
                     "recommended" if variant.design.name == self.recommended else verdict,
-                    MINUTES_PER_YEAR * sum(measures.downtime[name].point for name in exploration.services),
+                    variant.downtime_minutes,
                     *(measures.cost_mid, measures.exhaustion_quantile(0.5)),
                     *(
                         1000 * measures.latency[kind].p99 if kind in measures.latency else None
@@ -207,6 +207,8 @@ class WorkerSizing(Table):
         The first day without N+1 capacity at median growth; None if there is none before the horizon.
     fixed
         The cluster with the first change applied; None if no change is needed or none helps.
+    pools
+        The date and the fix of each node pool, earliest first.
     """
 
     def __init__(self, cluster: Topology, horizon: float, day: date) -> None:
@@ -214,14 +216,22 @@ class WorkerSizing(Table):
             self._sizing = sizing = size_workers(cluster, horizon=horizon, day=day, progress=bar.update)
         self.status = sizing.headroom.status
         self.date = sizing.headroom.date
+        self.pools = sizing.pools
         self.fixed = sizing.fix.apply(cluster) if sizing.fix else None
         rows = [
-            (option.description, option.monthly, option.cores, option.memory / 2**30)
+            (
+                option.description,
+                option.monthly,
+                option.cores,
+                option.memory / 2**30,
+                option.monthly is not None and bool(option.unpriced),
+            )
             for option in sizing.options
         ]
         columns = {
             "change": str,
             **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
+            "price_is_lower_bound": bool,
         }
         super().__init__(
             sizing.lines[0], build_frame(rows, columns), [f"{line}." for line in sizing.lines[1:]]

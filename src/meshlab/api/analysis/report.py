@@ -8,11 +8,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.api import arguments
-from meshlab.api.result import Result, Table, build_frame
+from meshlab.api.result import MAX_REPR_LENGTH, Result, Table, build_frame, shorten
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
 from meshlab.planning.report import Signed, answers, capacity_plan, document
+from meshlab.planning.report.chapters import actions
+from meshlab.planning.report.text import format_summary
+from meshlab.reporting.html import render
 from meshlab.views.links import Links
 from meshlab.views.plots.plan_files import WrittenPlan, check_output, write_plans
 from meshlab.views.progress_bar import NotebookProgressBar
@@ -22,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class CapacityReport(Result):
-    """A verdict per capacity-planning question. Returned by `Cluster.report`.
+    """The N+1 date, its fix, the main risks and a verdict per question. Returned by `Cluster.report`.
 
     `horizon` is in seconds, `growth` multiplies all growth rates, and `load` is in requests per second.
     `against` holds other designs to compare with, by label.
@@ -91,33 +94,38 @@ class CapacityReport(Result):
 
     @property
     def title(self) -> str:
-        return f"Capacity plan for {self._topology.name}"
+        return " ".join(map(document.to_plain_text, self._report.summary.headline))
 
     @property
     def notes(self) -> Sequence[str]:
-        notes = [f"{line}." for line in self.sizing.lines] if self.sizing else []
+        notes = [document.to_plain_text(line) for line in self._report.summary.details]
         if assumed_count := sum(len(component.gaps) for component in self._topology):
             notes.append(f"Values assumed rather than specified: {assumed_count}. See cluster.gaps.")
         return tuple(notes)
 
     def to_frame(self) -> pd.DataFrame:
-        """Return ``verdict`` and ``answer`` by question."""
-        return build_frame(self._extract_rows(0), dict.fromkeys(("question", "verdict", "answer"), str))
+        """Return ``verdict`` and ``answer`` by question, starting with N+1 capacity, its fix and the worst risk."""
+        return build_frame(
+            self._report.summary.list_rows(), dict.fromkeys(("question", "verdict", "answer"), str)
+        )
 
     def actions(self) -> Table:
         """Return the recommended changes, most urgent first."""
-        frame = build_frame(
-            self._extract_rows(1), {"priority": int, "action": str, "reason": str, "monthly_cost": str}
-        )
-        return Table("Recommended changes" if len(frame) else "No change is recommended", frame)
+        [section] = (section for section in self._report.sections if section.title == actions.TITLE)
+        tables = (block for block in section.blocks if isinstance(block, document.Table))
+        rows = ([document.to_plain_text(cell) for cell in row] for table in tables for row in table.rows)
+        frame = build_frame(rows, {"priority": int, "action": str, "reason": str, "monthly_cost": str})
+        return Table(actions.TITLE if len(frame) else "No change is recommended", frame)
 
-    def _extract_rows(self, section: int) -> list[list[str]]:
-        """Return the table rows of a report section as text. Section 0 has the verdicts, and 1 the actions."""
-        tables = (
-            block for block in self._report.sections[section].blocks if isinstance(block, document.Table)
-        )
-        return [[document.to_plain_text(cell) for cell in row] for table in tables for row in table.rows]
+    def __repr__(self) -> str:
+        lines = format_summary(self._report.summary)
+        for width in range(400, 0, -20):
+            text = "\n".join(shorten(line, width) for line in lines)
+            if len(text) <= MAX_REPR_LENGTH:
+                break
+        return text
 
     def _repr_html_(self) -> str:
         links = Links((path, "the full plan, with methods and sources") for path in self.files)
-        return super()._repr_html_() + (links._repr_html_() if self.files else "")
+        summary = render("views/plan_summary.html", summary=self._report.summary, notes=self.notes)
+        return summary + (links._repr_html_() if self.files else "")

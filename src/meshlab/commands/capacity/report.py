@@ -65,6 +65,7 @@ def report(
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.planning.reference_date import parse_date_option
     from meshlab.planning.report import Signed
+    from meshlab.planning.report.text import format_summary
     from meshlab.views.plots.plan_files import check_output
 
     check_output(output)
@@ -125,10 +126,10 @@ def report(
         "numbers": written_plan.numbers,
         "sources": len(written_plan.report.sources),
         "answer": written_plan.answer,
+        "risks": [risk.to_dict() for risk in written_plan.report.summary.risks],
         "n_plus_one": result.sizing and result.sizing.to_dict(),
     }
-    lines = [*result.sizing.lines, ""] if result.sizing else []
-    lines += [f"{question} {verdict}: {line}" for question, verdict, line in written_plan.answer]
+    lines = format_summary(written_plan.report.summary)
     print_result(
         document, as_json, "\n".join([*lines, "", *(f"wrote {path}" for path in written_plan.files)])
     )

@@ -25,6 +25,7 @@ from meshlab.planning.explore.measures import (
     SamplingCorrection,
     TailLatency,
     apply_correction,
+    list_summed_services,
 )
 from meshlab.planning.explore.pareto import compute_objectives, find_dominators
 from meshlab.planning.explore.recommendation import Recommendation, recommend
@@ -250,7 +251,7 @@ def explore(
         )
     steps.end()
     baseline_index = next((i for i, design in enumerate(designs) if design.refinement), 0)
-    services = (service,) if service else tuple(coarse_metrics.downtime)
+    services = (service,) if service else list_summed_services(topology)
     front, dominated_by = _find_pareto_front(designs, design_metrics, violations, services, baseline_index)
     evaluated_designs = tuple(
         EvaluatedDesign(
@@ -346,7 +347,7 @@ def _validate_latency_limits(measures: DesignMetrics, constraints: Limits) -> No
 
 
 def _latency_to_dict(latency: TailLatency) -> dict[str, Any]:
-    """Return a p99 (None if infinite), the share of failed requests if any and, under load, the maximum request rate."""
+    """Return a p99 (None if infinite), any share of failed requests and, under load, the maximum request rate."""
     data: dict[str, Any] = {
         "value": _infinity_to_none(latency.p99),
         "low": _infinity_to_none(latency.low),

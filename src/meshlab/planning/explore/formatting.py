@@ -94,7 +94,7 @@ def _format_p99(latency: TailLatency) -> str:
     if latency.saturated:
         return f"saturates at {latency.most:,.0f} requests/s"
     if not latency.is_finite:
-        return "all fail"
+        return f"{format_failure_share(latency.failing)} fail"
     failures = f" ({format_failure_share(latency.failing)} fail)" if latency.failing else ""
     return humanize_duration(latency.p99) + failures
 
@@ -164,13 +164,13 @@ def _format_time_left(metrics: DesignMetrics) -> str:
 
 
 def format_n_plus_one(exploration: Exploration) -> list[str]:
-    """Return when N+1 capacity ends, the cheapest fix and the next two options."""
-    if exploration.sizing is None:
+    """Return when N+1 capacity ends, the cheapest fix, the next two options and the result of each node pool."""
+    if (sizing := exploration.sizing) is None:
         return []
-    return [
-        *exploration.sizing.lines,
-        *(f"  or {option.description} ({option.price})" for option in exploration.sizing.options[1:3]),
-    ]
+    lines = sizing.lines
+    end_of_fix = 1 + len(sizing.fix_lines)
+    options = (f"  or {option.description} ({option.price})" for option in sizing.options[1:3])
+    return [*lines[:end_of_fix], *options, *lines[end_of_fix:]]
 
 
 def format_recommendation(recommendation: Recommendation) -> list[str]:

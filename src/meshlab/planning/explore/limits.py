@@ -17,7 +17,6 @@ from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DesignMetr
 MINUTES_PER_YEAR = 525_960.0
 CONFIDENCE = 0.9
 """The required probability that no resource runs out within the horizon."""
-_P99_TAIL = 0.01
 
 
 @dataclass(frozen=True)
@@ -217,9 +216,12 @@ def _check_limits(
     for kind, limit in constraints.latency.items():
         if measures.latency[kind].saturated:
             continue  # already reported as an overload
-        if (failing := measures.latency[kind].failing) > _P99_TAIL:
-            reason = f"{failing:.1%} of {kind} requests fail, so no p99 is within {humanize_duration(limit)}"
-            yield failing / _P99_TAIL, ConstraintViolation(f"max-latency {kind}", failing, _P99_TAIL, reason)
+        if not measures.latency[kind].is_finite:
+            failing = measures.latency[kind].failing
+            reason = (
+                f"{failing:.1%} of {kind} requests fail, so the p99 is not within {humanize_duration(limit)}"
+            )
+            yield failing / 0.01, ConstraintViolation(f"max-latency {kind}", failing, 0.01, reason)
             continue
         value = measures.latency[kind].p99
         reason = (

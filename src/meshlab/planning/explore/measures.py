@@ -6,6 +6,7 @@ compared sample by sample.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import date
@@ -16,7 +17,6 @@ from meshlab.model import MachineGroup, Topology
 from meshlab.planning.capacity.forecast import find_first_exhausted
 from meshlab.planning.cost.bill import sample_monthly_total
 from meshlab.planning.cost.price_sampling import PriceSampler
-from meshlab.planning.latency.hops import Latency, latency_of
 from meshlab.planning.latency.requests import NoSuchRequest, walk
 from meshlab.planning.sampling import GrowthSampler
 from meshlab.planning.tables import load_growth_table
@@ -34,13 +34,26 @@ LATENCY_BATCHES = 20
 """Latency samples are split into this many batches to estimate the interval of a difference between designs."""
 
 
+def list_summed_services(topology: Topology) -> tuple[str, ...]:
+    """Return the services whose downtime adds up to that of the design.
+
+    These are all services. Workloads that provide one service together, such as Ceph monitors, count once.
+    """
+    repeated_names = {
+        workload.name
+        for workload in topology.applications
+        if topology.platform.get_group(workload).name != workload.name
+    }
+    return tuple(name for name in topology.service_names if name not in repeated_names)
+
+
 @dataclass(frozen=True)
 class TailLatency:
     """The p99 latency of one request type in seconds, with its 95 % interval.
 
     `blocks` holds the p99 of each sample batch. Latency is measured at `load` requests per second. Above the
     maximum rate, `most`, it is infinite, and ``saturated`` names the first stage of the request path that
-    cannot keep up. ``failing`` is the share of requests that fail; the p99 is that of the others.
+    cannot keep up. ``failing`` is the share of requests that fail; they count as infinitely slow.
     """
 
     p99: float
@@ -54,7 +67,7 @@ class TailLatency:
 
     @property
     def is_finite(self) -> bool:
-        """Whether the design serves the request at all, and sustains the load."""
+        """Whether the design sustains the load, and serves at least 99 % of the requests."""
         return self.p99 < float("inf")
 
 
@@ -156,12 +169,16 @@ def apply_correction(correction: SamplingCorrection, metrics: DesignMetrics) -> 
 
 def _correct_latency(latency: TailLatency, precise: TailLatency, coarse: TailLatency) -> TailLatency:
     """Apply the correction, clamped at zero. Skip it if any of the three latencies is infinite."""
+    if (latency.p99, latency.failing) == (coarse.p99, coarse.failing) and not precise.is_finite:
+        return replace(precise, blocks=latency.blocks)
     if not (latency.is_finite and precise.is_finite and coarse.is_finite):
         return latency
     p99, low, high = (
         max(0.0, getattr(latency, name) + getattr(precise, name) - getattr(coarse, name))
         for name in ("p99", "low", "high")
     )
+    if math.inf in (latency.high, precise.high, coarse.high):  # nearly 1 % of the requests fail
+        high = math.inf
     failing = precise.failing if latency.failing == coarse.failing else latency.failing
     return replace(latency, p99=p99, low=low, high=high, failing=failing)
 
@@ -249,9 +266,9 @@ class DesignMeasurer:
         if path.saturated:
             infinite = np.full(LATENCY_BATCHES, np.inf)
             return TailLatency(np.inf, np.inf, np.inf, infinite, self.load, path.most, path.saturated)
-        latency: Latency = latency_of(kind, self.load, path.hops, most=path.most, saturated="", method="")
-        total = np.sum([hop.seconds for hop in path.hops], axis=0)
-        served = total[np.isfinite(total)]
+        latency = path.summarize()
+        total = path.sum_hops()
+        served = total[np.isfinite(total)]  # so that the differences between batches stay finite
         batch_p99s = np.array(
             [
                 np.quantile(batch, 0.99) if batch.size else latency.p99.value

@@ -1,4 +1,7 @@
-"""The capacity plan as a report: from a design's answers to a page in which every number names its basis."""
+"""The capacity plan: a report in which every number links to its method and sources.
+
+Start with `answers`, which runs the analyses, and `capacity_plan`, which builds the sections in `chapters/`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Everything that a capacity plan asks of one design, answered once."""
+"""Run the analyses that a capacity plan reports on."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
+from meshlab.planning.explore.measures import list_summed_services
 from meshlab.planning.progress import Progress, StepCounter, with_ticks
 from meshlab.planning.reference_date import today
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
@@ -27,11 +28,13 @@ if TYPE_CHECKING:
 TWO_YEARS = 730 * 86_400.0
 STEPS = 56
 """How many times `answers` calls ``tick`` for each design."""
+_ANALYSIS_COUNT = 9
+"""The number of progress steps for one design, besides one per request type."""
 
 
 @dataclass(frozen=True)
 class Answers:
-    """What the models say of one design; times in seconds unless they are named otherwise."""
+    """The results of all analyses of one design. `horizon` is in seconds; `changed` holds other designs by name."""
 
     topology: Topology
     horizon: float
@@ -54,6 +57,23 @@ class Answers:
     sizing: Sizing | None = None
     losses: tuple[Loss, ...] = ()
 
+    @property
+    def downtime_minutes(self) -> float:
+        """The yearly downtime, summed over all services."""
+        return sum(
+            self.services[name].downtime_minutes_per_year for name in list_summed_services(self.topology)
+        )
+
+    @property
+    def services_down(self) -> list[str]:
+        """The services that are unavailable without any further failure."""
+        return [name for name, service in self.services.items() if service.unavailability == 1]
+
+    @property
+    def has_chain_nodes(self) -> bool:
+        """Whether the design runs a blockchain node."""
+        return any(not workload.group for workload in self.topology.workloads)
+
 
 def answers(
     topology: Topology,
@@ -68,42 +88,44 @@ def answers(
     progress: Progress | None = None,
     tick: Callable[[], None] | None = None,
 ) -> Answers:
-    """Gives the answers to every question of a capacity plan.
+    """Run every analysis that a capacity plan reports on.
 
     Parameters
     ----------
     horizon
-        Seconds from today that the plan has to last.
+        The planning period in seconds.
     growth
-        How many times as fast as the table's everything grows.
+        A factor for all growth rates.
     load
-        Requests a second of each kind, one kind at a time.
+        Requests per second, for one request type at a time.
     samples, seed
-        Worlds; the same seed gives the same bits.
+        Monte Carlo sample count and seed.
     day
-        The day of the plan, to which sizes have grown since they were read; today where none is given.
+        The date to which data sizes are projected (default: today).
     changed
-        Other designs to hold beside it, by what they change.
+        Other designs to compare with, by name.
     progress
-        Called before each question with how many are answered, how many there are, and which comes next.
+        Called before each analysis with the number completed, the total and its name.
     tick
         Called without arguments as the work advances, `STEPS` times for each design.
     """
     from meshlab.planning.latency import REQUESTS
 
-    others = changed or {}
+    other_designs = changed or {}
     if tick is not None:
-        progress = with_ticks(progress, tick, STEPS * (1 + len(others)))
-    steps = StepCounter((len(REQUESTS) + len(_QUESTIONS)) * (1 + len(others)), progress)
-    asked = _Asked(horizon, growth, load, samples, seed, day or today())
-    found = _answered(topology, asked, steps, "")
-    beside = {name: _answered(other, asked, steps, f"{name}: ") for name, other in others.items()}
+        progress = with_ticks(progress, tick, STEPS * (1 + len(other_designs)))
+    steps = StepCounter((len(REQUESTS) + _ANALYSIS_COUNT) * (1 + len(other_designs)), progress)
+    settings = _Settings(horizon, growth, load, samples, seed, day or today())
+    results = _analyse(topology, settings, steps, "")
+    other_results = {
+        name: _analyse(other, settings, steps, f"{name}: ") for name, other in other_designs.items()
+    }
     steps.end()
-    return replace(found, changed=beside)
+    return replace(results, changed=other_results)
 
 
 @dataclass(frozen=True)
-class _Asked:
+class _Settings:
     horizon: float
     growth: float
     load: float
@@ -112,22 +134,8 @@ class _Asked:
     day: date
 
 
-_QUESTIONS = (
-    "review",
-    "availability",
-    "commit latency",
-    "capacity",
-    "N+1",
-    "forecast",
-    "recovery",
-    "cost",
-    "quorums",
-)
-
-
-def _answered(topology: Topology, asked: _Asked, steps: StepCounter, which: str) -> Answers:
+def _analyse(topology: Topology, settings: _Settings, steps: StepCounter, step_prefix: str) -> Answers:
     from meshlab.availability import availability
-    from meshlab.model.scheduling import n_plus_one
     from meshlab.planning.advise import advise
     from meshlab.planning.capacity import fits, recoveries
     from meshlab.planning.cost import monthly_cost
@@ -136,53 +144,43 @@ def _answered(topology: Topology, asked: _Asked, steps: StepCounter, which: str)
     from meshlab.planning.report.dates import runouts
     from meshlab.review import review
 
-    samples = asked.samples
-    seed = asked.seed
+    sampling: dict[str, Any] = {"samples": settings.samples, "seed": settings.seed}
+    period: dict[str, Any] = {"horizon": settings.horizon, "day": settings.day, "growth": settings.growth}
     requests = []
     for kind in REQUESTS:
-        steps.begin(f"{which}latency of {kind}")
+        steps.begin(f"{step_prefix}latency of {kind}")
         with suppress(NoSuchRequest):
-            requests.append(latency(topology, kind, load=asked.load, samples=samples, seed=seed))
-    questions: dict[str, Callable[[], Any]] = {
-        "review": lambda: review(topology),
-        "availability": lambda: availability(topology, seed=seed),
-        "commit latency": lambda: {
-            g.name: commit_latency(topology, g.name, samples=samples, seed=seed) for g in topology.raft_groups
-        },
-        "capacity": lambda: fits(topology, asked.day),
-        "N+1": lambda: size_workers(
-            topology, horizon=asked.horizon, day=asked.day, growth=asked.growth, seed=seed
-        ),
-        "forecast": lambda: runouts(
-            topology, horizon=asked.horizon, growth=asked.growth, samples=samples, seed=seed, day=asked.day
-        ),
-        "recovery": lambda: recoveries(topology, samples=samples, seed=seed),
-        "cost": lambda: monthly_cost(topology, samples=samples, seed=seed),
-        "quorums": lambda: advise(topology, topology.not_ready),
-    }
-    found: dict[str, Any] = {}
-    for name in _QUESTIONS:
-        steps.begin(f"{which}{name}")
-        found[name] = questions[name]()
-    *bill, total = found["cost"]
+            requests.append(latency(topology, kind, load=settings.load, **sampling))
+    steps.begin(f"{step_prefix}N+1")
+    sizing = size_workers(topology, seed=settings.seed, progress=steps.report_substep, **period)
+    steps.begin(f"{step_prefix}review")
+    findings = review(topology)
+    steps.begin(f"{step_prefix}availability")
+    services = availability(topology, seed=settings.seed)
+    steps.begin(f"{step_prefix}commit latency")
+    commits = {group.name: commit_latency(topology, group.name, **sampling) for group in topology.raft_groups}
+    steps.begin(f"{step_prefix}capacity")
+    machine_fits = fits(topology, settings.day)
+    steps.begin(f"{step_prefix}forecast")
+    forecasts = runouts(topology, **period, **sampling)
+    steps.begin(f"{step_prefix}recovery")
+    recovery_times = recoveries(topology, **sampling)
+    steps.begin(f"{step_prefix}cost")
+    *bill, total = monthly_cost(topology, **sampling)
+    steps.begin(f"{step_prefix}quorums")
     return Answers(
         topology=topology,
-        horizon=asked.horizon,
-        growth=asked.growth,
-        load=asked.load,
-        samples=asked.samples,
-        seed=asked.seed,
-        day=asked.day,
-        findings=found["review"],
-        services=found["availability"],
+        **vars(settings),
+        findings=findings,
+        services=services,
         requests=tuple(requests),
-        commits=found["commit latency"],
-        fits=found["capacity"],
-        runouts=found["forecast"],
-        recoveries=found["recovery"],
+        commits=commits,
+        fits=machine_fits,
+        runouts=forecasts,
+        recoveries=recovery_times,
         bill=tuple(bill),
         total=total,
-        advice=found["quorums"],
-        sizing=found["N+1"],
-        losses=n_plus_one(topology),
+        advice=advise(topology, topology.not_ready),
+        sizing=sizing,
+        losses=sizing.losses,
     )

@@ -1,18 +1,31 @@
-"""A capacity plan made of its answers: which sections, in which order."""
+"""Assemble a capacity plan from the results of the analyses."""
 
 from __future__ import annotations
 
 from meshlab.planning.explore import Exploration
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import demand, money, redundancy, standing
-from meshlab.planning.report.chapters.conclusion import conclusion, decision, proposals
-from meshlab.planning.report.chapters.methods import METHODS
-from meshlab.planning.report.chapters.searched import searched
-from meshlab.planning.report.chapters.signed import Signed, unsigned
+from meshlab.planning.report.chapters import (
+    actions,
+    availability,
+    capacity,
+    comparison,
+    cost,
+    findings,
+    latency,
+    recovery,
+    redundancy,
+    search,
+    summary,
+)
+from meshlab.planning.report.chapters.methods import select_methods
+from meshlab.planning.report.chapters.risks import rank_risks
+from meshlab.planning.report.chapters.signed import Signed, format_unsigned_header
 from meshlab.planning.report.chapters.sources import Sources
-from meshlab.planning.report.chapters.verdict import verdict
 from meshlab.planning.report.document import Figure, Line, Number, Report, Section, Sentence, numbered
+
+MAX_DRAWN_MACHINES = 100
+"""The diagram of a larger cluster would show only a small part of it."""
 
 
 def capacity_plan(
@@ -23,78 +36,88 @@ def capacity_plan(
     exploration: Exploration | None = None,
     signed: Signed | None = None,
 ) -> Report:
-    """Gives the capacity plan of a design.
+    """Return the capacity plan of a design.
 
     Parameters
     ----------
     a
-        What the models say (`answers`).
+        The results of the analyses, from `answers`.
     design
-        What the design is called: the name of its file. By default the topology's name.
+        The name under which the spec is cited, usually its file name. By default, the topology's name.
     note
-        What is changed of it, in words.
+        A description of how the design differs from that file.
     exploration
-        A search over designs, not only those named; it stands after the changes.
+        A design search to include.
     signed
-        The plan's day and author, for its head.
+        The date and author for the header.
     """
-    s = Sources(a.topology, design or a.topology.name)
-    todo = proposals(a, s, exploration)
-    sections = [
-        verdict(a, s, decision(todo), exploration),
-        conclusion(todo, s),
-        drawn(a, s),
-        redundancy.section(a, s),
-        standing.availability(a, s),
-        demand.latency(a, s),
-        demand.room(a, s),
-        demand.recovery(a, s),
-        money.cost(a, s),
-        standing.margin(a, s),
-        standing.review(a, s),
-        money.changes(a, s),
-        searched(exploration, s) if exploration else None,
-        demand.limits(a.topology, s),
-    ]
-    made = tuple(section for section in sections if section)
-    subtitle = asked(a, s, note)
-    used = {basis.method for basis in Report("", subtitle, made, {}, {}).bases()}
-    methods = {key: method for key, method in METHODS.items() if key in used}
-    head = signed.line() if signed else unsigned()
-    return Report(f"Capacity plan: {a.topology.name}", subtitle, made, methods, s.cited, head)
+    results = a
+    sources = Sources(results.topology, design or results.topology.name, results.day)
+    risks = rank_risks(results, sources)
+    opening = summary.summarise(results, sources, exploration, risks)
+    candidates = (
+        summary.build_section(opening),
+        actions.build_section(results, sources, exploration, risks),
+        redundancy.build_section(results, sources),
+        capacity.build_section(results, sources),
+        cost.build_section(results, sources),
+        comparison.build_section(results, sources),
+        search.build_section(exploration, sources) if exploration else None,
+        availability.build_section(results, sources),
+        availability.build_quorum_section(results, sources),
+        latency.build_section(results, sources),
+        recovery.build_section(results, sources),
+        _build_design_section(results, sources),
+        findings.build_review_section(results, sources),
+        findings.build_limitations_section(results, sources),
+        findings.build_missing_input_section(results, sources),
+    )
+    sections = tuple(section for section in candidates if section)
+    subtitle = _describe_settings(results, sources, note)
+    used_methods = {basis.method for basis in Report("", subtitle, sections, {}, {}).bases()}
+    return Report(
+        f"Capacity plan: {results.topology.name}",
+        subtitle,
+        sections,
+        select_methods(used_methods),
+        sources.cited,
+        signed.line() if signed else format_unsigned_header(),
+        opening,
+    )
 
 
-def asked(a: Answers, s: Sources, note: str) -> Line:
-    """What the plan was asked for."""
-    horizon = formatting.span(a.horizon)
-    basis = s.basis("asked", s.asked("horizon", horizon))
-    worlds = s.basis("asked", s.asked("samples and seed", f"{a.samples:,} samples, seed {a.seed}"))
-    told = numbered(f", changed: {note}", s.basis("asked", s.asked("changes", note))) if note else ()
+def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
+    horizon = formatting.span(results.horizon)
+    sampling = sources.cite_setting("samples and seed", f"{results.samples:,} samples, seed {results.seed}")
+    changes: Line = ()
+    if note:
+        changes = numbered(
+            f", changed: {note}", sources.basis("asked", sources.cite_setting("changes", note))
+        )
     return (
-        s.design,
-        *told,
+        sources.design,
+        *changes,
         ", planning horizon ",
-        Number(horizon, basis),
-        ", ",
-        Number(f"{a.samples:,} Monte Carlo samples", worlds),
-        " (seed ",
-        Number(str(a.seed), worlds),
-        "). Each number links to its method and sources.",
+        Number(horizon, sources.basis("asked", sources.cite_setting("horizon", horizon))),
+        *numbered(
+            f", {results.samples:,} Monte Carlo samples (seed {results.seed}).",
+            sources.basis("asked", sampling),
+        ),
     )
 
 
-def drawn(a: Answers, s: Sources) -> Section:
-    """What the design is, in one sentence and a picture."""
-    t = a.topology
-    counted = s.basis("asked", s.stated("components", f"{len(t.components)} components"))
-    masters = len(t.control_plane)
-    workers = len(t.workers)
-    line: Line = (
-        Number(formatting.counted(masters, "control-plane node"), counted),
-        " and ",
-        Number(formatting.counted(workers, "worker"), counted),
-        f" in {', '.join(site.name for site in t.sites)}, running ",
-        Number(formatting.counted(len(t.all_workloads), "workload"), counted),
-        ".",
+def _build_design_section(results: Answers, sources: Sources) -> Section:
+    topology = results.topology
+    text = (
+        f"{formatting.counted(len(topology.control_plane), 'control-plane node')} and "
+        f"{formatting.counted(len(topology.workers), 'worker')} "
+        f"in {formatting.join_names([site.name for site in topology.sites])}, "
+        f"running {formatting.counted(len(topology.all_workloads), 'workload')}."
     )
-    return Section("Cluster design", (Sentence(line), Figure("design", ("Machines and network links",))))
+    basis = sources.get_count_basis()
+    if len(topology.machines) > MAX_DRAWN_MACHINES:
+        text += " The diagram is left out for a cluster of this size; `meshlab show --format png` draws it."
+        return Section("Cluster design", (Sentence(numbered(text, basis)),))
+    return Section(
+        "Cluster design", (Sentence(numbered(text, basis)), Figure("design", ("Machines and network links",)))
+    )

@@ -10,6 +10,7 @@ from meshlab.planning.report.document import Report, Table, to_plain_text
 # Current wording: released wording, by which users' notebooks select tables.
 _RELEASED = {
     "Key results; each number links": "Question by question; each number leads",
+    "Each single loss today": "Each single loss at today's requests",
     "Highest priority first": "In this order",
     "per year, with p05 to p95 intervals": "in a year, with what is not known of the rates",
     "Minimal cut sets": "The smallest sets of failures that take each service, the likeliest first",
@@ -31,13 +32,14 @@ _RELEASED = {
 
 def find_table(plan: Report, prefix: str) -> Table:
     """Return the first table whose current or released caption starts with `prefix`."""
-    tables = {
-        to_plain_text(b.caption): b for one in plan.sections for b in one.blocks if isinstance(b, Table)
-    }
+    blocks = (block for section in plan.sections for block in section.blocks)
+    tables = {to_plain_text(block.caption): block for block in blocks if isinstance(block, Table)}
     for caption, table in tables.items():
-        released = re.sub("|".join(_RELEASED), lambda found: _RELEASED[found[0]], caption)
+        released = re.sub("|".join(_RELEASED), lambda match: _RELEASED[match[0]], caption)
         if caption.startswith(prefix) or released.startswith(
             prefix.replace("workloads ask for", "workloads take")
         ):
             return table
-    raise UnknownComponent(prefix, list(tables), "table")
+    # The error lists at most 20 names, so drop the qualifiers that make similar captions differ.
+    short_captions = dict.fromkeys(re.split(r"[,;:]| of | that ", caption)[0] for caption in tables)
+    raise UnknownComponent(prefix, list(short_captions)[:20], "table")

@@ -1,4 +1,4 @@
-"""The date at which a resource is used up, as a distribution, the soonest first."""
+"""The distribution of the date on which each resource runs out."""
 
 from __future__ import annotations
 
@@ -7,14 +7,17 @@ from datetime import date
 
 from meshlab.model import Topology
 from meshlab.planning.capacity import Resource
-from meshlab.planning.capacity.forecast import sample_forecasts
+from meshlab.planning.capacity.forecast import iter_sampled_forecasts
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
 from meshlab.planning.whatif.growth import scale_days_left, scale_forecast
+
+NOTABLE_RISK = 0.05
+"""A resource is at risk if it runs out within the horizon with a higher probability than this."""
 
 
 @dataclass(frozen=True)
 class Runout:
-    """A resource, and when it is used up: days at 10, 50 and 90 %; infinite for never."""
+    """A resource, and the 10th, 50th and 90th percentile of the days until it runs out. Infinity means never."""
 
     resource: Resource
     p10: float
@@ -31,14 +34,12 @@ def runouts(
     seed: int = 0,
     day: date | None = None,
 ) -> tuple[Runout, ...]:
-    """Gives every limited resource with the distribution of its date, the soonest first."""
-    found = [
+    """Return when each limited resource runs out, soonest first."""
+    results = (
         Runout(
-            scale_forecast(one, horizon=horizon, growth=growth),
-            *(scale_days_left(days, growth) for days in one.quantiles(0.1, 0.5, 0.9)),
+            scale_forecast(forecast, horizon=horizon, growth=growth),
+            *(scale_days_left(days, growth) for days in forecast.quantiles(0.1, 0.5, 0.9)),
         )
-        for one in sample_forecasts(topology, samples=samples, seed=seed, day=day)
-    ]
-    return tuple(
-        sorted(found, key=lambda r: (r.resource.days_left.mid, r.resource.subject, r.resource.resource))
+        for forecast in iter_sampled_forecasts(topology, samples, seed, day)
     )
+    return tuple(sorted(results, key=lambda item: (item.p50, item.resource.subject, item.resource.resource)))

@@ -6,11 +6,14 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from meshlab.planning.report.consequences import Consequence
 from meshlab.planning.tables import SourceDocument
 from meshlab.reporting.blocks import (
     Basis,
     Block,
     Figure,
+    Heading,
+    ItemList,
     Line,
     Number,
     Section,
@@ -21,14 +24,35 @@ from meshlab.reporting.blocks import (
     to_plain_text,
 )
 
-__all__ = ["Basis", "Block", "Figure", "Line", "Number", "Section", "Sentence", "Table", "to_plain_text"]
+__all__ = [
+    "Basis",
+    "Block",
+    "Figure",
+    "Heading",
+    "ItemList",
+    "Line",
+    "Number",
+    "Section",
+    "Sentence",
+    "Table",
+    "to_plain_text",
+]
 
-_NUMBER = re.compile(
-    r"(?P<name>[Nn]\+1|\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
+_NUMBER_PATTERN = re.compile(
+    r"(?P<name>`[^`]*`|[Nn]\+1|\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
     r"|\d{4}-\d\d-\d\d|(?<![\w.\-/])\d(?:[\d,.]*\d)?(?:[a-zA-Z]+|\s?%)?"
 )
-"""A number in running text, with the unit that is written to it; digits inside a name (worker-3, p95), of an address
-(10.0.0.0/8) or of a setting (min = max = 1, masters=5) are none."""
+"""A number in running text, with an attached unit. The group ``name`` matches digits that are not quantities: those in
+code, addresses (10.0.0.0/8) and settings (masters=5). Digits inside a name, such as worker-3 or p95, do not match."""
+_QUALITY_BY_TAG = {
+    "M": "measured",
+    "S": "documented",
+    "T": "user-specified",
+    "D": "derived",
+    "R": "unverified",
+    "E": "estimate",
+}
+"""The tags of a source, from the most to the least reliable."""
 
 
 @dataclass(frozen=True)
@@ -47,22 +71,12 @@ class Source:
     def tag(self) -> str:
         """The quality of the value, such as ``measured`` or ``estimate``; empty if it is not rated."""
         tags = re.findall(r"\[([SDREMT])[\] ]", self.text)
-        return _GOODNESS[max(tags, key="MSTDRE".index)] if tags else ""
-
-
-_GOODNESS = {
-    "M": "measured",
-    "S": "documented",
-    "T": "user-specified",
-    "D": "derived",
-    "R": "unverified",
-    "E": "estimate",
-}
+        return _QUALITY_BY_TAG[max(tags, key=list(_QUALITY_BY_TAG).index)] if tags else ""
 
 
 @dataclass(frozen=True)
 class Method:
-    """How a number is obtained from those that go in: a title and one paragraph, assumptions included."""
+    """How a kind of number is calculated: a title, and one paragraph that includes the assumptions."""
 
     title: str
     text: str
@@ -71,15 +85,66 @@ class Method:
 def numbered(text: str, basis: Basis) -> Line:
     """Attach `basis` to every number in `text`."""
     parts: list[str | Number] = []
-    at = 0
-    for found in _NUMBER.finditer(text):
-        if found["name"]:
+    position = 0
+    for match in _NUMBER_PATTERN.finditer(text):
+        if match["name"]:
             continue
-        if found.start() > at:
-            parts.append(text[at : found.start()])
-        parts.append(Number(found.group(), basis))
-        at = found.end()
-    return (*parts, text[at:]) if at < len(text) else tuple(parts)
+        if match.start() > position:
+            parts.append(text[position : match.start()])
+        parts.append(Number(match.group(), basis))
+        position = match.end()
+    return (*parts, text[position:]) if position < len(text) else tuple(parts)
+
+
+@dataclass(frozen=True)
+class Risk:
+    """A problem, its consequence, and the action that removes it."""
+
+    consequence: Consequence
+    problem: Line
+    action: Line
+
+    @property
+    def line(self) -> Line:
+        """The consequence, followed by the problem."""
+        return (f"{self.consequence.value}: ", *self.problem)
+
+    def to_dict(self) -> dict[str, str]:
+        """Return JSON data."""
+        return {
+            "consequence": self.consequence.name.lower().replace("_", "-"),
+            "problem": to_plain_text(self.problem),
+            "action": to_plain_text(self.action),
+        }
+
+
+@dataclass(frozen=True)
+class Verdict:
+    """One key result. `question` is its stable key, and `mark` the verdict, such as ``● yes``.
+
+    Pages label the result with `topic`. If that is empty, they show it in the summary's headline or risks instead.
+    """
+
+    question: str
+    topic: str
+    mark: Line
+    answer: Line
+
+
+@dataclass(frozen=True)
+class Summary:
+    """The opening of a plan: the answer (`headline`), its qualifications, the main risks and the key results."""
+
+    headline: tuple[Line, ...] = ()
+    details: tuple[Line, ...] = ()
+    risks: tuple[Risk, ...] = ()
+    verdicts: tuple[Verdict, ...] = ()
+
+    def list_rows(self) -> list[list[str]]:
+        """Return the question, verdict and answer of each key result."""
+        return [
+            [item.question, to_plain_text(item.mark), to_plain_text(item.answer)] for item in self.verdicts
+        ]
 
 
 @dataclass(frozen=True)
@@ -92,14 +157,17 @@ class Report:
     methods: Mapping[str, Method]
     sources: Mapping[str, Source]
     signed: str = ""
+    summary: Summary = Summary()
 
     def lines(self) -> Iterator[Text]:
-        """Yield every paragraph, caption and table cell in order."""
+        """Yield every paragraph, list item, caption and table cell in order."""
         yield self.subtitle
         for section in self.sections:
             for block in section.blocks:
                 if isinstance(block, Sentence):
                     yield block.line
+                elif isinstance(block, ItemList):
+                    yield from block.items
                 elif isinstance(block, Table | Figure):
                     yield block.caption
                 if isinstance(block, Table):

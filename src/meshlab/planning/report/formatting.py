@@ -1,28 +1,33 @@
-"""Quantities as a plan shows them: few digits, the unit beside them, the interval in brackets."""
+"""Format quantities for a plan: few digits, then the unit, then the interval in brackets."""
 
 from __future__ import annotations
 
 import math
+import re
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Estimate
+from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_bytes
 
 if TYPE_CHECKING:
     from meshlab.planning.cost import CostItem
 
 MOST_YEARS = 20.0
-"""Beyond this a forecast says nothing: it is shown as "beyond 20 years"."""
+"""A forecast further ahead is meaningless, and is shown as "beyond 20 y"."""
 YEAR = 31_557_600.0
+"""Seconds per year."""
 DAYS = 365.25
-
-
-_SERVICES = {"management": "Omni (management plane)"}
+"""Days per year."""
+_SERVICE_LABELS = {"management": "Omni (management plane)"}
+_TIME_UNITS = ((1.0, 1000.0, "ms"), (300.0, 1.0, "s"), (18_000.0, 1 / 60, "min"), (math.inf, 1 / 3600, "h"))
+"""For durations below a limit in seconds: the conversion factor and the unit."""
 
 
 def service(name: str) -> str:
-    """A service as somebody calls it who did not write the model."""
-    return _SERVICES.get(name, name)
+    """Return the label of a service."""
+    return _SERVICE_LABELS.get(name, name)
 
 
 def cost_item(name: str) -> str:
@@ -30,45 +35,64 @@ def cost_item(name: str) -> str:
     return name.replace("members made anew", "member resync").replace("at rest", "keepalives")
 
 
+def capitalise(text: str) -> str:
+    """Capitalise the first word, unless it is a name such as ``worker-1`` or ``etcd``, or a file."""
+    return text[0].upper() + text[1:] if re.match(r"(?!etcd)[a-z]+(-[a-z]+)*[ ,:] ?(?!\d+:)", text) else text
+
+
+def to_sentence(text: str) -> str:
+    """Return a note as a sentence that ends with a full stop."""
+    return f"{capitalise(text.strip().removesuffix('.'))}."
+
+
+def join_names(names: Sequence[str], limit: int = 4) -> str:
+    """Join the first few names and count the rest."""
+    return join_truncated(names, limit)
+
+
 def minutes(value: float) -> str:
-    """Minutes a year, with two or three digits."""
-    if value >= 100:
+    """Format minutes with two or three digits."""
+    if value >= 10:
         return f"{value:,.0f}"
     return f"{value:.2g}" if value >= 0.01 else "under 0.01"
 
 
 def minutes_between(low: float, mid: float, high: float) -> str:
+    """Format minutes with their interval, unless its ends look the same."""
     if minutes(low) == minutes(high):
         return f"{minutes(mid)} min"
     return f"{minutes(mid)} min ({minutes(low)} to {minutes(high)})"
 
 
 def a_year(count: float) -> str:
-    """How often a year."""
+    """Format a number of events per year."""
     return f"{count:.2g}" if count >= 0.001 or not count else "under 0.001"
 
 
 def milliseconds(seconds: float) -> str:
+    """Format a latency in milliseconds or seconds."""
     if math.isinf(seconds):
         return "never"
     return f"{seconds:.3g} s" if seconds >= 1 else f"{1000 * seconds:.3g} ms"
 
 
 def years(days: float) -> str:
-    found = days / DAYS
-    if found > MOST_YEARS:
+    """Format the time left in years, or in days if it is under a month."""
+    count = days / DAYS
+    if count > MOST_YEARS:
         return f"beyond {MOST_YEARS:.0f} y"
-    return f"{found:.1f} y" if found >= 1 / 12 else f"{days:.0f} d"
+    return f"{count:.1f} y" if count >= 1 / 12 else f"{days:.0f} d"
 
 
 def years_between(low: float, mid: float, high: float) -> str:
+    """Format the time left with its interval, unless its ends look the same. The arguments are days."""
     if years(low) == years(high):
         return years(mid)
     return f"{years(mid)} ({years(low)} to {years(high)})"
 
 
 def span(seconds: float) -> str:
-    """A length of time that a person asked for: months where it is whole months, else days or years."""
+    """Format a planning horizon, in months if it is a whole number of them."""
     months = seconds / (YEAR / 12)
     if months >= 1 and abs(months - round(months)) < 0.05:
         return f"{round(months)} months"
@@ -76,51 +100,58 @@ def span(seconds: float) -> str:
 
 
 def quantity(low: float, mid: float, high: float, unit: str) -> str:
-    """What goes in, with its bounds: ``0.05 ms (0.02 to 0.2)``."""
+    """Format an input value with its range: ``0.05 ms (0.02 to 0.2)``."""
     factor = 1.0
-    name = unit
     if unit == "s":
-        factor, name = next((f, n) for most, f, n in _TIMES if max(abs(mid), abs(high), abs(low)) < most)
-    shown = [_short(value * factor) for value in (low, mid, high)]
-    if shown[0] == shown[2]:
-        return f"{shown[1]} {name}"
-    return f"{shown[1]} {name} ({shown[0]} to {shown[2]})"
+        largest = max(abs(low), abs(mid), abs(high))
+        factor, unit = next((factor, name) for limit, factor, name in _TIME_UNITS if largest < limit)
+    low_text, mid_text, high_text = (_format_number(value * factor) for value in (low, mid, high))
+    if low_text == high_text:
+        return f"{mid_text} {unit}"
+    return f"{mid_text} {unit} ({low_text} to {high_text})"
 
 
-_TIMES = ((1.0, 1000.0, "ms"), (300.0, 1.0, "s"), (18_000.0, 1 / 60, "min"), (math.inf, 1 / 3600, "h"))
-
-
-def _short(value: float) -> str:
+def _format_number(value: float) -> str:
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.3g}"
 
 
 def counted(count: int, noun: str) -> str:
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+    """Format a count with its noun in the singular or plural."""
+    return f"{count} {noun}" if count == 1 else f"{count:,} {noun}s"
 
 
 def money(value: float) -> str:
+    """Format an amount, with cents if it is small."""
     return f"{value:,.0f}" if value >= 10 else f"{value:.2f}"
 
 
+def format_cost_change(value: float, *, is_lower_bound: bool = False) -> str:
+    """Format a change of the monthly bill, with its sign."""
+    amount = "+0" if abs(value) < 0.5 else f"{value:+,.0f}".replace("-", "−")
+    return f"at least {amount}" if is_lower_bound else amount
+
+
 def least(total: CostItem) -> str:
-    """A bill's total with its interval; what has no price makes it a least one."""
+    """Format a bill's total with its interval. Unpriced items make it a lower bound."""
     return f"{'at least ' if total.missing else ''}{money_between(total.monthly)}"
 
 
 def money_between(monthly: Estimate) -> str:
-    if monthly.high - monthly.low < 0.005:
+    """Format an amount with its interval, unless its ends look the same."""
+    if money(monthly.low) == money(monthly.high):
         return money(monthly.mid)
     return f"{money(monthly.mid)} ({money(monthly.low)} to {money(monthly.high)})"
 
 
 def used(unit: str, value: float) -> str:
+    """Format an amount of a resource."""
     if unit == "B":
         return humanize_bytes(value)
     return f"{value / 1e6:,.0f} Mbps" if unit == "bps" else f"{value:,.4g} {unit}"
 
 
 def share(value: float) -> str:
-    """A share of one in per cent; next to none and next to all are never rounded to them."""
+    """Format a fraction as a percentage, without rounding it to 0 or 100."""
     if value in (0, 1):
         return "100 %" if value else "0 %"
     if value < 0.001:
@@ -131,6 +162,6 @@ def share(value: float) -> str:
 
 
 def availability(unavailability: float) -> str:
-    """Per cent with as many digits as tell it from always: two that are not nine."""
+    """Format an availability as a percentage, with two digits after the leading nines."""
     digits = max(2, math.ceil(-math.log10(unavailability)) - 1) if unavailability else 2
     return f"{100 * (1 - unavailability):.{digits}f} %"

@@ -15,26 +15,30 @@ from meshlab.reporting.markdown import markdown_report
 
 def html(report: Report, figures: Mapping[str, bytes] | None = None) -> str:
     """Return the plan as a self-contained HTML page. `figures` holds PNG images by name."""
-    document = _document(report)
+    document = _build_document(report)
 
-    def cited(block: Block) -> Block:
+    def add_references(block: Block) -> Block:
         """List each row's references in a column, because links are lost in print."""
         if not isinstance(block, Table):
             return block
-        numbers = ([one for cell in row for one in cell if isinstance(one, Number)] for row in block.rows)
-        labels = (dict.fromkeys(document.bases[one.basis].text for one in row) for row in numbers)
+        row_numbers = (
+            [part for cell in row for part in cell if isinstance(part, Number)] for row in block.rows
+        )
+        labels = (dict.fromkeys(document.bases[number.basis].text for number in row) for row in row_numbers)
         return replace(block, evidence=tuple(tuple(row) for row in labels))
 
-    sections = tuple(replace(one, blocks=tuple(map(cited, one.blocks))) for one in document.sections)
+    sections = tuple(
+        replace(section, blocks=tuple(map(add_references, section.blocks))) for section in document.sections
+    )
     return html_report(replace(document, sections=sections), figures or {}, "plan")
 
 
 def markdown(report: Report, figures: Mapping[str, str] | None = None) -> str:
     """Return the plan as Markdown. `figures` holds the image files by name."""
-    return markdown_report(_document(report), figures or {})
+    return markdown_report(_build_document(report), figures or {})
 
 
-def _document(report: Report) -> blocks.Document:
+def _build_document(report: Report) -> blocks.Document:
     sources: dict[str, int] = {}
     bases: dict[blocks.Basis, Link] = {}
     entries: list[tuple[str, str, Text]] = []
@@ -51,14 +55,16 @@ def _document(report: Report) -> blocks.Document:
     appendix = (
         blocks.Sentence(f"{len(sources)} sources, by quality: {counts}."),
         Heading("Methods"),
-        Definitions(tuple((f"method-{key}", one.title, one.text) for key, one in report.methods.items())),
+        Definitions(
+            tuple((f"method-{key}", method.title, method.text) for key, method in report.methods.items())
+        ),
         Heading("Evidence for each number"),
         Definitions(tuple(entries)),
         Heading("Sources"),
         Table(
             "Input values used in this plan",
             ("no.", "input", "value", "quality", "source"),
-            tuple(_source_row(n, report.sources[key]) for key, n in sources.items()),
+            tuple(_format_source(n, report.sources[key]) for key, n in sources.items()),
         ),
     )
     sections = (
@@ -66,12 +72,14 @@ def _document(report: Report) -> blocks.Document:
         blocks.Section("Sources and methods", appendix, anchor="sources-and-methods"),
     )
     subtitles = (report.signed, report.subtitle)
-    return blocks.Document(report.title, subtitles, sections, lambda n: Link(n, f"#basis{n}"), bases)
-
-
-def _source_row(n: int, source: Source) -> tuple[Text, ...]:
-    origin = tuple(
-        one if isinstance(one, str) else Link(", ".join(filter(None, (one.title, one.date))), one.url)
-        for one in source.told or (source.text,)
+    return blocks.Document(
+        report.title, subtitles, sections, lambda n: Link(n, f"#basis{n}"), bases, has_code_spans=True
     )
-    return (Link(f"S{n}", anchor=f"source{n}"),), source.place, source.value, source.tag, origin
+
+
+def _format_source(number: int, source: Source) -> tuple[Text, ...]:
+    origin = tuple(
+        part if isinstance(part, str) else Link(", ".join(filter(None, (part.title, part.date))), part.url)
+        for part in source.told or (source.text,)
+    )
+    return (Link(f"S{number}", anchor=f"source{number}"),), source.place, source.value, source.tag, origin

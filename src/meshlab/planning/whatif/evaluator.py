@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
     from meshlab.planning.capacity import Fit, Resource
     from meshlab.planning.capacity.forecast import SampledForecast
+    from meshlab.planning.capacity.headroom import Headroom
     from meshlab.planning.cost import CostItem
     from meshlab.planning.latency import Latency
 
@@ -40,6 +41,8 @@ class WhatIfResult:
     fits: tuple[Fit, ...]
     total: CostItem
     """The total monthly cost."""
+    headroom: Headroom | None = None
+    """When N+1 capacity ends."""
 
     @property
     def first(self) -> Resource | None:
@@ -51,7 +54,7 @@ class WhatIfEvaluator:
     """Evaluates changes to one design, in under 0.1 s each.
 
     Each result is cached by the inputs it depends on. Availability, fit and cost depend only on the machines.
-    Latency also depends on load and distance, and the forecast on growth and horizon.
+    Latency also depends on load and distance, and the forecast and N+1 date on growth and horizon.
 
     Results are identical to the plan's, except for the latencies of a changed design (see `scale_latency`).
 
@@ -90,6 +93,7 @@ class WhatIfEvaluator:
         self._cached_latencies = lru_cache(_CACHE_SIZE)(self._estimate_latencies)
         self._cached_latency_samples = lru_cache(_CACHE_SIZE)(self._sample_latencies)
         self._cached_forecasts = lru_cache(_CACHE_SIZE)(self._sample_forecasts)
+        self._cached_headroom = lru_cache(_CACHE_SIZE)(self._find_headroom)
 
     def __call__(self, change: Change, horizon: float) -> WhatIfResult:
         """Evaluate a change for a `horizon` in seconds."""
@@ -102,7 +106,14 @@ class WhatIfEvaluator:
         resources = tuple(
             sorted(scaled, key=lambda forecast: (forecast.days_left.mid, forecast.subject, forecast.resource))
         )
-        return WhatIfResult(change, horizon, services, requests, resources, fit, total)
+        headroom = self._cached_headroom(change.workers, change.growth, horizon)
+        return WhatIfResult(change, horizon, services, requests, resources, fit, total, headroom)
+
+    def _find_headroom(self, workers: int, growth: float, horizon: float) -> Headroom:
+        from meshlab.planning.capacity.projection import n_plus_one_date
+
+        design = self.design(Change(workers=workers))
+        return n_plus_one_date(design, horizon=horizon, day=self._growth_sampler.day, growth=growth)
 
     def _build_design(self, change: Change) -> Topology:
         return apply_change(self.topology, change)

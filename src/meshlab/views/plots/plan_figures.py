@@ -6,7 +6,10 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, cast
 
+from meshlab.model.sanitize import join_truncated
+from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.report.answers import Answers
+from meshlab.planning.report.build import MAX_DRAWN_MACHINES
 from meshlab.planning.report.formatting import (
     DAYS,
     MOST_YEARS,
@@ -40,6 +43,7 @@ _MANAGED_AXES_GID = "meshlab-chart"
 """Marks axes that were created here, whose figure may be laid out freely."""
 _LABEL_PADDING_INCHES = 0.2
 WIDTH_INCHES = 10.0
+_MAX_RUNOUT_ROWS = 15
 _BAR_COLOUR = "#4c7ba6"
 _FILL_COLOUR = "#c5d6e6"
 HOP_STYLES = {
@@ -64,7 +68,10 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     from meshlab.views.topology.plot import plot_topology
 
     candidates: dict[str, tuple[bool, Callable[[], Figure]]] = {
-        "design": (True, lambda: plot_topology(answers.topology)),
+        "design": (
+            len(answers.topology.machines) <= MAX_DRAWN_MACHINES,
+            lambda: plot_topology(answers.topology),
+        ),
         "availability": (bool(answers.services), lambda: availability_figure(answers)),
         "latency": (bool(answers.requests), lambda: latency_figure(answers)),
         "runout": (bool(answers.runouts), lambda: runout_figure(answers)),
@@ -139,13 +146,14 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     from matplotlib.figure import Figure
     from matplotlib.patches import Patch
 
-    finite_latencies = [latency for latency in requests if math.isfinite(latency.p99.value)]
-    if not finite_latencies:
+    if not any(latency.shares for latency in requests):
         return _plot_placeholder("No request succeeds, so there is no latency to show", ax)
     caller_axes = ax
-    ranked = sorted(finite_latencies, key=lambda latency: (latency.p99.value, latency.request))
+    ranked = sorted(requests, key=lambda latency: (latency.failing, latency.p99.value, latency.request))
     split_slowest = (
-        caller_axes is None and len(ranked) > 1 and ranked[-1].p99.value > 4 * ranked[-2].p99.value
+        caller_axes is None
+        and len(ranked) > 1
+        and _get_extent_s(ranked[-1]) > 4 * max(map(_get_extent_s, ranked[:-1])) > 0
     )
     groups = [ranked[:-1], ranked[-1:]] if split_slowest else [ranked]
     heights = [len(group) + 0.6 for group in groups]
@@ -176,10 +184,11 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
                     zorder=2,
                 )
                 offset += width
-            ax.plot([1000 * latency.p99.value], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
-            _annotate_row(ax, y, f"p99 {milliseconds(latency.p99.value)}, mostly {latency.dominant}")
+            if math.isfinite(latency.p99.value):
+                ax.plot([1000 * latency.p99.value], [y], "D", color=style.TEXT_COLOUR, ms=5.5, zorder=3)
+            _annotate_row(ax, y, _describe_request(latency))
         _style_axes(ax, [latency.request for latency in group])
-        ax.set_xlim(0, 1.08 * 1000 * max(latency.p99.value for latency in group))
+        ax.set_xlim(0, 1.08 * 1000 * max(map(_get_extent_s, group)))
     axes[-1].set_xlabel("latency in ms (bar: mean, split by hop type; diamond: p99)")
     kinds = dict.fromkeys(hop.kind for latency in ranked for hop in latency.shares)
     names = {"quorum": "quorum: disks and network", "queue": "queueing", "processor": "CPU"}
@@ -194,6 +203,8 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     ]
     slowest = next((latency for latency in reversed(ranked) if latency.request != "kubectl-omni"), ranked[-1])
     title = f"Slowest in-cluster request: {slowest.request}, {milliseconds(slowest.p99.value)} at p99"
+    if unserved := [latency.request for latency in reversed(ranked) if not math.isfinite(latency.p99.value)]:
+        title = f"Requests fail: {join_truncated(unserved, 4)}"
     if caller_axes:
         caller_axes.legend(handles=patches, fontsize=8.5, frameon=False)
         return _finish_figure(
@@ -219,10 +230,25 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     return figure
 
 
+def _get_extent_s(latency: Latency) -> float:
+    """Return the right end of a request's row: its p99 or, if that is infinite, the mean of those that succeed."""
+    return latency.p99.value if math.isfinite(latency.p99.value) else sum(hop.mean for hop in latency.shares)
+
+
+def _describe_request(latency: Latency) -> str:
+    if latency.saturated:
+        return f"{latency.saturated} is saturated"
+    failures = f"{format_failure_share(latency.failing)} fail"
+    if not math.isfinite(latency.p99.value):
+        return failures
+    return f"p99 {milliseconds(latency.p99.value)}, {failures if latency.failing else f'mostly {latency.dominant}'}"
+
+
 def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = None) -> Figure:
     """Plot the time until each resource runs out (p10, median, p90) against the planning horizon."""
     max_years = MOST_YEARS
-    ranked = [runout for runout in runouts if runout.p10 < max_years * DAYS][::-1]
+    finite_runouts = [runout for runout in runouts if runout.p10 < max_years * DAYS]
+    ranked = finite_runouts[:_MAX_RUNOUT_ROWS][::-1]
     omitted_count = len(runouts) - len(ranked)
     figure, ax = _prepare_axes(ax, max(1, len(ranked)), left=2.0, right=2.4)
     for y, runout in enumerate(ranked):
@@ -246,9 +272,8 @@ def plot_runouts(runouts: Sequence[Runout], horizon_s: float, ax: Axes | None = 
         va="bottom",
     )
     ax.set_xlim(0, max_years)
-    omitted_note = (
-        f"; {counted(omitted_count, 'resource')} lasting over {max_years:.0f} years" if omitted_count else ""
-    )
+    duration = "longer" if len(finite_runouts) > len(ranked) else f"over {max_years:.0f} years"
+    omitted_note = f"; {counted(omitted_count, 'resource')} lasting {duration}" if omitted_count else ""
     ax.set_xlabel(f"years from today (line: median; bar: p10 to p90{omitted_note})")
     if ranked:
         first = ranked[-1]

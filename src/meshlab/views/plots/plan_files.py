@@ -9,8 +9,8 @@ from pathlib import Path
 from meshlab.model.errors import InputError
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress, StepCounter
-from meshlab.planning.report import Answers, Report, Signed, Table, capacity_plan, html, markdown
-from meshlab.reporting.blocks import Number, to_plain_text
+from meshlab.planning.report import Answers, Report, Signed, capacity_plan, html, markdown
+from meshlab.reporting.blocks import Number
 
 _SUPPORTED_SUFFIXES = (".html", ".md")
 
@@ -29,9 +29,8 @@ class WrittenPlan:
 
     @property
     def answer(self) -> list[list[str]]:
-        """The summary table as rows of question, verdict and answer."""
-        tables = (block for block in self.report.sections[0].blocks if isinstance(block, Table))
-        return [[to_plain_text(cell) for cell in row] for table in tables for row in table.rows]
+        """The key results as rows of question, verdict and answer."""
+        return self.report.summary.list_rows()
 
 
 def check_output(path: Path) -> None:

@@ -1,1 +1,1 @@
-"""The chapters of the plan, one file each."""
+"""The sections of a capacity plan. Each module builds its sections from `Answers` and cites their `Sources`."""

@@ -1,6 +1,8 @@
-"""How each kind of number of a capacity plan is obtained: one paragraph each, assumptions included."""
+"""How each kind of number in a capacity plan is calculated, including the assumptions."""
 
 from __future__ import annotations
+
+from collections.abc import Container
 
 from meshlab.planning.report.document import Method
 
@@ -13,7 +15,8 @@ METHODS = {
         "component. A minimal cut set is a smallest combination of failures that takes a service down; its share is "
         "its probability divided by the service's unavailability. The 90 % interval samples each uncertain rate "
         "within its bounds, once per component class. Elections, restarts and maintenance are excluded; meshlab "
-        "simulate covers them.",
+        "simulate covers them. The downtime of a design is the sum over all its services, so an outage of several "
+        "services counts once for each.",
     ),
     "latency": Method(
         "Request latency",
@@ -30,15 +33,16 @@ METHODS = {
     "fit": Method(
         "Current capacity",
         "Pods are placed on their stated nodes, or by the rules of kube-scheduler. Their requests are compared with "
-        "each node's allocatable resources and pod limit. Vault and chain nodes count with at least their vendor's "
-        "minimum. An unknown size gives an unknown verdict.",
+        "each node's allocatable resources and pod limit. Software with a known vendor minimum counts with at "
+        "least that. An unknown size gives an unknown verdict.",
     ),
     "n-plus-one": Method(
         "N+1 capacity",
         "Each node, host and zone is removed in turn, and its pods are rescheduled by the rules of kube-scheduler. "
-        "Requests grow linearly, and the date is the first day on which a pod stays Pending for lack of capacity. "
-        "The fix is the cheapest combination of more or larger workers found by a greedy search; each option is "
-        "checked against every loss at the horizon. Disk space is forecast separately.",
+        "Requests and measured use grow linearly. A node pool's date is the first day on which either no longer fits. "
+        "Pinned, already Pending and expendable pods are exceptions. The fix is the cheapest combination of more or "
+        "larger workers that the search finds; each option is checked against every loss at the horizon. Disk space "
+        "is forecast separately.",
     ),
     "forecast": Method(
         "Growth forecast",
@@ -48,11 +52,15 @@ METHODS = {
         "is the fraction of samples in which the resource runs out within the planning horizon.",
     ),
     "recovery": Method(
-        "Recovery time",
-        "After an outage, a chain node replays missed blocks (blocks behind / (replay rate - chain rate)) or "
-        "restores a snapshot, whichever is faster. Disk loss costs a replacement and a full resync. A Raft voter "
-        "that loses its disk reboots and receives the database from the leader, limited by the slowest of its "
+        "Recovery time of a Raft voter",
+        "A voter that loses its disk reboots and receives the database from the leader, limited by the slowest of its "
         "network interface, the link and single-core WireGuard throughput. Intervals are 90 %.",
+    ),
+    "chain-recovery": Method(
+        "Recovery time of a chain node",
+        "After an outage, a chain node replays missed blocks (blocks behind / (replay rate - chain rate)) or "
+        "restores a snapshot, whichever is faster. Disk loss costs a replacement and a full resync. Intervals are "
+        "90 %.",
     ),
     "cost": Method(
         "Monthly cost",
@@ -69,8 +77,7 @@ METHODS = {
         "rejected; the reason shown is insufficient capacity, an unknown price, overload, or else the requirement "
         "missed by most. A design is Pareto-optimal if no other is better on one measure and no worse on the "
         "rest. The recommendation is the best uptime per dollar without regressions or, if the current design "
-        "misses a requirement, the cheapest "
-        "fix.",
+        "misses a requirement, the cheapest fix.",
     ),
     "margin": Method(
         "Quorum margin",
@@ -85,4 +92,8 @@ METHODS = {
     ),
     "asked": Method("Input value", "A setting of this plan, or a count taken from the spec."),
 }
-"""By key."""
+
+
+def select_methods(keys: Container[str]) -> dict[str, Method]:
+    """Return the methods with these keys, in the order of `METHODS`."""
+    return {key: method for key, method in METHODS.items() if key in keys}

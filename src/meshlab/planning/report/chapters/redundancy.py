@@ -1,56 +1,110 @@
-"""The report's N+1 answer: when it ends, what each loss does today, and the changes that keep it."""
+"""The section on N+1 capacity: its end and fix per node pool, the exceptions, and the effect of each loss today."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
-from meshlab.planning.report.document import Basis, Block, Section, Sentence, Table, numbered
+from meshlab.planning.report.chapters.tables import build_limited_table, build_row
+from meshlab.planning.report.document import Basis, Section, Table, numbered
 
-MAX_ROWS = 30
-_MARKS = {False: "✖ no", None: "▲ unknown", True: "● yes"}
+if TYPE_CHECKING:
+    from meshlab.model.scheduling.redundancy import Loss
+    from meshlab.planning.capacity.headroom import Headroom, PoolHeadroom
+    from meshlab.planning.explore.sizing import PoolSizing, Sizing
+
+_SURVIVAL_LABELS = {False: "✖ no", None: "▲ unknown", True: "● yes"}
+_STATUS_LABELS = {
+    "lost": "✖ none today",
+    "holds": "● holds",
+    "no-growth-data": "● holds today",
+    "single-node": "▲ single node",
+    "unknown": "▲ unknown",
+}
+_MAX_OPTIONS = 5
 
 
-def basis(a: Answers, s: Sources) -> Basis:
+def get_basis(results: Answers, sources: Sources) -> Basis:
     """Cite the inputs of the N+1 answer."""
-    counts = (
-        formatting.counted(len(a.topology.all_workloads), "workload"),
-        formatting.counted(len(a.topology.machines), "node"),
-    )
-    growth = ", ".join(a.sizing.headroom.basis if a.sizing else ()) or "none"
-    return s.basis(
+    workloads = formatting.counted(len(results.topology.all_workloads), "workload")
+    nodes = formatting.counted(len(results.topology.machines), "node")
+    growth = ", ".join(results.sizing.headroom.basis if results.sizing else ()) or "none"
+    return sources.basis(
         "n-plus-one",
-        s.stated("requests and node sizes", " on ".join(counts)),
-        s.asked("growth data", growth),
-        s.asked("horizon", formatting.span(a.horizon)),
+        sources.cite_spec("requests and node sizes", f"{workloads} on {nodes}"),
+        sources.cite_setting("growth data", growth),
+        sources.cite_setting("horizon", formatting.span(results.horizon)),
     )
 
 
-def lead(a: Answers, s: Sources) -> list[Sentence]:
-    """Return the report's opening sentences."""
-    return [Sentence(numbered(". ".join(a.sizing.lines) + ".", basis(a, s)), lead=True)] if a.sizing else []
+def describe_status(headroom: Headroom | PoolHeadroom) -> str:
+    """Return the N+1 status in a few words, after a symbol."""
+    return f"✖ ends on {headroom.date}" if headroom.status == "ends" else _STATUS_LABELS[headroom.status]
 
 
-def section(a: Answers, s: Sources) -> Section | None:
-    """Return the N+1 table, failures first, and the options."""
-    if a.sizing is None:
+def build_section(results: Answers, sources: Sources) -> Section | None:
+    """Return the N+1 tables; None if N+1 capacity was not analysed."""
+    if results.sizing is None:
         return None
-    cited = basis(a, s)
-
-    def table(caption: str, headings: tuple[str, ...], rows: list[tuple[str, ...]]) -> Table:
-        caption += f"; {MAX_ROWS} of {len(rows)} shown" if len(rows) > MAX_ROWS else ""
-        cells = tuple(tuple(numbered(cell, cited) for cell in row) for row in rows[:MAX_ROWS])
-        return Table(numbered(caption, cited), headings, cells)
-
-    ordered = sorted(a.losses, key=lambda loss: (list(_MARKS).index(loss.survives), not loss.unavailable))
-    blocks: list[Block] = [
-        table(
-            "Each single loss at today's requests, failures first",
-            ("lost", "quorum and capacity", "pods moved", "what does not recover"),
-            [(f"{x.domain} {x.name}", _MARKS[x.survives], str(x.moved), x.reason) for x in ordered],
+    basis = get_basis(results, sources)
+    tables = (
+        build_limited_table(
+            numbered(caption, basis), headings, rows, lambda row: build_row(row, basis), sources, "capacity"
         )
-    ]
-    if a.sizing.options:
-        options: list[tuple[str, ...]] = [(one.description, one.price) for one in a.sizing.options]
-        blocks.append(table(f"Changes that give {a.sizing.goal}", ("change", "cost"), options))
-    return Section("Loss of a node, host or zone", tuple(blocks))
+        for caption, headings, rows in _list_tables(results.sizing, results.losses)
+        if rows
+    )
+    return Section("Loss of a node, host or zone", tuple[Table, ...](tables))
+
+
+def _list_tables(
+    sizing: Sizing, losses: Sequence[Loss]
+) -> Iterator[tuple[str, tuple[str, ...], list[tuple[str, ...]]]]:
+    """Yield the caption, headings and rows of each table."""
+    headroom = sizing.headroom
+    yield (
+        "N+1 capacity by node pool, earliest end first",
+        ("pool", "nodes", "N+1 capacity", "limit", "fix"),
+        [_format_pool(pool) for pool in sizing.pools],
+    )
+    yield (
+        f"Changes that give {sizing.goal}",
+        ("change", "cost"),
+        [(option.description, option.price) for option in sizing.options[:_MAX_OPTIONS]],
+    )
+    yield (
+        "Exceptions: pods that the N+1 answer does not cover",
+        ("workload", "exception", "pods", "reason"),
+        [
+            (pods.workload, pods.kind.replace("-", " "), str(pods.pods), pods.reason)
+            for pods in headroom.exceptions
+        ],
+    )
+    autoscalers = headroom.maxima.workloads if headroom.maxima else ()
+    yield (
+        "Autoscalers; the N+1 date uses the current replicas",
+        ("workload", "replicas", "maximum"),
+        [tuple(map(str, autoscaler)) for autoscaler in autoscalers],
+    )
+    survival_order = list(_SURVIVAL_LABELS)
+    ranked = sorted(
+        losses, key=lambda loss: (survival_order.index(loss.survives), not loss.unavailable, -loss.moved)
+    )
+    yield (
+        "Each single loss today, failures first",
+        ("lost", "quorum and capacity", "pods moved", "what does not recover"),
+        [
+            (f"{loss.domain} {loss.name}", _SURVIVAL_LABELS[loss.survives], str(loss.moved), loss.reason)
+            for loss in ranked
+        ],
+    )
+
+
+def _format_pool(pool: PoolSizing) -> tuple[str, ...]:
+    headroom = pool.headroom
+    limit = f"{headroom.resource}, by {headroom.limited_by}" if headroom.resource else ""
+    fix = f"{pool.fix.description} ({pool.fix.price})" if pool.fix else pool.advice
+    return headroom.name, str(len(headroom.machines)), describe_status(headroom), limit, fix

@@ -1,4 +1,4 @@
-"""Who answers for a plan, of which day it is, and what made it."""
+"""The date, author and meshlab version in the header of a plan."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from datetime import date
 
 @dataclass(frozen=True)
 class Signed:
-    """The day of a plan, and its author; nobody is named where none is given."""
+    """The date of a plan and, optionally, its author."""
 
     day: date
     author: str = ""
 
     def line(self) -> str:
-        """Gives the line in the head of a plan."""
-        day = f"{self.day.day} {self.day:%B %Y}"
-        return f"{day}, {f'prepared by {self.author}' if self.author else 'prepared'} {_made()}"
+        """Return the line for the plan's header."""
+        author = f" by {self.author}" if self.author else ""
+        return f"{self.day.day} {self.day:%B %Y}, prepared{author} {_describe_version()}"
 
 
-def unsigned() -> str:
-    """Gives the same for a plan of which neither is known."""
-    return f"Prepared {_made()}"
+def format_unsigned_header() -> str:
+    """Return the header line of a plan without a date and author."""
+    return f"Prepared {_describe_version()}"
 
 
-def _made() -> str:
+def _describe_version() -> str:
     from meshlab.version import __version__
 
     return f"with meshlab {__version__}"

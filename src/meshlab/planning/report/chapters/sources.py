@@ -1,177 +1,207 @@
-"""Where the numbers that go in come from: rows of the tables in `data/`, parameters, and the design itself."""
+"""The inputs that a plan cites: rows of the tables in `data/`, parameters, and fields of the spec."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from datetime import date
+from functools import cached_property
 from typing import TYPE_CHECKING
 
-from meshlab.model import Topology
+from meshlab.model import Distribution, Topology
 from meshlab.model.components import Reliability
 from meshlab.model.units import humanize_duration
 from meshlab.parameters import Parameters
 from meshlab.planning import tables
+from meshlab.planning.capacity import list_workload_sizes
 from meshlab.planning.provenance import split_source
 from meshlab.planning.report.document import Basis, Source
 from meshlab.planning.report.formatting import YEAR, quantity
 
 if TYPE_CHECKING:
+    from meshlab.planning.capacity.workload_sizes import WorkloadSize
     from meshlab.review import Finding
+
+_MAX_LISTED_VALUES = 6
+_NO_SOURCE = "no source given"
 
 
 class Sources:
-    """The sources that a plan cites, each entered once, when it is first cited.
+    """Collects the sources of a plan. Each ``cite_*`` method records one or more sources and returns their keys.
 
     Parameters
     ----------
-    topology
-        The design; its own statements are sources too.
     design
-        What the design is called in the plan: the name of its file.
+        The name under which the spec is cited, usually its file name.
+    day
+        The date to which data sizes are projected (default: today).
     """
 
-    def __init__(self, topology: Topology, design: str) -> None:
+    def __init__(self, topology: Topology, design: str, day: date | None = None) -> None:
         self.topology = topology
         self.design = design
         self.cited: dict[str, Source] = {}
+        self._day = day
         self._parameters = Parameters.for_topology(topology)
+        growth_table = tables.load_growth_table(topology)
         self._tables: dict[str, Mapping[str, tables.RangeRow]] = {
-            "growth.csv": {key.label: row for key, row in tables.load_growth_table(self.topology).items()},
+            "growth.csv": {key.label: row for key, row in growth_table.items()},
             "needs.csv": {key.label: row for key, row in tables.load_requirements_table(topology).items()},
             "latency.csv": tables.load_latency_table(),
             "prices.csv": tables.load_prices(topology),
             "traffic.csv": tables.load_traffic_table(),
             "explore.csv": tables.load_exploration_table(),
         }
+        names_with_rows = {key.workload.split("/")[0] for key in growth_table}
+        self._row_names = {
+            w.name: w.name if w.name in names_with_rows else w.role for w in topology.workloads
+        }
+
+    @cached_property
+    def workload_sizes(self) -> tuple[WorkloadSize, ...]:
+        """The minimum requirements of the workloads that have rows in the tables."""
+        return tuple(list_workload_sizes(self.topology, self._day))
 
     def basis(self, method: str, *keys: str | None) -> Basis:
-        """Gives a basis; sources that are not there (None) are left out, each is named once."""
+        """Return a basis with each of these sources once, skipping None."""
         return Basis(method, tuple(dict.fromkeys(key for key in keys if key)))
 
-    def row(self, table: str, name: str) -> str | None:
-        """Cites a row of a table in `data/`; None where there is no such row."""
-        row = self._tables[table].get(name)
-        if row is None:
-            return None
-        spread = quantity(row.low, row.mid, max(row.mid, row.high), row.unit)
-        return self._cite(f"{row.origin or f'data/{table}'}: {name}", spread, row.source)
-
-    def all_rows(self, table: str) -> tuple[str, ...]:
-        """Cites every row of a table."""
-        return tuple(key for name in self._tables[table] if (key := self.row(table, name)) is not None)
-
-    def said(
-        self, table: str, told: str, about: str = "", users: tuple[str, ...] | None = None
-    ) -> tuple[str, ...]:
-        """Cites the rows of a table whose provenance an answer names; with `users` only their rows.
-
-        Where several rows have the same provenance, those that share most words with what the answer is about.
-        """
-        by_text: dict[str, list[str]] = {}
-        for name, row in self._tables[table].items():
-            mine = users is None or _user(name) in users
-            if mine and row.source and row.source in told:
-                by_text.setdefault(row.source, []).append(name)
-        words = _words(about)
-        found: list[str | None] = []
-        for names in by_text.values():
-            common = {name: len(words & _words(name)) for name in names}
-            most = max(common.values())
-            found += [self.row(table, name) for name in names if common[name] == most]
-        return tuple(key for key in found if key)
-
-    def workloads(self, users: tuple[str, ...], told: str, about: str) -> tuple[str, ...]:
-        """Cites the rows on these workloads that an answer names: what they need, take, and grow by."""
-        mine = self.rows_of(users)
-        return tuple(
-            key for table in ("needs.csv", "growth.csv") for key in self.said(table, told, about, mine)
+    def get_count_basis(self) -> Basis:
+        """Return the basis of a number that only counts components of the spec."""
+        return self.basis(
+            "asked", self.cite_spec("components", f"{len(self.topology.components):,} components")
         )
 
-    def rows_of(self, users: Iterable[str]) -> tuple[str, ...]:
-        """Gives the names of these workloads (or groups) in the tables, where a chain may stand by its role."""
-        named = {key.workload.split("/")[0] for key in tables.load_growth_table(self.topology)}
-        known = {w.name: w.name if w.name in named else w.role for w in self.topology.workloads}
-        return tuple(dict.fromkeys(known.get(user, user) for user in users))
+    def get_finding_basis(self, finding: Finding) -> Basis:
+        """Return the basis of a review finding, which cites its evidence."""
+        place = f"{self.design}: {finding.rule}, {_join_values(finding.components, ', ')}"
+        return self.basis("review", self._cite(place, "", finding.evidence))
 
-    def parameter(self, name: str) -> str | None:
-        """Cites a parameter; one of the design's own parts is cited from there."""
+    def cite_table(self, table: str) -> tuple[str, ...]:
+        """Cite every row of a table."""
+        return tuple(self._cite_row(table, name) for name in self._tables[table])
+
+    def cite_matching_rows(
+        self, table: str, provenance: str, subject: str = "", users: tuple[str, ...] | None = None
+    ) -> tuple[str, ...]:
+        """Cite the rows whose source appears in a result's `provenance`; with `users`, only rows of these workloads.
+
+        Of several rows with the same source, those that share the most words with `subject` are cited.
+        """
+        names_by_source: dict[str, list[str]] = {}
+        for name, row in self._tables[table].items():
+            if (
+                row.source
+                and row.source in provenance
+                and (users is None or _get_row_workload(name) in users)
+            ):
+                names_by_source.setdefault(row.source, []).append(name)
+        subject_words = _split_words(subject)
+        keys = []
+        for names in names_by_source.values():
+            shared_words = {name: len(subject_words & _split_words(name)) for name in names}
+            best_count = max(shared_words.values())
+            keys += [self._cite_row(table, name) for name in names if shared_words[name] == best_count]
+        return tuple(keys)
+
+    def cite_workload_rows(
+        self, workloads: tuple[str, ...], provenance: str, subject: str
+    ) -> tuple[str, ...]:
+        """Cite the requirement and growth rows of these workloads that a result's `provenance` names."""
+        users = (*self.get_row_names(workloads), "*")
+        return tuple(
+            key
+            for table in ("needs.csv", "growth.csv")
+            for key in self.cite_matching_rows(table, provenance, subject, users)
+        )
+
+    def get_row_names(self, workloads: Iterable[str]) -> tuple[str, ...]:
+        """Return the names of workloads in the tables, which list a chain node by its name or its role."""
+        return tuple(dict.fromkeys(self._row_names.get(name, name) for name in workloads))
+
+    def cite_parameter(self, name: str) -> str | None:
+        """Cite a parameter, from the spec if it sets the value; None if there is no such parameter."""
         if name not in self._parameters:
             return None
-        one = self._parameters[name]
-        place = "data/parameters.csv" if not one.source.startswith("[T]") else self.design
-        spread = quantity(one.low, one.value.quantile(0.5), one.high, one.unit)
-        return self._cite(f"{place}: {name}", spread, one.source)
+        parameter = self._parameters[name]
+        place = self.design if parameter.source.startswith("[T]") else "data/parameters.csv"
+        value = quantity(parameter.low, parameter.value.quantile(0.5), parameter.high, parameter.unit)
+        return self._cite(f"{place}: {name}", value, parameter.source)
 
-    def rate(self, name: str) -> str | None:
-        """Cites how often a part of the design fails and how long it stays so; None where it cannot fail."""
-        part = self.topology[name]
-        if part.reliability is None:
+    def cite_failure_rate(self, name: str) -> str | None:
+        """Cite a component's failure rate and repair time; None if it has none."""
+        component = self.topology[name]
+        if component.reliability is None:
             return None
-        said = part.reliability.source or part.source or "no source given"
-        return self._cite(f"{self.design}: {name}, failures", _rate(part.reliability), said)
-
-    def links(self) -> tuple[str, ...]:
-        """Cites the latencies of the design's links, those of one provenance together."""
-        kinds: dict[str, list[str]] = {}
-        for link in self.topology.links:
-            said = link.latency.source or link.source or "no source given"
-            kinds.setdefault(said, []).append(
-                f"{link.a} to {link.b} {1000 * link.latency.quantile(0.5):.3g} ms"
-            )
-        place = f"{self.design}: one-way link latency"
-        return tuple(
-            self._cite(place if n == 0 else f"{place} ({n + 1})", _listed(values), said)
-            for n, (said, values) in enumerate(kinds.items())
+        source = component.reliability.source or component.source or _NO_SOURCE
+        return self._cite(
+            f"{self.design}: {name}, failures", _format_reliability(component.reliability), source
         )
 
-    def disks(self, machines: Iterable[str]) -> tuple[str, ...]:
-        """Cites how long synchronous writes of these machines' disks take."""
-        kinds: dict[str, list[str]] = {}
-        for name in machines:
-            fsync = self.topology.machine(name).fsync
-            kinds.setdefault(fsync.source or "no source given", []).append(
-                f"{name} {1000 * fsync.quantile(0.5):.3g} ms"
-            )
-        place = f"{self.design}: fsync latency"
-        return tuple(
-            self._cite(place if n == 0 else f"{place} ({n + 1})", _listed(values), said)
-            for n, (said, values) in enumerate(kinds.items())
+    def cite_links(self) -> tuple[str, ...]:
+        """Cite the latencies of all links."""
+        delays = (
+            (f"{link.a} to {link.b}", link.latency, link.latency.source or link.source)
+            for link in self.topology.links
+        )
+        return self._cite_delays("one-way link latency", delays)
+
+    def cite_disks(self, machines: Iterable[str]) -> tuple[str, ...]:
+        """Cite the fsync latencies of these machines."""
+        fsyncs = {name: self.topology.machine(name).fsync for name in machines}
+        return self._cite_delays(
+            "fsync latency", ((name, fsync, fsync.source) for name, fsync in fsyncs.items())
         )
 
-    def stated(self, what: str, value: str, text: str = "[T]") -> str:
-        """Cites a statement of the design."""
-        return self._cite(f"{self.design}: {what}", value, text)
+    def cite_spec(self, field: str, value: str, source: str = "[T]") -> str:
+        """Cite a value of the spec. The source tag [T] means that the user stated it."""
+        return self._cite(f"{self.design}: {field}", value, source)
 
-    def asked(self, what: str, value: str) -> str:
-        """Cites what the plan was asked for."""
-        return self._cite(f"plan setting: {what}", value, "chosen for this plan")
+    def cite_setting(self, name: str, value: str) -> str:
+        """Cite an option with which the plan was made."""
+        return self._cite(f"plan setting: {name}", value, "chosen for this plan")
 
-    def evidence(self, finding: Finding) -> str:
-        """Cites what a finding of the review was seen in; a rule that finds several things has one each."""
-        where = ", ".join(finding.components)
-        return self._cite(f"{self.design}: {finding.rule}, {where}", "", finding.evidence)
+    def _cite_delays(self, label: str, delays: Iterable[tuple[str, Distribution, str]]) -> tuple[str, ...]:
+        """Cite (name, delay, source) entries, with one citation for each source."""
+        values_by_source: dict[str, list[str]] = {}
+        for name, delay, source in delays:
+            value = f"{name} {1000 * delay.quantile(0.5):.3g} ms"
+            values_by_source.setdefault(source or _NO_SOURCE, []).append(value)
+        return tuple(
+            self.cite_spec(
+                label if number == 1 else f"{label} ({number})", _join_values(values, "; "), source
+            )
+            for number, (source, values) in enumerate(values_by_source.items(), 1)
+        )
+
+    def _cite_row(self, table: str, name: str) -> str:
+        row = self._tables[table][name]
+        value = quantity(row.low, row.mid, max(row.mid, row.high), row.unit)
+        return self._cite(f"{row.origin or f'data/{table}'}: {name}", value, row.source)
 
     def _cite(self, place: str, value: str, text: str) -> str:
         self.cited[place] = Source(place, value, text, split_source(text))
         return place
 
 
-def _rate(r: Reliability) -> str:
-    value = f"{r.rate * YEAR:.3g} per year"
-    if r.high > r.low:
-        value += f" ({r.low * YEAR:.3g} to {r.high * YEAR:.3g})"
-    return f"{value}, mean repair {humanize_duration(round(r.repair.mean))}"
+def _format_reliability(reliability: Reliability) -> str:
+    value = f"{reliability.rate * YEAR:.3g} per year"
+    if reliability.high > reliability.low:
+        value += f" ({reliability.low * YEAR:.3g} to {reliability.high * YEAR:.3g})"
+    return f"{value}, mean repair {humanize_duration(round(reliability.repair.mean))}"
 
 
-def _listed(values: list[str], most: int = 6) -> str:
-    more = [f"and {len(values) - most} more"] if len(values) > most else []
-    return "; ".join([*values[:most], *more])
+def _join_values(values: Iterable[str], separator: str) -> str:
+    items = list(values)
+    if len(items) > _MAX_LISTED_VALUES:
+        items[_MAX_LISTED_VALUES:] = [f"and {len(items) - _MAX_LISTED_VALUES} more"]
+    return separator.join(items)
 
 
-def _user(name: str) -> str:
-    """The workload of a row of growth.csv; its parts (solana/ledger) are its own."""
-    return name.split(",")[0].split()[0].split("/")[0]
+def _get_row_workload(row_name: str) -> str:
+    """Return the workload of a growth or requirements row: ``solana`` for ``solana/ledger, size``."""
+    return row_name.split(",")[0].split()[0].split("/")[0]
 
 
-def _words(text: str) -> set[str]:
+def _split_words(text: str) -> set[str]:
     return set(re.findall(r"[a-z0-9.]+", text.lower()))

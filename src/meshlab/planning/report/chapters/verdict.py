@@ -1,314 +1,311 @@
-"""The first section: every question of the plan with its answer in one line, and a mark."""
+"""The key results of a plan: a verdict and a one-line answer for each question.
+
+Programs select the rows of ``report --json`` and `to_frame` by their question, so the questions must not change.
+Pages show each row's topic instead.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import replace
+
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
-from meshlab.planning.capacity import summarise_capacity
 from meshlab.planning.capacity.summary import find_shortfalls
 from meshlab.planning.explore import Exploration
-from meshlab.planning.explore.formatting import count_rejections
+from meshlab.planning.explore.formatting import count_rejections, format_failure_share
 from meshlab.planning.explore.phrases import describe_design
 from meshlab.planning.report import formatting
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import demand, money, redundancy, standing
-from meshlab.planning.report.chapters.conclusion import dollars, less_downtime
-from meshlab.planning.report.chapters.searched import searched_basis
+from meshlab.planning.report.chapters import availability, capacity, cost, latency, redundancy, search
+from meshlab.planning.report.chapters.findings import MISSING_INPUT_TITLE
 from meshlab.planning.report.chapters.sources import Sources
-from meshlab.planning.report.document import Basis, Line, Number, Section, Sentence, Table, numbered
+from meshlab.planning.report.dates import NOTABLE_RISK
+from meshlab.planning.report.document import Line, Number, Risk, Verdict, numbered
 from meshlab.planning.tables import load_growth_table
 
 GOOD = "● yes"
-LOOK = "▲ look at it"
+AT_RISK = "▲ at risk"
+UNKNOWN = "▲ unknown"
+LOWER_BOUND = "▲ lower bound"
+NEEDED = "✖ needed"
 BAD = "✖ no"
 
-
-def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = None) -> Section:
-    """Return the summary. Its questions and marks are stable values of ``report --json``."""
-    scope = compute_scope(a.topology)
-    rows = [
-        _unless_unread(available(a, s), scope.missing),
-        fast(a, s),
-        big(a, s),
-        _unless_unread(lasting(a, s), scope.missing),
-        _unless_unread(priced(a, s), scope.reasons(NODES)),
-        _unless_unread(safe(a, s), scope.reasons(NODES, NODE_STATES)),
-        _unless_unread(which(a, found, s), scope.missing) if found else None,
-        sound(a, s),
-    ]
-    table = Table(
-        ("Key results; each number links to its method and its sources",),
-        ("question", "verdict", "answer"),
-        tuple(row for row in rows if row),
-    )
-    return Section("Summary", (*redundancy.lead(a, s), lead, table))
+Judgement = tuple[str, Line]
+"""A verdict and its answer."""
 
 
-Row = tuple[Line, ...]
-
-
-def _unless_unread(row: Row | None, missing: tuple[str, ...]) -> Row | None:
-    """Mark an answer as unknown if the import lacks something that could change it. A failure is kept."""
-    if row is None or not missing:
-        return row
-    question, (mark,), line = row
-    if str(mark).startswith("✖") or str(line[0]).startswith("Unknown"):
-        return row
-    return question, (LOOK,), ("Unknown, because the import is incomplete. For the imported part: ", *line)
-
-
-def available(a: Answers, s: Sources) -> Row | None:
-    if not a.services:
-        return None
-    ranked = sorted(a.services.values(), key=lambda one: -one.unavailability)
-    worst = ranked[0]
-    if never := [formatting.service(one.service) for one in ranked if one.unavailability == 1]:
-        said = f"Unavailable even with all components up: {', '.join(never)}; see the design review"
-        return (("Is it available?",), (BAD,), (said,))
-    if worst.unknown:
-        return (
-            ("Is it available?",),
-            (LOOK,),
-            ("Unknown: the spec has no failure rates (`fails`, `repair`)",),
-        )
-    line: Line = (
-        f"{formatting.service(worst.service)} has the most downtime: ",
-        Number(standing.downtime(worst), standing.basis_of(worst, s)),
-        f" per year, mainly from failures of {standing.parts(worst.cut_sets[0].events)}"
-        if worst.cut_sets
-        else "",
-    )
-    api = next((a.services.get(one.name) for one in a.topology.services if one.role == "api"), None)
-    if api is not None and api is not worst:
-        line = (*line, "; the Kubernetes API has ", Number(standing.downtime(api), standing.basis_of(api, s)))
-    alone = any(len(cut.events) == 1 for one in ranked for cut in one.cut_sets[:1])
-    if alone:
-        line = (*line, ". A single failure can take a service down; see Availability")
-    return (("Is it available?",), (LOOK if alone or any(one.unrated for one in ranked) else GOOD,), line)
-
-
-def fast(a: Answers, s: Sources) -> Row | None:
-    if not a.requests:
-        return None
-    stuck = [one for one in a.requests if one.saturated]
-    if stuck:
-        basis = demand.request_basis(stuck[0], a, s)
-        line: Line = (
-            f"{stuck[0].request}: {stuck[0].saturated} saturates at ",
-            Number(f"{stuck[0].most:,.0f} requests/s", basis),
-        )
-        return (("Is it fast enough?",), (BAD,), line)
-    if lost := [one.request for one in a.requests if one.failing > 0]:
-        said = f"Some requests have no network path even with all components up: {', '.join(lost)}; see the review"
-        return (("Is it fast enough?",), (BAD,), (said,))
-    inside = [one for one in a.requests if one.request != "kubectl-omni"] or list(a.requests)
-    slow = max(inside, key=lambda one: one.p99.value)
-    basis = demand.request_basis(slow, a, s)
-    line = (
-        f"The slowest in-cluster request is {slow.request}: p99 ",
-        Number(formatting.milliseconds(slow.p99.value), basis),
-        f", dominated by the hop “{slow.dominant}”",
-    )
-    mark = GOOD
-    for group, found in a.commits.items():
-        beat = s.topology.raft_group(group).heartbeat
-        worst = max(one.p99 for one in found)
-        if worst > beat:
-            mark = LOOK
-        if s.topology.raft_group(group).engine == "etcd" or worst > beat:
-            commit = demand.commit_basis(group, s)
-            line = (
-                *line,
-                f"; {group} commits in ",
-                Number(formatting.milliseconds(worst), commit),
-                " (p99), against a heartbeat interval of ",
-                Number(formatting.milliseconds(beat), commit),
-            )
-    if any(link.gaps for link in a.topology.links):
-        mark = LOOK
-        line = (*line, ". The network links are assumed; set their measured latency in the spec")
-    return (("Is it fast enough?",), (mark,), line)
-
-
-def big(a: Answers, s: Sources) -> Row:
-    resources = [out.resource for out in a.runouts]
-    short = [(one.reason, demand.short_basis(one, s)) for one in find_shortfalls(a.fits, resources)]
-    if not short:
-        said = summarise_capacity(a.fits, resources)
-        if said.unknown:
-            basis = s.basis("fit", s.stated("missing inputs", "; ".join(said.unknown)))
-            told = numbered("; ".join(said.unknown), basis)
-            return (("Is it big enough?",), (LOOK,), ("No shortfall found. Unknown: ", *told))
-        tight = max(a.fits, key=lambda fit: fit.used / (fit.available or 1), default=None)
-        line: Line = ("Everything fits",)
-        if tight is not None:
-            basis = demand.fit_basis(tight.machine, s)
-            part = f"{tight.used / tight.available:.0%}".replace("%", " %")
-            line = (
-                *line,
-                f"; the highest utilisation is {tight.machine}'s {tight.resource}, at ",
-                Number(part, basis),
-            )
-        return (("Is it big enough?",), (GOOD,), line)
-    pieces: list[str | Number] = []
-    for reason, basis in short:
-        pieces += [*("; " if pieces else "",), *numbered(reason, basis)]
-    return (("Is it big enough?",), (BAD,), tuple(pieces))
-
-
-def lasting(a: Answers, s: Sources) -> Row | None:
-    if not a.runouts:
-        return None
-    out = a.runouts[0]
-    basis = demand.resource_basis(out.resource, s)
-    horizon = s.basis("asked", s.asked("horizon", formatting.span(a.horizon)))
-    line: Line = (
-        f"{out.resource.subject}'s {out.resource.resource} runs out first; time left: ",
-        Number(
-            f"{formatting.years(out.p50)} (p10 {formatting.years(out.p10)}, p90 {formatting.years(out.p90)})",
-            basis,
+def list_verdicts(results: Answers, sources: Sources, exploration: Exploration | None) -> list[Verdict]:
+    """Return the verdicts that apply to this design."""
+    scope = compute_scope(results.topology)
+    search_result = _judge_search(results, exploration, sources) if exploration else None
+    # The question, the topic, the result, and the gaps of an import that could change the result.
+    rows = (
+        ("Is it big enough?", "Enough capacity today", _judge_capacity(results, sources), scope.missing),
+        ("Until when?", "Lasts until the horizon", _judge_horizon(results, sources), scope.missing),
+        ("Is it available?", "Highly available", _judge_availability(results, sources), scope.missing),
+        (
+            "Is a quorum safe?",
+            "Quorum is safe",
+            _judge_quorums(results, sources),
+            scope.reasons(NODES, NODE_STATES),
         ),
-        ". The risk of running out within ",
-        Number(formatting.span(a.horizon), horizon),
-        " is ",
-        Number(formatting.share(out.resource.within_horizon), basis),
-        f" (growth data: {out.resource.rests_on})",
+        ("Is it fast enough?", "Fast enough", _judge_latency(results, sources), ()),
+        ("At what price?", "Monthly cost", _judge_cost(results, sources), scope.reasons(NODES)),
+        ("Which design?", "Best design", search_result, scope.missing),
     )
-    if a.growth != 1:
-        line = (
-            *line,
+    verdicts = []
+    for question, topic, judgement, gaps in rows:
+        if judgement:
+            verdict = Verdict(question, topic, judgement[:1], judgement[1])
+            verdicts.append(_qualify_partial_result(verdict) if gaps else verdict)
+    return verdicts
+
+
+def _qualify_partial_result(verdict: Verdict) -> Verdict:
+    """Make a result unknown because the import is incomplete. A proven failure or risk stays."""
+    if str(verdict.mark[0]).startswith("✖"):
+        return verdict
+    mark = verdict.mark if verdict.mark == (AT_RISK,) else (UNKNOWN,)
+    return replace(verdict, mark=mark, answer=("Imported part only. ", *verdict.answer))
+
+
+def judge_n_plus_one(status: str) -> str:
+    """Return the verdict for a `Headroom.status`."""
+    return {"lost": BAD, "ends": "▲ for now", "unknown": UNKNOWN}.get(status, GOOD)
+
+
+def judge_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources: Sources) -> Verdict:
+    """Return the N+1 `fix` if N+1 capacity ends and the review has no error, or else the worst risk and its remedy."""
+    question = "What to change first?"
+    error_count = sum(finding.severity == "error" for finding in results.findings)
+    if results.sizing and results.sizing.headroom.date and not (error_count and risks):
+        return Verdict(question, "", (NEEDED,), fix)
+    if not risks:
+        return Verdict(
+            question, "", ("● nothing",), ("No further risk was found in what the input describes.",)
+        )
+    mark = (
+        f"✖ {formatting.counted(error_count, 'error')}"
+        if error_count
+        else f"▲ {formatting.counted(len(risks), 'risk')}"
+    )
+    return Verdict(
+        question, "", numbered(mark, sources.get_count_basis()), (*risks[0].line, ". ", *risks[0].action)
+    )
+
+
+def _judge_capacity(results: Answers, sources: Sources) -> Judgement:
+    status = results.sizing.headroom.status if results.sizing else "unknown"
+    if shortfalls := find_shortfalls(results.fits, (runout.resource for runout in results.runouts)):
+        text = formatting.capitalise(shortfalls[0].reason)
+        if len(shortfalls) > 1:
+            text += f"; see Capacity for {len(shortfalls) - 1:,} more"
+        return BAD, numbered(text, capacity.get_shortfall_basis(shortfalls[0], sources))
+    if status == "lost":
+        return BAD, ("The pods' requests fit today, but there is no N+1 capacity",)
+    answer: Line = ("No shortfall found",)
+    measured_fits = (fit for fit in results.fits if 0 < fit.used <= fit.available)
+    if fullest := max(measured_fits, key=capacity.get_utilisation, default=None):
+        utilisation = f"{100 * capacity.get_utilisation(fullest):.0f} %"
+        number = Number(utilisation, capacity.get_fit_basis(fullest.machine, sources))
+        answer += (f"; the highest utilisation is {fullest.machine}'s {fullest.resource}, at ", number)
+    if unchecked := list(
+        dict.fromkeys(capacity.get_resource_kind(fit) for fit in results.fits if fit.unknown)
+    ):
+        text = f". Not fully checked: {formatting.join_names(unchecked)}; see “{MISSING_INPUT_TITLE}”"
+        is_compute_known = status != "unknown" and not {"cores", "memory", "workloads"} & set(unchecked)
+        return "▲ partly checked" if is_compute_known else UNKNOWN, answer + numbered(
+            text, sources.get_count_basis()
+        )
+    if status == "unknown":
+        return UNKNOWN, (*answer, ". N+1 capacity is unknown")
+    return judge_n_plus_one(status), answer
+
+
+def _judge_horizon(results: Answers, sources: Sources) -> Judgement:
+    mark, answer = _judge_runouts(results, sources)
+    headroom = results.sizing.headroom if results.sizing else None
+    if headroom and headroom.date:
+        end = (
+            "There is no N+1 capacity today"
+            if headroom.status == "lost"
+            else f"N+1 capacity ends on {headroom.date}"
+        )
+        other_limits = () if mark == UNKNOWN else (". Without a failure, ", *answer)
+        return BAD, (*numbered(end, redundancy.get_basis(results, sources)), *other_limits)
+    if mark == GOOD and headroom and headroom.status == "unknown":
+        return UNKNOWN, ("N+1 capacity is unknown. Without a failure, ", *answer)
+    if mark == GOOD and headroom and headroom.earliest:
+        return AT_RISK, ("Fast growth ends N+1 capacity before the horizon. Without a failure, ", *answer)
+    return mark, answer
+
+
+def _judge_runouts(results: Answers, sources: Sources) -> Judgement:
+    topology = results.topology
+    has_compute_growth = bool(topology.workloads or (results.sizing and results.sizing.headroom.basis))
+    has_user_data = any(measurement.trend.fitted for measurement in topology.inputs.measurements) or any(
+        row.origin for row in load_growth_table(topology).values()
+    )
+    riskiest = max(results.runouts, key=lambda runout: runout.resource.within_horizon, default=None)
+    risk = riskiest.resource.within_horizon if riskiest else 0.0
+    if riskiest is None or not (has_compute_growth or has_user_data or risk > NOTABLE_RISK):
+        return UNKNOWN, ("There is no growth data for this cluster; supply measurements or a growth table",)
+    first = results.runouts[0]
+    time_left = formatting.years_between(first.p10, first.p50, first.p90)
+    answer: Line = (
+        f"{first.resource.subject}'s {first.resource.resource} runs out first; time left: ",
+        Number(time_left, capacity.get_resource_basis(first.resource, sources)),
+    )
+    if results.growth != 1:
+        factor = f"{results.growth:g} times"
+        answer += (
             ", at ",
-            Number(f"{a.growth:g} times", s.basis("asked", s.asked("growth", f"{a.growth:g} times"))),
-            " the default growth rate",
+            Number(factor, sources.basis("asked", sources.cite_setting("growth", factor))),
+            " the growth",
         )
-    likely = max(a.runouts, key=lambda one: one.resource.within_horizon)
-    worst = likely.resource.within_horizon
-    if worst > out.resource.within_horizon and worst > demand.LIKELY:
-        line = (
-            *line,
-            f"; the highest risk is {likely.resource.subject}'s {likely.resource.resource}, ",
-            Number(formatting.share(worst), demand.resource_basis(likely.resource, s)),
-            f" (growth data: {likely.resource.rests_on})",
-        )
-    mark = GOOD if worst <= demand.LIKELY else LOOK if worst <= 0.5 else BAD
-    if mark == GOOD and not a.topology.workloads and not (a.sizing and a.sizing.headroom.basis):
-        mark = LOOK
-        if not (
-            any(m.trend.fitted for m in a.topology.inputs.measurements)
-            or any(row.origin for row in load_growth_table(a.topology).values())
-        ):
-            line = (
-                "Unknown: there is no growth data for this cluster; supply measurements or a growth table",
-            )
-        else:
-            line = (*line, ". There is no CPU or memory growth data")
-    if a.sizing and (end := a.sizing.headroom.date):
-        mark = BAD
-        line = ("No N+1 capacity from ", Number(str(end), redundancy.basis(a, s)), ". Other limits: ", *line)
-    return (("Until when?",), (mark,), line)
-
-
-def priced(a: Answers, s: Sources) -> Row:
-    basis = money.total_basis(a, s)
-    least = ("at least ",) if a.total.missing else ()
-    line: Line = (*least, Number(f"{formatting.money_between(a.total.monthly)} USD", basis), " per month")
-    if a.total.missing and not a.total.monthly.high:
-        line = ("Unknown: no item has a price",)
-    biggest = sorted(a.bill, key=lambda item: (-item.monthly.mid, item.item))[:2]
-    named = [item for item in biggest if item.monthly.mid]
-    for k, item in enumerate(named):
-        own = money.item_basis(item, s)
-        joint = "; the largest items are " if k == 0 else " and "
-        line = (
-            *line,
-            joint,
-            *numbered(item.item, own),
-            " (",
-            Number(formatting.money(item.monthly.mid), own),
-            ")",
-        )
-    unknown = [item for item in a.bill if item.missing]
-    if unknown:
-        line = (*line, ". Excludes ")
-        for k, item in enumerate(unknown):
-            line = (*line, "; " if k else "", *numbered(item.missing[0], money.item_basis(item, s)))
-    return (("At what price?",), (LOOK if unknown else "● known",), line)
-
-
-def safe(a: Answers, s: Sources) -> Row | None:
-    if not a.advice:
-        return None
-    pieces: list[str | Number] = []
-    for one in a.advice:
-        basis = standing.margin_basis(one.group, [b.component for b in one.now.critical_components], s)
-        pieces += ["; " if pieces else "", f"{one.group} "]
-        pieces += _kept(one.now.margin, len(one.now.group.voters), basis)
-        if one.now.critical_components and one.now.margin > 0:
-            rate = sum(b.reliability.rate for b in one.now.critical_components) * formatting.YEAR
-            pieces += [
-                f", but loses quorum if {' or '.join(b.component for b in one.now.critical_components)} fails (",
-                Number(f"{rate:.2g} times per year", basis),
-                ")",
-            ]
-    least = min(one.now.margin for one in a.advice)
-    together = any(one.now.critical_components for one in a.advice)
-    mark = BAD if least < 0 else LOOK if least == 0 or together else GOOD
-    return (("Is a quorum safe?",), (mark,), tuple(pieces))
-
-
-def _kept(margin: int, voters: int, basis: Basis) -> list[str | Number]:
-    """How many voters a group may lose, as a sentence's end."""
-    if margin < 0:
-        return ["has no quorum now"]
-    if margin == 0:
-        return ["loses quorum if any voter fails"]
-    return ["survives the loss of any ", Number(f"{margin} of its {voters} voters", basis)]
-
-
-def which(a: Answers, found: Exploration, s: Sources) -> Row:
-    """What the search says: the design to build, or why none of them does."""
-    basis = searched_basis(found, s)
-    advice = found.recommendation
-    count = len(found.designs)
-    if advice.design is None:
-        out = " and ".join(f"{n} by {limit}" for limit, n in count_rejections(found).items())
-        near = advice.nearest
-        text = f"None of {count} designs meets all requirements (rejected: {out})"
-        if near is not None:
-            misses = f"misses {' and '.join(near.misses)}: {'; '.join(near.reasons)}"
-            text += f". Closest: {describe_design(found, found[near.design])}, which {misses}"
-        mark = "✖ none"
-    elif advice.design == found.today.design.name:
-        text = f"Of {count} designs, none is reliably better value than the current design"
-        mark = "● as it is"
-    else:
-        text = f"{describe_design(found, found[advice.design])}, out of {count} designs"
-        mark = "▲ another"
-    line = numbered(text[:1].upper() + text[1:], basis)
-    if mark == "▲ another" and advice.buys is not None:
-        price = Number(dollars(advice.buys.costs.mid), basis)
-        cost = (price, " USD per month") if advice.buys.fully_priced else ("an unknown price",)
-        line = (*line, ": ", *less_downtime(found, s), ", for ", *cost, ", because ")
-        line = (*line, *numbered(advice.why, basis))
-    if found.today.design.topology != a.topology:
-        own = f"{formatting.money(found.today.measures.cost_mid)} USD per month"
-        line = (*line, ". The search started from a different design, which costs ", Number(own, basis))
-    return (("Which design?",), (mark,), line)
-
-
-def sound(a: Answers, s: Sources) -> Row | None:
-    if not a.findings:
-        return (("What to change first?",), ("● nothing",), ("The review has no findings.",))
-    first = a.findings[0]
-    basis = s.basis("review", s.evidence(first))
-    grave = sum(f.severity == "error" for f in a.findings)
-    warned = sum(f.severity == "warning" for f in a.findings)
-    line: Line = (
-        *numbered(first.message[:1].upper() + first.message[1:], basis),
-        ". ",
-        *numbered(first.fix.split(". ")[0].rstrip("."), basis),
-        ". Total: ",
-        Number(f"{formatting.counted(grave, 'error')} and {formatting.counted(warned, 'warning')}", basis),
+    if risk > NOTABLE_RISK:
+        resource = riskiest.resource
+        subject = "it" if riskiest is first else f"{resource.subject}'s {resource.resource}"
+        horizon = formatting.span(results.horizon)
+        text = f". The risk that {subject} runs out within {horizon} is {formatting.share(risk)}"
+        answer += numbered(text, capacity.get_resource_basis(resource, sources))
+        return BAD if risk > 0.5 else AT_RISK, answer
+    return (
+        (GOOD, answer)
+        if has_compute_growth
+        else (UNKNOWN, (*answer, ". There is no CPU or memory growth data"))
     )
-    mark = f"✖ {formatting.counted(grave, 'error')}" if grave else LOOK if warned else "● nothing"
-    verdict = numbered(mark, basis)
-    return (("What to change first?",), verdict, line)
+
+
+def _judge_availability(results: Answers, sources: Sources) -> Judgement | None:
+    services = list(results.services.values())
+    if not services:
+        return None
+    if names := [formatting.service(name) for name in results.services_down]:
+        text = f"Unavailable without any further failure: {formatting.join_names(names)}"
+        return BAD, numbered(text, sources.get_count_basis())
+    worst = max(services, key=lambda service: round(service.unavailability, 14))
+    if worst.unknown:
+        return UNKNOWN, ("The spec has no failure rates (`fails`, `repair`)",)
+    answer: Line = (
+        f"{formatting.service(worst.service)} has the most downtime: ",
+        Number(availability.format_downtime(worst), availability.get_service_basis(worst, sources)),
+        " per year",
+    )
+    if worst.cut_sets:
+        cause = f", mainly from failures of {availability.describe_main_cause(worst)}"
+        answer += numbered(cause, availability.get_service_basis(worst, sources))
+    if len(services) > 1:
+        answer += (". All services together have ", *availability.format_total_downtime(results, sources))
+    if any(len(cut_set.events) == 1 for service in services for cut_set in service.cut_sets[:1]):
+        return AT_RISK, (*answer, ". A single failure can take a service down")
+    if any(service.unrated for service in services):
+        return UNKNOWN, (*answer, ". Some components have no failure rate")
+    return GOOD, answer
+
+
+def _judge_quorums(results: Answers, sources: Sources) -> Judgement | None:
+    if not results.advice:
+        return None
+    answer: Line = ()
+    for advice in results.advice:
+        status = advice.now
+        if status.margin < 0:
+            text = "has no quorum now"
+        elif status.margin == 0:
+            text = "loses quorum if any voter fails"
+        else:
+            text = f"survives the loss of any {status.margin} of its {len(status.group.voters)} voters"
+            if status.critical_components:
+                names = " or ".join(critical.component for critical in status.critical_components)
+                rate = availability.count_quorum_losses_per_year(advice)
+                text += f", but loses quorum if {names} fails ({rate:.2g} times per year)"
+        separator = "; " if answer else ""
+        answer += numbered(
+            f"{separator}{advice.group} {text}", availability.get_quorum_basis(advice, sources)
+        )
+    margin = min(advice.now.margin for advice in results.advice)
+    if margin <= 0:
+        return BAD, answer
+    return AT_RISK if any(advice.now.critical_components for advice in results.advice) else GOOD, answer
+
+
+def _judge_latency(results: Answers, sources: Sources) -> Judgement | None:
+    if not results.requests:
+        return None
+    if saturated := next((request for request in results.requests if request.saturated), None):
+        rate = Number(
+            f"{saturated.most:,.0f} requests/s", latency.get_request_basis(saturated, results, sources)
+        )
+        return BAD, (f"{saturated.request}: {saturated.saturated} saturates at ", rate)
+    if failing := sorted((r for r in results.requests if r.failing), key=lambda request: -request.failing):
+        shares = [f"{format_failure_share(request.failing)} of {request.request}" for request in failing]
+        basis = latency.get_request_basis(failing[0], results, sources)
+        mark = BAD if failing[0].failing >= latency.MAX_TOLERATED_FAILURES else AT_RISK
+        return mark, numbered(f"Requests fail: {formatting.join_names(shares)}", basis)
+    in_cluster = [request for request in results.requests if request.request != "kubectl-omni"]
+    slowest = max(in_cluster or results.requests, key=lambda request: request.p99.value)
+    p99 = Number(
+        formatting.milliseconds(slowest.p99.value), latency.get_request_basis(slowest, results, sources)
+    )
+    answer: Line = (f"The slowest in-cluster request is {slowest.request}, with a p99 of ", p99)
+    mark = GOOD
+    for group, commits in results.commits.items():
+        heartbeat_s = results.topology.raft_group(group).heartbeat
+        if (commit_s := max(commit.p99 for commit in commits)) > heartbeat_s:
+            mark = AT_RISK
+            commit, heartbeat = map(formatting.milliseconds, (commit_s, heartbeat_s))
+            text = f"; {group} commits in {commit} (p99), longer than its heartbeat interval of {heartbeat}"
+            answer += numbered(text, latency.get_commit_basis(group, sources))
+    if any(link.gaps for link in results.topology.links):
+        return "▲ assumed" if mark == GOOD else mark, (*answer, ", on assumed network links")
+    return mark, answer
+
+
+def _judge_cost(results: Answers, sources: Sources) -> Judgement:
+    total = results.total
+    if total.missing and not total.monthly.high:
+        return UNKNOWN, ("No item has a price",)
+    amount = Number(f"{formatting.money_between(total.monthly)} USD", cost.get_total_basis(results, sources))
+    answer: Line = ("At least " if total.missing else "", amount)
+    for item in cost.rank_items(results)[:1]:
+        text = (
+            f"; the largest item is {formatting.cost_item(item.item)} ({formatting.money(item.monthly.mid)})"
+        )
+        answer += numbered(text, cost.get_item_basis(item, sources))
+    if unpriced := list(dict.fromkeys(text.partition(":")[0] for text in total.missing)):
+        return LOWER_BOUND, answer + numbered(
+            f". No price for {formatting.join_names(unpriced, 2)}", sources.get_count_basis()
+        )
+    return "● known", answer
+
+
+def _judge_search(results: Answers, exploration: Exploration, sources: Sources) -> Judgement:
+    basis = search.get_basis(exploration, sources)
+    recommendation = exploration.recommendation
+    count = len(exploration.designs)
+    if recommendation.design is None:
+        rejections = " and ".join(f"{n} by {limit}" for limit, n in count_rejections(exploration).items())
+        text = f"None of {count} designs meets all requirements (rejected: {rejections})"
+        if closest := recommendation.nearest:
+            misses = f"misses {' and '.join(closest.misses)}: {'; '.join(closest.reasons)}"
+            text += f". Closest: {describe_design(exploration, exploration[closest.design])}, which {misses}"
+        mark, answer = "✖ none", numbered(text, basis)
+    elif exploration[recommendation.design].design.is_today:
+        text = f"Of {count} designs, none is reliably better value than the current design"
+        mark, answer = "● as it is", numbered(text, basis)
+    else:
+        description = formatting.capitalise(describe_design(exploration, exploration[recommendation.design]))
+        extra_cost = search.format_extra_cost(exploration)
+        mark = "▲ another"
+        answer = (
+            *numbered(f"{description}, out of {count} designs: ", basis),
+            *search.describe_saved_downtime(exploration, sources),
+            ", for ",
+            *((Number(extra_cost, basis), " USD per month") if extra_cost else ("an unknown price",)),
+            *numbered(f", because {recommendation.why}", basis),
+        )
+    if exploration.today.design.topology != results.topology:
+        monthly = f"{formatting.money(exploration.today.measures.cost_mid)} USD per month"
+        answer += (". The search started from a different design, which costs ", Number(monthly, basis))
+    return mark, answer

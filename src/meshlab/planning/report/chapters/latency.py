@@ -1,0 +1,116 @@
+"""The section on request and Raft commit latency."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from meshlab.planning.explore.formatting import format_failure_share
+from meshlab.planning.report import formatting
+from meshlab.planning.report.answers import Answers
+from meshlab.planning.report.chapters.sources import Sources
+from meshlab.planning.report.chapters.tables import Row
+from meshlab.planning.report.document import Basis, Figure, ItemList, Line, Number, Section, Table, numbered
+
+if TYPE_CHECKING:
+    from meshlab.planning.latency import Latency
+
+MAX_TOLERATED_FAILURES = 0.01
+"""From this share of failed requests, the p99 is infinite."""
+_UNLIMITED_RATE = 1e9
+"""A saturation rate above this many requests per second is no practical limit."""
+
+
+def build_section(results: Answers, sources: Sources) -> Section | None:
+    """Return the latency of each request type and Raft group; None if the cluster has neither."""
+    if not results.requests and not results.commits:
+        return None
+    load: Line = ("without load",)
+    if results.load:
+        basis = sources.basis("asked", sources.cite_setting("load", f"{results.load:g} /s"))
+        load = ("at ", Number(f"{results.load:g} requests/s", basis))
+    requests = Table(
+        ("End-to-end request latency, ", *load, "; a failed request counts as infinitely slow"),
+        ("request", "failed", "p50", "p95", "p99", "slowest hop", "share of mean latency", "saturates at"),
+        tuple(_format_request(request, results, sources) for request in results.requests),
+    )
+    commits = (_build_commit_table(group, results, sources) for group in results.commits)
+    notes = [
+        numbered(
+            formatting.to_sentence(f"{request.request} fails: {request.causes[0]}"), sources.get_count_basis()
+        )
+        for request in results.requests
+        if request.causes
+    ]
+    assumptions = dict.fromkeys(note for request in results.requests for note in request.notes)
+    notes += [numbered(formatting.to_sentence(note), sources.get_count_basis()) for note in assumptions]
+    figure = Figure("latency", ("Request latency by hop",))
+    return Section("Latency", (figure, requests, *([ItemList(tuple(notes))] if notes else []), *commits))
+
+
+def _format_request(request: Latency, results: Answers, sources: Sources) -> Row:
+    basis = get_request_basis(request, results, sources)
+    failed = "none"
+    if request.saturated:
+        failed = f"✖ saturated: {request.saturated}"
+    elif request.failing:
+        failed = f"{'▲' if request.failing < MAX_TOLERATED_FAILURES else '✖'} {format_failure_share(request.failing)}"
+    percentiles = (
+        (Number(formatting.milliseconds(quantile.value), basis),)
+        if math.isfinite(quantile.value)
+        else ("fails",)
+        for quantile in (request.p50, request.p95, request.p99)
+    )
+    slowest_hop = next((hop for hop in request.shares if hop.name == request.dominant), None)
+    saturation: Line = ("",) if not request.most else ("no known limit",)
+    if 0 < request.most < _UNLIMITED_RATE:
+        saturation = (Number(f"{request.most:,.0f} requests/s", basis),)
+    return (
+        (request.request,),
+        numbered(failed, basis),
+        *percentiles,
+        (request.dominant,),
+        (Number(f"{100 * slowest_hop.of_mean:.0f} %", basis) if slowest_hop else "",),
+        saturation,
+    )
+
+
+def _build_commit_table(group: str, results: Answers, sources: Sources) -> Table:
+    basis = get_commit_basis(group, sources)
+    rows: tuple[Row, ...] = tuple(
+        (
+            (commit.leader,),
+            *((Number(formatting.milliseconds(s), basis),) for s in (commit.p50, commit.p95, commit.p99)),
+            (commit.dominant,),
+        )
+        for commit in results.commits[group]
+    )
+    heartbeat = Number(formatting.milliseconds(sources.topology.raft_group(group).heartbeat), basis)
+    caption = (f"Commit latency of {group}, by leader; its heartbeat is ", heartbeat)
+    return Table(caption, ("leader", "p50", "p95", "p99", "dominated by"), rows)
+
+
+def get_request_basis(request: Latency, results: Answers, sources: Sources) -> Basis:
+    """Cite the table rows of a request's hops, the links, and the disks of the quorum that it waits for."""
+    provenance = "; ".join(hop.source for hop in request.shares)
+    uses_network = any(hop.kind == "network" for hop in request.shares)
+    groups = [
+        group
+        for group in sources.topology.raft_groups
+        if any(hop.name.startswith(group.name) for hop in request.shares)
+    ]
+    return sources.basis(
+        "latency",
+        *sources.cite_matching_rows("latency.csv", provenance, request.request),
+        *(sources.cite_links() if uses_network else ()),
+        *(key for group in groups for key in sources.cite_disks(group.voters)),
+        sources.cite_setting("load", f"{results.load:g} /s") if results.load or not provenance else None,
+    )
+
+
+def get_commit_basis(group: str, sources: Sources) -> Basis:
+    """Cite the links, the voters' disks and the timers of a Raft group."""
+    raft = sources.topology.raft_group(group)
+    timers = f"{1000 * raft.heartbeat:g} ms and {1000 * raft.election:g} ms"
+    key = sources.cite_spec(f"raft-groups, {group}, heartbeat and election", timers, raft.source or "[T]")
+    return sources.basis("commit", *sources.cite_links(), *sources.cite_disks(raft.voters), key)

@@ -1,0 +1,188 @@
+"""Collect the risks that the analyses found, and rank them by consequence."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from meshlab.availability.exact.services import MINUTES_PER_YEAR
+from meshlab.planning.capacity import Fit, Resource
+from meshlab.planning.capacity.summary import find_shortfalls
+from meshlab.planning.explore.formatting import format_failure_share
+from meshlab.planning.report import formatting
+from meshlab.planning.report.answers import Answers
+from meshlab.planning.report.chapters import availability, capacity, latency, redundancy
+from meshlab.planning.report.chapters.sources import Sources
+from meshlab.planning.report.consequences import Consequence, get_consequence
+from meshlab.planning.report.dates import NOTABLE_RISK, Runout
+from meshlab.planning.report.document import Basis, Risk, numbered
+from meshlab.review.summary import summarise_findings
+
+_QUORUM_RULES = {"single-voter", "quorum-in-one-zone", "quorum-on-one-host"}
+
+
+def rank_risks(results: Answers, sources: Sources) -> tuple[Risk, ...]:
+    """Return the risks, worst consequence first. The end of N+1 capacity is the plan's answer, and is not repeated."""
+    risks = (
+        *_list_review_risks(results, sources, "error"),
+        *_list_outages(results, sources),
+        *_list_shortfalls(results, sources),
+        *_list_single_loss_risks(results, sources),
+        *_list_exhaustion_risks(results, sources),
+        *_list_review_risks(results, sources, "warning"),
+        *_list_site_and_link_risks(results, sources),
+    )
+    return tuple(sorted(risks, key=lambda risk: risk.consequence.rank))
+
+
+def _make_risk(consequence: Consequence, problem: str, action: str, basis: Basis) -> Risk:
+    return Risk(consequence, numbered(problem, basis), numbered(action, basis))
+
+
+def _count_others(count: int) -> str:
+    return f" (and {count:,} more like this)" if count > 0 else ""
+
+
+def _list_review_risks(results: Answers, sources: Sources, severity: str) -> Iterator[Risk]:
+    """Yield one risk per rule, except for rules that repeat the N+1 answer, its coverage or a shortfall."""
+    repeated_rules = {"import-incomplete"}
+    if results.sizing and results.sizing.headroom.status == "lost":
+        repeated_rules.add("pods-pending-after-loss")
+    if _list_machine_shortfalls(results):
+        repeated_rules.add("machine-overcommitted")
+    findings = (
+        finding
+        for finding in results.findings
+        if finding.severity == severity and not finding.lacks_input and finding.rule not in repeated_rules
+    )
+    for finding in summarise_findings(findings, limit=1):
+        action = finding.fix.split(". ")[0].rstrip(".")
+        yield _make_risk(
+            get_consequence(finding), finding.message, action, sources.get_finding_basis(finding)
+        )
+
+
+def _list_reviewed_components(results: Answers, rule: str) -> set[str]:
+    """Return the components that are already reported as a risk by a review rule."""
+    findings = (
+        finding for finding in results.findings if finding.rule == rule and finding.severity != "info"
+    )
+    return {name for finding in findings for name in finding.components}
+
+
+def _list_outages(results: Answers, sources: Sources) -> Iterator[Risk]:
+    """Yield the services and requests that fail without any further failure."""
+    unschedulable = _list_reviewed_components(results, "pods-unschedulable")
+    if names := [formatting.service(name) for name in results.services_down if name not in unschedulable]:
+        problem = f"unavailable without any further failure: {formatting.join_names(names)}"
+        action = "Check the links, NAT and MTU between the machines, and look for Pending pods"
+        yield _make_risk(Consequence.BROKEN, problem, action, sources.get_count_basis())
+    if failing := [request for request in results.requests if request.failing and not request.saturated]:
+        worst = max(failing, key=lambda request: request.failing)
+        problem = f"{format_failure_share(worst.failing)} of {worst.request} requests fail"
+        problem += f": {worst.causes[0]}" if worst.causes else ""
+        action = "Repair the nodes and links on the request's path; `meshlab latency` shows it"
+        consequence = (
+            Consequence.BROKEN if worst.failing >= latency.MAX_TOLERATED_FAILURES else Consequence.OTHER
+        )
+        basis = latency.get_request_basis(worst, results, sources)
+        yield _make_risk(consequence, problem + _count_others(len(failing) - 1), action, basis)
+    if saturated := next((request for request in results.requests if request.saturated), None):
+        problem = f"{saturated.saturated} saturates at {saturated.most:,.0f} {saturated.request} requests per second"
+        basis = latency.get_request_basis(saturated, results, sources)
+        yield _make_risk(
+            Consequence.BROKEN, problem, f"Add capacity to {saturated.saturated}, or lower the load", basis
+        )
+
+
+def _list_machine_shortfalls(results: Answers) -> list[Fit | Resource]:
+    """Return the shortfalls other than Pending pods, which the review reports."""
+    workloads = {workload.name for workload in results.topology.all_workloads}
+    shortfalls = find_shortfalls(results.fits, (runout.resource for runout in results.runouts))
+    return [item for item in shortfalls if not (isinstance(item, Fit) and item.machine in workloads)]
+
+
+def _list_shortfalls(results: Answers, sources: Sources) -> Iterator[Risk]:
+    """Yield one risk per resource that does not fit today."""
+    by_resource: dict[str, list[Fit | Resource]] = {}
+    for shortfall in _list_machine_shortfalls(results):
+        by_resource.setdefault(shortfall.resource.partition(" of ")[0], []).append(shortfall)
+    for first, *others in by_resource.values():
+        subject = first.machine if isinstance(first, Fit) else first.subject
+        action = f"Add {first.resource} to {subject}, or move a workload"
+        if isinstance(first, Fit) and first.used <= first.available:
+            action = f"Raise the {first.resource} requests on {subject} to the required minimum"
+        basis = capacity.get_shortfall_basis(first, sources)
+        yield _make_risk(Consequence.BROKEN, first.reason + _count_others(len(others)), action, basis)
+
+
+def _list_single_loss_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
+    """Yield what the loss of one node, host or zone does that the N+1 fix does not prevent."""
+    if results.sizing is None:
+        return
+    headroom = results.sizing.headroom
+    basis = redundancy.get_basis(results, sources)
+    is_reviewed = any(
+        f.rule in _QUORUM_RULES and "etcd" in f.message and not f.lacks_input for f in results.findings
+    )
+    if headroom.quorum_lost and not is_reviewed:
+        problem = (
+            f"etcd loses quorum if any one of these is lost: {formatting.join_names(headroom.quorum_lost)}"
+        )
+        action = "Run three healthy etcd members in separate failure domains"
+        yield _make_risk(Consequence.CLUSTER_OUTAGE, problem, action, basis)
+    reported_names = {
+        *results.services_down,
+        *_list_reviewed_components(results, "single-replica-local-disk"),
+    }
+    if names := [name for name in headroom.unavailable if name not in reported_names]:
+        problem = f"a single loss takes down {formatting.join_names(names)}, however much capacity is spare"
+        action = "Run another replica in a different failure domain, or use volumes that can move"
+        yield _make_risk(Consequence.WORKLOAD_OUTAGE, problem, action, basis)
+    if headroom.maxima and (headroom.autoscaling or headroom.maxima.fits is False):
+        action = "Lower `maxReplicas`, or add workers for the maximum"
+        yield _make_risk(Consequence.EXHAUSTION, headroom.maxima.summary, action, basis)
+
+
+def _list_site_and_link_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
+    """Yield the site or link whose failure alone causes the most downtime of any service."""
+    topology = results.topology
+    candidates = (
+        (cut_set.probability, cut_set.events[0], service)
+        for service in results.services.values()
+        for cut_set in service.cut_sets
+        if len(cut_set.events) == 1 and cut_set.events[0] in topology
+    )
+    shared = [item for item in candidates if item[0] and topology[item[1]].kind in ("site", "link")]
+    if not shared:
+        return
+    probability, name, service = max(shared, key=lambda item: item[0])
+    if name not in _list_reviewed_components(results, "quorum-in-one-site"):
+        problem = (
+            f"{formatting.service(service.service)} is down whenever the {topology[name].kind} {name} is, "
+            f"for about {formatting.minutes(probability * MINUTES_PER_YEAR)} min per year"
+        )
+        action = f"Remove the dependence on {name}, or shorten its repair time"
+        yield _make_risk(
+            Consequence.SITE_OUTAGE, problem, action, availability.get_service_basis(service, sources)
+        )
+
+
+def _list_exhaustion_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
+    """Yield one risk per kind of resource that may run out within the horizon, unless the N+1 fix adds more of it."""
+    fixed_resources = ("cores", "memory") if results.sizing and results.sizing.fix else ()
+    by_resource: dict[str, list[Runout]] = {}
+    for runout in results.runouts:
+        is_at_risk = runout.resource.within_horizon > NOTABLE_RISK and runout.resource.fits
+        if is_at_risk and runout.resource.resource not in fixed_resources:
+            by_resource.setdefault(runout.resource.resource, []).append(runout)
+    for first, *others in by_resource.values():
+        resource = first.resource
+        name = f"{resource.subject}'s {resource.resource}"
+        problem = (
+            f"{name} runs out within {formatting.span(results.horizon)} with a probability of "
+            f"{formatting.share(resource.within_horizon)}{_count_others(len(others))}; then {resource.consequence}"
+        )
+        action = f"Increase {name} within {formatting.years(first.p10)}"
+        yield _make_risk(
+            Consequence.EXHAUSTION, problem, action, capacity.get_resource_basis(resource, sources)
+        )

@@ -1,0 +1,60 @@
+"""What happens if a review finding is left as it is. A plan ranks its risks by this."""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from meshlab.review import Finding
+
+
+class Consequence(Enum):
+    """The kinds of harm, worst first. The values are shown to the user."""
+
+    BROKEN = "Does not work today"
+    CLUSTER_OUTAGE = "Control-plane outage"
+    DATA_LOSS = "Outage or data loss"
+    EXPOSURE = "Open to the internet"
+    WORKLOAD_OUTAGE = "Workload outage"
+    EXHAUSTION = "Runs out"
+    BLOCKED_MAINTENANCE = "Blocked maintenance"
+    SITE_OUTAGE = "Outage if a site or link fails"
+    OTHER = "Warning"
+
+    @property
+    def rank(self) -> int:
+        return list(Consequence).index(self)
+
+
+RULES_BY_CONSEQUENCE = {
+    Consequence.BROKEN: ("node-not-ready",),
+    Consequence.CLUSTER_OUTAGE: (
+        "asg-around-etcd",
+        "discovery-down-reboot",
+        "endpoint-is-one-machine",
+        "etcd-over-slow-link",
+        "omni-kms-reboot",
+        "quorum-in-one-zone",
+        "quorum-on-one-host",
+        "single-voter",
+    ),
+    Consequence.DATA_LOSS: ("single-replica-local-disk",),
+    Consequence.EXPOSURE: ("api-public", "etcd-ports-public", "node-ports-public", "talos-api-public"),
+    Consequence.WORKLOAD_OUTAGE: (
+        "budget-allows-outage",
+        "pods-pending-after-loss",
+        "replicas-share-failure-domain",
+        "shamir-seal-needs-people",
+        "tolerates-lost-node",
+    ),
+    Consequence.EXHAUSTION: ("disk-too-small", "etcd-quota", "host-overcommitted"),
+    Consequence.BLOCKED_MAINTENANCE: ("budget-blocks-drain",),
+    Consequence.SITE_OUTAGE: ("quorum-in-one-site",),
+}
+
+
+def get_consequence(finding: Finding) -> Consequence:
+    """Return a finding's consequence. An error of an unlisted rule means that something does not work."""
+    default = Consequence.BROKEN if finding.severity == "error" else Consequence.OTHER
+    return next((kind for kind, rules in RULES_BY_CONSEQUENCE.items() if finding.rule in rules), default)
