@@ -135,6 +135,8 @@ def check_node_ports_closed(topology: Topology) -> Iterator[Finding]:
     """Flag firewalls that block node-to-node ports in a cluster without an overlay."""
     if topology.overlay is not None:
         return  # All node-to-node traffic uses the overlay's single UDP port.
+    if not topology.get_components(Firewall):
+        return
     pairs_by_service = {
         service: list(find_blocked_pairs(topology, service)) for service in iter_node_services(topology)
     }

@@ -9,9 +9,11 @@ from meshlab.model import Machine, Topology, Workload
 from meshlab.model.scheduling.nodes import get_reserved_amount, system_pods
 from meshlab.planning.clients import RowSelector, build_row_selector
 from meshlab.planning.reference_date import today
-from meshlab.planning.tables import UNIT_SCALE, RangeRow, load_growth_table, load_requirements_table
+from meshlab.planning.tables import UNIT_SCALE, load_growth_table, load_requirements_table
 
 ETCD_ROW_SELECTOR = RowSelector("etcd")
+_SELECTOR_WITHOUT_ROWS = RowSelector("(any application)")
+"""Stands for all applications that no table names, so that their lookups are shared."""
 
 
 @dataclass(frozen=True)
@@ -47,26 +49,35 @@ class RequirementCalculator:
         self.day = day or today()
         self._requirements_table = load_requirements_table(topology)
         self._growth_table = load_growth_table(topology)
-        self._selectors = {w.name: build_row_selector(w, topology) for w in topology.all_workloads}
+        names_with_rows = {
+            key.workload.split("/")[0] for key in (*self._requirements_table, *self._growth_table)
+        }
+        self._selectors = {
+            workload.name: build_row_selector(workload, topology)
+            if workload.role or workload.name.split("/")[0] in names_with_rows
+            else _SELECTOR_WITHOUT_ROWS
+            for workload in topology.all_workloads
+        }
         # Machine name -> resource -> total request of its system pods.
         self._system_pods = system_pods(topology)
         self._storage_measurements = {
             m.subject: m for m in topology.inputs.measurements if (m.resource, m.part) == ("storage", "data")
         }
-        self._rows: dict[tuple[RowSelector, str], list[RangeRow]] = {}
+        self._table_needs: dict[tuple[RowSelector, str], tuple[float, float, tuple[str, ...]]] = {}
+        """The minimum, the recommended amount and their sources."""
+        self._data_sizes: dict[RowSelector, tuple[float, tuple[str, ...]]] = {}
+        self._requirements: dict[tuple[str, str, float, int], ResourceRequirement] = {}
 
     def for_workload(self, workload: Workload, resource: str, count: int = 1) -> ResourceRequirement:
         """Return the requirement of `count` pods for a resource such as ``cores`` or ``iops``."""
-        per_pod = self._build_requirement(
-            workload.name, float(getattr(workload, resource, 0.0)), self._selectors[workload.name], resource
-        )
-        return ResourceRequirement(
-            per_pod.name,
-            per_pod.asked * count,
-            per_pod.least * count,
-            per_pod.advised * count,
-            per_pod.sources,
-        )
+        requested = float(getattr(workload, resource, 0.0))
+        key = workload.name, resource, requested, count
+        if key not in self._requirements:
+            minimum, recommended, sources = self._get_table_needs(self._selectors[workload.name], resource)
+            self._requirements[key] = ResourceRequirement(
+                workload.name, requested * count, minimum * count, recommended * count, sources
+            )
+        return self._requirements[key]
 
     def get_assumed_mode(self, workload: Workload) -> str:
         """Return the mode that a blockchain node is sized for if the spec gives none, or an empty string."""
@@ -83,6 +94,13 @@ class RequirementCalculator:
                 workload.name, workload.storage, measurement.trend.level, disk.advised, (measurement.source,)
             )
         selector = self._selectors[workload.name]
+        if selector not in self._data_sizes:
+            self._data_sizes[selector] = self._project_data_size(selector)
+        size_bytes, sources = self._data_sizes[selector]
+        return ResourceRequirement(workload.name, workload.storage, size_bytes, disk.advised, sources)
+
+    def _project_data_size(self, selector: RowSelector) -> tuple[float, tuple[str, ...]]:
+        """Return the bytes of data on the calculator's day, and their sources."""
         rates = {key.workload: row for key, row in selector.select_rows(self._growth_table, "growth")}
         size_bytes = 0.0
         sources = []
@@ -97,7 +115,7 @@ class RequirementCalculator:
             )
             size_bytes += initial_bytes + daily_growth * ((self.day - row.day).days if row.day else 0)
             sources.append(row.source)
-        return ResourceRequirement(workload.name, workload.storage, size_bytes, disk.advised, tuple(sources))
+        return size_bytes, tuple(sources)
 
     def for_etcd(self, resource: str) -> ResourceRequirement:
         """Return the disk performance that an etcd member needs."""
@@ -127,11 +145,12 @@ class RequirementCalculator:
     def _build_requirement(
         self, name: str, requested: float, selector: RowSelector, resource: str
     ) -> ResourceRequirement:
-        if (selector, resource) not in self._rows:
-            self._rows[selector, resource] = [
-                row for _, row in selector.select_rows(self._requirements_table, resource)
-            ]
-        rows = self._rows[selector, resource]
-        minimum = sum(row.low * UNIT_SCALE[row.unit] for row in rows)
-        recommended = sum(max(row.low, row.high) * UNIT_SCALE[row.unit] for row in rows)
-        return ResourceRequirement(name, requested, minimum, recommended, tuple(row.source for row in rows))
+        return ResourceRequirement(name, requested, *self._get_table_needs(selector, resource))
+
+    def _get_table_needs(self, selector: RowSelector, resource: str) -> tuple[float, float, tuple[str, ...]]:
+        if (selector, resource) not in self._table_needs:
+            rows = [row for _, row in selector.select_rows(self._requirements_table, resource)]
+            minimum = sum(row.low * UNIT_SCALE[row.unit] for row in rows)
+            recommended = sum(max(row.low, row.high) * UNIT_SCALE[row.unit] for row in rows)
+            self._table_needs[selector, resource] = minimum, recommended, tuple(row.source for row in rows)
+        return self._table_needs[selector, resource]

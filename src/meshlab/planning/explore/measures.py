@@ -297,7 +297,7 @@ def _without_idle_workers(topology: Topology) -> Topology:
 def _make_latency_key(topology: Topology) -> tuple[object, ...]:
     """Return a cache key that ignores reliability, since latency does not depend on it."""
     return tuple(
-        replace(component, reliability=None)
+        replace(component, reliability=None) if component.reliability else component
         for component in topology
         if not isinstance(component, MachineGroup)
     )
