@@ -78,7 +78,8 @@ class Resource:
         """Return JSON-compatible data; infinite days become None."""
         days = {key: _infinity_to_none(value) for key, value in asdict(self.days_left).items()}
         return {
-            **asdict(self),
+            **vars(self),
+            "used": asdict(self.used),
             "users": list(self.users),
             "days_left": days,
             "fits": self.fits,
@@ -98,16 +99,11 @@ class SampledForecast:
 
     def probability_within(self, days: float) -> float:
         """Return the probability that the resource runs out within `days`."""
-        import numpy as np
-
-        return float(np.mean(self.days <= days))
+        return int((self.days <= days).sum()) / len(self.days)
 
     def quantiles(self, *probabilities: float) -> tuple[float, ...]:
         """Return quantiles of the days left; infinity means never."""
-        import numpy as np
-
-        # Quantiles of a sample with infinities must not interpolate between a number and infinity.
-        return tuple(float(x) for x in np.quantile(self.days, probabilities, method="lower"))
+        return _pick_quantiles(self.days, probabilities)
 
     def summarise(self, horizon: float) -> Resource:
         """Return the forecast for a horizon in seconds."""
@@ -218,14 +214,15 @@ def find_first_exhausted(
     """Return the days until any resource runs out in each sample, and the resource that is most often first."""
     import numpy as np
 
-    consumptions = list(sample_consumption(topology, sampler, traffic_sampler))
-    if not consumptions:
-        return np.full(sampler.count, np.inf), "nothing"
-    days = np.array([_compute_days_left(consumption) for consumption in consumptions])
-    most_frequent_index = np.bincount(days.argmin(axis=0), minlength=len(consumptions)).argmax()
-    return days.min(
-        axis=0
-    ), f"{consumptions[most_frequent_index].subject}'s {consumptions[most_frequent_index].resource}"
+    first_days = np.full(sampler.count, np.inf)
+    first_indices = np.zeros(sampler.count, np.intp)
+    labels: list[str] = []
+    for consumption in sample_consumption(topology, sampler, traffic_sampler):
+        days = _compute_days_left(consumption)
+        first_indices[days < first_days] = len(labels)
+        np.minimum(first_days, days, out=first_days)
+        labels.append(f"{consumption.subject}'s {consumption.resource}")
+    return first_days, labels[np.bincount(first_indices).argmax()] if labels else "nothing"
 
 
 def _compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
@@ -239,20 +236,30 @@ def _compute_days_left(consumption: ResourceConsumption) -> NDArray[np.float64]:
 
 
 def _build_forecast(consumption: ResourceConsumption, method: str) -> SampledForecast:
+    days = _compute_days_left(consumption)
+    low, mid, high = _pick_quantiles(days, (0.05, 0.5, 0.95))
+    used = _summarise_usage(consumption.used, method)
+    return SampledForecast(consumption, days, used, Estimate(low, mid, high, 0.9, method))
+
+
+def _pick_quantiles(days: NDArray[np.float64], probabilities: Iterable[float]) -> tuple[float, ...]:
     import numpy as np
 
-    days = _compute_days_left(consumption)
-    low, mid, high = (float(x) for x in np.quantile(days, [0.05, 0.5, 0.95], method="lower"))
-    return SampledForecast(
-        consumption, days, _summarise_usage(consumption.used, method), Estimate(low, mid, high, 0.9, method)
-    )
+    sorted_days = np.sort(days)
+    # Quantiles of a sample with infinities must not interpolate between a number and infinity.
+    return tuple(float(sorted_days[int(p * (len(sorted_days) - 1))]) for p in probabilities)
 
 
 def _summarise_usage(samples: NDArray[np.float64], method: str) -> Estimate:
+    import numpy as np
+
     first_sample = float(samples[0])
     if float(samples.min()) == float(samples.max()):
         return Estimate(first_sample, first_sample, first_sample, 0.9, "from the spec")
-    return Estimate.from_samples(samples, method=method)
+    # Sorting is quicker than selecting three quantiles.
+    positions = np.array([0.05, 0.5, 0.95]) * (len(samples) - 1)
+    low, mid, high = np.interp(positions, np.arange(len(samples)), np.sort(samples)).tolist()
+    return Estimate(low, mid, high, 0.9, method)
 
 
 def _infinity_to_none(value: Any) -> Any:

@@ -82,6 +82,7 @@ _CONTEXT_LABELS = {
     "id",
 }
 _VAULT_POD_PATTERN = re.compile(r"(.*-)?(vault|openbao)-\d+")
+_REPLICA_SUFFIX_PATTERN = re.compile(r"-(\d+|[a-z0-9]{8,10}-[a-z0-9]{5})(?![a-z0-9])")
 # Removed from a pod name to get its workload's: nothing, a StatefulSet ordinal or DaemonSet suffix, or a
 # Deployment's ReplicaSet hash and suffix.
 _POD_SUFFIX_PATTERNS = (
@@ -167,10 +168,7 @@ class SeriesMatcher:
             raise UnusableSeriesError("only the database size of etcd is forecast")
         if not isinstance(component, Workload):
             return SeriesMatch(MeasurementTarget(name, resource, labels.get("mountpoint", "")), role)
-        replica = re.search(
-            rf"{re.escape(_slugify(name))}-(\d+|[a-z0-9]{{8,10}}-[a-z0-9]{{5}})(?![a-z0-9])", legend
-        )
-        pod = labels.get("pod") or (replica[0] if replica and re.search(r"\d", replica[1]) else "")
+        pod = labels.get("pod") or _find_pod_name(legend, _slugify(name))
         if resource != "storage":
             return SeriesMatch(MeasurementTarget(name, resource), role, pod)
         volumes = {_slugify(volume.name): volume.name for volume in component.claims}
@@ -284,6 +282,16 @@ def _infer_resource_and_role(
     )
 
 
+def _find_pod_name(legend: str, workload: str) -> str:
+    """Return the first pod of a workload that a legend names, or an empty string."""
+    start = legend.find(workload)
+    while start >= 0:
+        if suffix := _REPLICA_SUFFIX_PATTERN.match(legend, start + len(workload)):
+            return workload + suffix[0] if re.search(r"\d", suffix[0]) else ""
+        start = legend.find(workload, start + 1)
+    return ""
+
+
 def _is_inside_another_name(component: Component, text: str) -> bool:
     """Return whether a workload's name occurs only within longer names, as ``web`` does in ``web-admin``."""
     if not isinstance(component, Workload):
@@ -306,7 +314,9 @@ def _list_phrases(slug: str) -> list[str]:
     """Return the runs of up to 12 consecutive words in a slug, longest first."""
     words = slug.split("-")
     phrases = (
-        "-".join(words[start : start + length]) for start in range(len(words)) for length in range(1, 13)
+        "-".join(words[start:end])
+        for start in range(len(words))
+        for end in range(start + 1, min(start + 12, len(words)) + 1)
     )
     return sorted(dict.fromkeys(phrases), key=len, reverse=True)
 

@@ -14,7 +14,7 @@ from meshlab.planning.progress import Progress, StepCounter
 from meshlab.planning.usage.limits import SHARED_FILE_SYSTEM, find_component, get_spec_limit
 from meshlab.planning.usage.matching import MeasurementTarget, SeriesMatch, SeriesMatcher, UnusableSeriesError
 from meshlab.planning.usage.series import METRICS_API, Series
-from meshlab.planning.usage.trend import Values, fit_trend
+from meshlab.planning.usage.trend import Values, fit_trend, smooth_by_median
 from meshlab.prometheus.services import ServiceAddress
 
 PLOTTED_POINTS = 400
@@ -94,6 +94,8 @@ def _reduce_by_time(sample_sets: Sequence[Samples], reducer: np.ufunc, step: flo
     """Reduce the samples that have the same time, after rounding times down to a multiple of `step`."""
     times, values = (np.concatenate(column) for column in zip(*sample_sets, strict=True))
     times = times // step * step if step else times
+    if (times[1:] > times[:-1]).all():
+        return times, values
     order = np.argsort(times, kind="stable")
     distinct_times, starts = np.unique(times[order], return_index=True)
     return distinct_times, reducer.reduceat(values[order], starts)
@@ -123,12 +125,7 @@ def _build_measurement(
         raise UnusableSeriesError(
             "the volume belongs to no workload of the spec, and its capacity was not measured"
         )
-    sample_intervals = np.concatenate([np.diff(series.times) for _, series in usage_pairs])
-    step = (
-        float(np.round(np.median(sample_intervals)))
-        if len(sample_intervals) and len(usage_pairs) > 1
-        else 0.0
-    )
+    step = _find_common_step([series for _, series in usage_pairs])
     # Pod -> (container, CPU, mode) -> duplicate series. The pod "" holds series that name no pod.
     pods: dict[str, dict[object, list[Samples]]] = {}
     for match, series in usage_pairs:
@@ -180,16 +177,22 @@ def _build_measurement(
     )
 
 
+def _find_common_step(series: Sequence[Series]) -> float:
+    """Return the seconds between samples, to which several series are aligned; 0 if there is nothing to align."""
+    if len(series) < 2:
+        return 0.0
+    intervals = np.concatenate([np.diff(one.times) for one in series])
+    return float(np.round(np.median(intervals))) if len(intervals) else 0.0
+
+
 def _sum_pods(pods: Sequence[Samples]) -> Samples:
     """Add up pods, without counting both the old and the new ones during a rollout."""
     if len(pods) == 1:
         return pods[0]
-    from scipy.ndimage import median_filter
-
     times, total = _reduce_by_time(pods, np.add)
     _, count = _reduce_by_time([(pod_times, np.ones(len(pod_times))) for pod_times, _ in pods], np.add)
     # Scale the total down where the pod count exceeds its median over five samples.
-    return times, total * np.minimum(median_filter(count, 5, mode="mirror") / count, 1.0)
+    return times, total * np.minimum(smooth_by_median(count) / count, 1.0)
 
 
 def _convert_to_used(match: SeriesMatch, series: Series, capacity: Samples) -> Samples:

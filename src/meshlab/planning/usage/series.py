@@ -7,6 +7,7 @@ import math
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -45,6 +46,8 @@ _LABEL_COLUMNS = {
     "namespace",
 }
 _LABEL_PATTERN = re.compile(r'(\w+)\s*[=:]\s*"([^"]*)"')
+_PLAIN_NUMBER_PATTERN = re.compile(r"[0-9]{1,30}(\.[0-9]{1,30})?")
+_NORMALIZED_REPLICA_LABELS = frozenset(map(normalize_label, REPLICA_LABELS))
 # Unit spelling -> (factor, base unit). A share is a fraction of the capacity.
 _UNITS = {"%": (0.01, "share"), "m": (1e-3, "cores"), "": (1.0, "")}
 _UNITS |= {"percent": _UNITS["%"], "pct": _UNITS["%"], "ratio": (1.0, "share"), "millicores": _UNITS["m"]}
@@ -184,7 +187,7 @@ def _from_table(table: CsvTable) -> list[Series]:
     numeric_columns = [
         column for column in data_columns if not _is_label(column) and _is_numeric(table, column)
     ]
-    label_columns = [column for column in data_columns if column not in numeric_columns]
+    label_columns = sorted(set(data_columns) - set(numeric_columns), key=data_columns.index)
     groups: dict[tuple[str, ...], list[TableRow]] = {}
     for row in table.rows:
         groups.setdefault(tuple(row[column] for column in label_columns), []).append(row)
@@ -207,14 +210,15 @@ def _from_table(table: CsvTable) -> list[Series]:
             samples = []
             units = set()
             for row in rows:
-                if row[column].lower() in cells.MISSING:
+                cell = row[column]
+                if cell.lower() in cells.MISSING:
                     continue
                 try:
-                    value, unit = _parse_value(row[column], row["unit"] or default_unit, table.decimal)
+                    value, unit = _parse_value(cell, row["unit"] or default_unit, table.decimal)
                     units |= {unit} - {""}
                     if len(units) > 1 and unit:
                         units.remove(unit)
-                        raise ValueError(f"the unit of {row[column]!r} does not match the earlier rows")
+                        raise ValueError(f"the unit of {cell!r} does not match the earlier rows")
                     samples.append((timestamps[row.line], value))
                 except ValueError as error:
                     problems.append(table.problem(row, f"column {headers[column][:60]!r}: {error}"))
@@ -231,7 +235,7 @@ def _is_label(column: str) -> bool:
     return (
         column in _LABEL_COLUMNS
         or is_cluster_label(column)
-        or normalize_label(column) in map(normalize_label, REPLICA_LABELS)
+        or normalize_label(column) in _NORMALIZED_REPLICA_LABELS
     )
 
 
@@ -282,13 +286,15 @@ def _is_numeric(table: CsvTable, column: str) -> bool:
     )
 
 
+@lru_cache(maxsize=256)
 def _parse_unit(text: str) -> tuple[float, str] | None:
     size = cells.parse_size_unit(text)
     return _UNITS.get(text) or ((size, "bytes") if size else _UNITS.get(text.lower()))
 
 
 def _parse_value(text: str, default_unit: str, decimal: str) -> tuple[float, str]:
-    value, cell_unit = cells.parse_amount(text, decimal)
+    is_plain = decimal == "." and _PLAIN_NUMBER_PATTERN.fullmatch(text)
+    value, cell_unit = (float(text), "") if is_plain else cells.parse_amount(text, decimal)
     unit = _parse_unit(cell_unit or default_unit)
     if unit is None:
         raise ValueError(f"unknown unit {cell_unit or default_unit!r}; use bytes (such as GiB), cores or %")

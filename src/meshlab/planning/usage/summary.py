@@ -22,6 +22,7 @@ from meshlab.planning.usage.sampling import get_last_sample_date
 from meshlab.planning.usage.trend import MIN_DAYS, MIN_PEAKS
 
 NEARLY_FULL_FRACTION = 0.85
+_LISTED_WARNINGS = 3
 
 
 @dataclass(frozen=True)
@@ -82,11 +83,16 @@ def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
 
 
 def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
-    """Yield the resources that are nearly full, and the workloads that use more than they request."""
-    for row in rows:
-        if row.limit and row.measurement.peak > NEARLY_FULL_FRACTION * row.limit:
-            verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
-            yield f"{row.label} {verb} at {row.measurement.peak / row.limit:.0%} of its limit"
+    """Yield the resources that are nearly full, fullest first, and the workloads that use more than they request."""
+    shares = ((row.measurement.peak / row.limit, row) for row in rows if row.limit)
+    nearly_full = sorted(
+        (pair for pair in shares if pair[0] > NEARLY_FULL_FRACTION), key=lambda pair: -pair[0]
+    )
+    for share, row in nearly_full[:_LISTED_WARNINGS]:
+        verb = "is" if row.measurement.trend.pattern == "current" else "peaked"
+        yield f"{row.label} {verb} at {share:.0%} of its limit"
+    if other_labels := [row.label for _, row in nearly_full[_LISTED_WARNINGS:]]:
+        yield f"also above {NEARLY_FULL_FRACTION:.0%} of their limit: {first_few(other_labels)}"
     exceeded_requests = [
         row.label
         for row in rows

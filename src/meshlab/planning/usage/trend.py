@@ -6,7 +6,9 @@ one-off jumps (steps), and the sawtooth that results when old data is pruned reg
 
 from __future__ import annotations
 
+from functools import cache, lru_cache
 from itertools import pairwise, product
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,6 +32,9 @@ They apply to the whole history, and are relative to the variance of the noise.
 _MODEL_VARIANCES = _MODEL_VARIANCES[_MODEL_VARIANCES[:, 1] <= _MODEL_VARIANCES[:, 2]]
 _LOG_PRIOR = (_MODEL_VARIANCES.min(axis=0) < _MODEL_VARIANCES) @ np.array([-2.0, -4.0, -1.0])
 """The log prior of each model, which penalises every added term. The weights are tuned with benchmarks/backtest.py."""
+_MARGIN_FACTORS = np.geomspace(0.5, 8, 17)[:, None]
+"""The candidate margins of a forecast, as multiples of its spread."""
+_ANGLES = np.linspace(-np.pi / 2, np.pi / 2, 2_049)
 
 
 def fit_trend(times: Values, values: Values) -> Trend:
@@ -52,7 +57,7 @@ def fit_trend(times: Values, values: Values) -> Trend:
         return Trend(end, 0.0, float(values[0]), pattern="current")
     span = -float(days[0])
     peak_days, peaks = _find_peaks(days, values, 1.0)
-    if len(peaks) < MIN_PEAKS or span + np.median(np.diff(days)) < MIN_DAYS - 0.01:
+    if len(peaks) < MIN_PEAKS or span + _median(np.diff(days)) < MIN_DAYS - 0.01:
         return Trend(end, span, float(values[days > -1].max()), pattern="too-short")
     pattern = "steady"
     window = 1.0
@@ -64,7 +69,7 @@ def fit_trend(times: Values, values: Values) -> Trend:
         if -days[drops[-1]] > 1.5 * cycles.max() + 1:  # pruning has stopped
             return fit_trend(times[drops[-1] + 1 :], values[drops[-1] + 1 :])
         pattern = "sawtooth"
-        window = max(1.0, float(np.median(cycles)))
+        window = max(1.0, _median(cycles))
     if window > 1.05:
         peak_days, peaks, noise = _find_cycle_peaks(days, values, drops)
     elif noise := _estimate_weekly_noise(peak_days, peaks):
@@ -79,9 +84,24 @@ def fit_trend(times: Values, values: Values) -> Trend:
         peaks, steps = _remove_steps(peak_days, peaks - spikes)
     level, slope, level_margin, slope_margin = _fit_local_trend(peak_days, peaks, noise)
     inflation = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
-    level_margin = inflation * level_margin + float(np.quantile(spikes, 0.95))
+    level_margin = inflation * level_margin + (float(np.quantile(spikes, 0.95)) if spikes.any() else 0.0)
     slope_margin = inflation * slope_margin
     return Trend(end, span, max(level, 0.0), slope, level_margin, slope_margin, pattern, window, steps)
+
+
+def _median(values: NDArray[Any]) -> float:
+    """Return the median. `np.median` spends ten times as long on an array of a few dozen values."""
+    ordered = np.sort(values)
+    return float(ordered[(len(ordered) - 1) // 2] + ordered[len(ordered) // 2]) / 2
+
+
+def smooth_by_median(values: Values) -> Values:
+    """Return the median of the five values around each one. The series is mirrored at its ends."""
+    last = len(values) - 1
+    if not last:
+        return values
+    positions = (np.arange(last + 1)[:, None] + np.arange(-2, 3)) % (2 * last)
+    return np.sort(values[last - abs(last - positions)])[:, 2]
 
 
 def _find_peaks(
@@ -92,7 +112,7 @@ def _find_peaks(
     starts = np.flatnonzero(np.diff(windows, prepend=np.inf))
     ends = np.append(starts[1:], len(days))
     peak_indices = np.lexsort((values, -windows))[ends - 1]
-    keep = ends - starts >= np.floor(min_coverage * np.median(ends - starts))
+    keep = ends - starts >= np.floor(min_coverage * _median(ends - starts))
     # Keep an incomplete last window if its peak is no lower than that of the last complete one.
     keep[-1] |= values[peak_indices[-1]] >= values[peak_indices[keep][-1]]
     return days[peak_indices[keep]], values[peak_indices[keep]]
@@ -101,14 +121,14 @@ def _find_peaks(
 def _estimate_robust_sigma(values: Values) -> float:
     """Estimate the standard deviation from the median absolute deviation."""
     # 1.4826 is the ratio of the two for a normal distribution.
-    return 1.4826 * float(np.median(np.abs(values - np.median(values))))
+    return 1.4826 * _median(np.abs(values - _median(values)))
 
 
 def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     """Return the index before each drop of a sawtooth: repeated sudden falls with a steady rise between them."""
     no_drops = np.array([], dtype=np.intp)
     change = np.diff(values)
-    is_falling = change < min(np.median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
+    is_falling = change < min(_median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
     drop_starts = np.flatnonzero(is_falling & ~np.append(False, is_falling[:-1]))
     drop_ends = np.flatnonzero(is_falling & ~np.append(is_falling[1:], False)) + 1
     if len(drop_starts) < 2:
@@ -130,8 +150,8 @@ def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     # A ramp regains much of a drop, without a single large jump, and is close to linear.
     ramps = [
         end - start >= 2
-        and values[end] - values[start] > 0.4 * np.median(drop_sizes)
-        and change[start:end].max() < 0.7 * np.median(drop_sizes)
+        and values[end] - values[start] > 0.4 * _median(drop_sizes)
+        and change[start:end].max() < 0.7 * _median(drop_sizes)
         and np.corrcoef(days[start : end + 1], values[start : end + 1])[0, 1] > 0.8
         for start, end in zip(drop_ends, drop_starts[1:], strict=False)
     ]
@@ -143,10 +163,10 @@ def _find_cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> 
     bounds = list(pairwise([0, *(drops + 1)]))
     peak_indices = np.array([start + values[start:end].argmax() for start, end in bounds])
     # A drop that follows missing samples may hide its cycle's peak.
-    observed = np.diff(days)[drops] < 3 * np.median(np.diff(days))
+    observed = np.diff(days)[drops] < 3 * _median(np.diff(days))
     if observed.sum() >= 2:
         peak_indices = peak_indices[observed]
-    height = float(np.median([np.ptp(values[start:end]) for start, end in bounds[1:]]))
+    height = _median(np.array([np.ptp(values[start:end]) for start, end in bounds[1:]]))
     return days[peak_indices], values[peak_indices], 0.01 * height
 
 
@@ -155,13 +175,11 @@ def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     from scipy.special import fdtrc
 
     day = np.floor(-peak_days + 1e-9)
-    if len(peak_days) < 14 or np.median(np.diff(day)) != -1:
+    if len(peak_days) < 14 or _median(np.diff(day)) != -1:
         return 0.0
-    curve = np.vander(peak_days / peak_days[0], 3)
-    weekdays = day[:, None] % 7 == np.arange(6)
     trend_residual, weekly_residual = (
-        float(np.sum((peaks - design_matrix @ np.linalg.lstsq(design_matrix, peaks, rcond=None)[0]) ** 2))
-        for design_matrix in (curve, np.hstack([curve, weekdays]))
+        float(np.sum((peaks - projection @ peaks) ** 2))
+        for projection in _build_weekly_projections(peak_days.tobytes())
     )
     # The model has 9 parameters: 3 for the quadratic trend and 6 for the weekdays.
     variance = weekly_residual / (len(peak_days) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
@@ -172,13 +190,20 @@ def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     return float(np.sqrt(variance)) if is_significant else 0.0
 
 
+@lru_cache(maxsize=16)  # the series of one export often share their days
+def _build_weekly_projections(peak_day_bytes: bytes) -> tuple[Values, Values]:
+    """Return the matrices that fit peaks with a quadratic trend, without and with a term for each weekday."""
+    peak_days = np.frombuffer(peak_day_bytes)
+    curve = np.vander(peak_days / peak_days[0], 3)
+    with_weekdays = np.hstack([curve, np.floor(-peak_days + 1e-9)[:, None] % 7 == np.arange(6)])
+    return curve @ np.linalg.pinv(curve), with_weekdays @ np.linalg.pinv(with_weekdays)
+
+
 def _find_spikes(peak_days: Values, peaks: Values, last_value: float) -> Values:
     """Return the heights of transient spikes (Hampel filter), which must not tilt the trend."""
-    from scipy.ndimage import median_filter
-
-    level = peaks - np.median(np.diff(peaks) / np.diff(peak_days)) * peak_days
-    excess = level - median_filter(level, 5, mode="mirror")
-    is_spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * float(np.median(peaks)))
+    level = peaks - _median(np.diff(peaks) / np.diff(peak_days)) * peak_days
+    excess = level - smooth_by_median(level)
+    is_spike = excess > max(2 * _estimate_robust_sigma(np.diff(level)), 0.1 * _median(peaks))
     is_spike[-2:] &= last_value < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
     return np.where(is_spike, excess, 0.0)
 
@@ -186,11 +211,13 @@ def _find_spikes(peak_days: Values, peaks: Values, last_value: float) -> Values:
 def _remove_steps(peak_days: Values, peaks: Values) -> tuple[Values, int]:
     """Shift the history across one or two lasting jumps, such as a migration. More jumps count as growth."""
     elapsed = np.diff(peak_days)
-    residuals = np.diff(peaks) - np.median(np.diff(peaks) / elapsed) * elapsed
+    residuals = np.diff(peaks) - _median(np.diff(peaks) / elapsed) * elapsed
     threshold = max(_OUTLIER_SIGMAS * _estimate_robust_sigma(residuals), 0.01 * float(np.abs(peaks).max()))
-    is_jump = np.abs(residuals) > threshold * np.maximum(elapsed / np.median(elapsed) / 2, 1.0)
+    is_jump = np.abs(residuals) > threshold * np.maximum(elapsed / _median(elapsed) / 2, 1.0)
+    if not is_jump.any():
+        return peaks, 0
     jumps = np.split(np.flatnonzero(is_jump), np.flatnonzero(np.diff(np.flatnonzero(is_jump)) > 1) + 1)
-    if not is_jump.any() or len(jumps) > 2 or is_jump.sum() > 4 or max(map(len, jumps)) > 2:
+    if len(jumps) > 2 or is_jump.sum() > 4 or max(map(len, jumps)) > 2:
         return peaks, 0
     shifted_peaks = peaks.copy()
     step_count = 0
@@ -212,14 +239,48 @@ def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[fl
     Each model is a Gaussian process (Rasmussen and Williams 2006, chapter 2) on the differences from the last
     peak, with its scale integrated out. A prior `noise` counts as two observations.
     """
-    from scipy.special import softmax, stdtr
-
     scale = float(np.ptp(peaks))
     span = -float(peak_days[0])
     if scale <= 1e-12 * abs(peaks[-1]):
         return float(peaks[-1]), 0.0, 0.0, 0.0
     observations = (peaks[:-1] - peaks[-1]) / scale
     count = len(peaks) - 1
+    # With the observations as a further row, one Cholesky factor holds the likelihood and both forecasts.
+    covariance = _build_covariance(peak_days.tobytes()).copy()
+    covariance[:, -1, :count] = covariance[:, :count, -1] = observations
+    factor = np.linalg.cholesky(covariance)
+    whitened = factor[:, -1, :count]
+    degrees_of_freedom = count + (2 if noise else 0)
+    sum_of_squares = (whitened**2).sum(axis=1) + 2 * (noise / scale) ** 2
+    log_weights = (
+        _LOG_PRIOR
+        - np.log(factor.diagonal(axis1=1, axis2=2)[:, :count]).sum(axis=1)
+        - 0.5 * degrees_of_freedom * np.log(sum_of_squares)
+    )
+    weights = np.exp(log_weights - log_weights.max())
+    weights /= weights.sum()
+    means = np.einsum("mji,mi->jm", factor[:, count:-1, :count], whitened)
+    posterior_variance = (factor[:, count:-1, count:-1] ** 2).sum(axis=2).T
+    spreads = np.sqrt(np.maximum(posterior_variance, 1.0) * sum_of_squares / degrees_of_freedom)
+    centres = means @ weights
+    student_cdf = _tabulate_student_cdf(degrees_of_freedom)
+    margins = []
+    for centre, mean, spread in zip(centres, means, spreads, strict=True):
+        widths = _MARGIN_FACTORS * (weights @ np.hypot(spread, mean - centre))
+        upper_cdf, lower_cdf = (
+            np.interp(np.arctan((centre + side * widths - mean) / spread), _ANGLES, student_cdf)
+            for side in (1, -1)
+        )
+        margins.append(scale * float(np.interp(0.9, (upper_cdf - lower_cdf) @ weights, widths[:, 0])))
+    slope = scale * float(centres[1] - centres[0]) / span
+    return float(peaks[-1] + scale * centres[0]), slope, margins[0], max(margins[1] - margins[0], 0.0) / span
+
+
+@lru_cache(maxsize=16)
+def _build_covariance(peak_day_bytes: bytes) -> Values:
+    """Return each model's covariance of the peaks before the last, of the two forecasts, and of one spare point."""
+    peak_days = np.frombuffer(peak_day_bytes)
+    span = -peak_days[0]
     scaled_times = (np.append(peak_days[:-1], [0.0, span]) - peak_days[-1]) / span
     min_times = np.minimum.outer(abs(scaled_times), abs(scaled_times))
     max_times = np.maximum.outer(abs(scaled_times), abs(scaled_times))
@@ -228,32 +289,17 @@ def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[fl
     kernels = np.array(
         [min_times, min_times**2 * (3 * max_times - min_times) / 6, np.outer(scaled_times, scaled_times)]
     )
-    # The two extra points are the forecasts. `+ 1` is the last peak's noise, which all differences share.
-    covariance = np.tensordot(_MODEL_VARIANCES, kernels, 1) + np.eye(count + 2) + 1
-    past_covariance = covariance[:, :count, :count]
-    cross_covariance = covariance[:, :count, count:]
-    solutions = np.linalg.solve(
-        past_covariance, np.dstack([np.tile(observations, (len(past_covariance), 1)), cross_covariance])
-    )
-    degrees_of_freedom = count + (2 if noise else 0)
-    sum_of_squares = solutions[:, :, 0] @ observations + 2 * (noise / scale) ** 2
-    weights = softmax(
-        _LOG_PRIOR
-        - 0.5 * np.linalg.slogdet(past_covariance)[1]
-        - 0.5 * degrees_of_freedom * np.log(sum_of_squares)
-    )
-    means = np.einsum("mij,mi->jm", cross_covariance, solutions[:, :, 0])
-    posterior_variance = np.einsum("mjj->jm", covariance[:, count:, count:]) - np.einsum(
-        "mij,mij->jm", cross_covariance, solutions[:, :, 1:]
-    )
-    spreads = np.sqrt(np.maximum(posterior_variance, 1.0) * sum_of_squares / degrees_of_freedom)
-    centres = means @ weights
-    margins = []
-    for centre, mean, spread in zip(centres, means, spreads, strict=True):
-        widths = np.geomspace(0.5, 8, 17)[:, None] * (weights @ np.hypot(spread, mean - centre))
-        upper_cdf, lower_cdf = (
-            stdtr(degrees_of_freedom, (centre + side * widths - mean) / spread) for side in (1, -1)
-        )
-        margins.append(scale * float(np.interp(0.9, (upper_cdf - lower_cdf) @ weights, widths[:, 0])))
-    slope = scale * float(centres[1] - centres[0]) / span
-    return float(peaks[-1] + scale * centres[0]), slope, margins[0], max(margins[1] - margins[0], 0.0) / span
+    size = len(scaled_times)
+    covariance = np.zeros((len(_MODEL_VARIANCES), size + 1, size + 1))
+    # `+ 1` is the last peak's noise, which all differences share.
+    covariance[:, :size, :size] = np.tensordot(_MODEL_VARIANCES, kernels, 1) + np.eye(size) + 1
+    covariance[:, size, size] = 1e30  # keeps the matrix positive definite, whatever the observations are
+    return covariance
+
+
+@cache
+def _tabulate_student_cdf(degrees_of_freedom: int) -> Values:
+    """Return Student's t distribution function at the tangents of `_ANGLES`."""
+    from scipy.special import stdtr
+
+    return np.asarray(stdtr(degrees_of_freedom, np.tan(_ANGLES)))
