@@ -169,3 +169,43 @@ def test_default_search_rebalances_and_rejects_unpriced():
     result = cluster.explore(samples=200)
     assert result.recommended == "workers=7"
     assert result.to_frame().loc["worker-size=2x", "verdict"] == "rejected: price"
+
+
+def make_memory_bound_cluster(instance_type="m6i.xlarge", **machine):
+    """Return three 16 GiB workers in three zones, and pods that need 48 GiB after the loss of one zone."""
+    cluster = make_aws_cluster()
+    for n in (1, 2, 3):
+        cluster = cluster.update(f"node-{n}", instance_type=instance_type, cores=4, memory="16GiB", **machine)
+    return cluster.add_workload("shop", replicas=12, cores=0.1, memory="4GiB")
+
+
+def test_the_fix_considers_other_series():
+    fix = find_verified_fix(make_memory_bound_cluster())
+    assert (fix["size"], fix["cost_is_at_least"]) == ("r5.xlarge", False)
+    assert fix["costs_more_per_month"] == pytest.approx(3 * (0.252 - 0.192) * 730.5)
+
+
+def test_the_fix_considers_your_prices_but_keeps_the_architecture():
+    prices = [{"item": name, "price": "0.2 USD/h"} for name in ("r7g.xlarge", "r6a.xlarge")]
+    for current, expected in (("m6i.xlarge", "r6a.xlarge"), ("m7g.xlarge", "r7g.xlarge")):
+        assert (
+            find_verified_fix(make_memory_bound_cluster(current).with_inputs(prices=prices))["size"]
+            == expected
+        )
+
+
+def test_a_disk_without_a_price_makes_the_cost_a_lower_bound():
+    cluster = make_memory_bound_cluster(
+        disks=[{"name": "system", "size": "100GiB", "medium": "unknown", "system": True}]
+    )
+    options = cluster.size_workers(on=DAY).to_dict()["options"]
+    [copies] = [o for o in options if not o["resized"] and o["added"][0]["instance_type"] == "m6i.xlarge"]
+    assert copies["cost_is_at_least"]
+    assert copies["costs_more_per_month"] >= len(copies["added"]) * 0.192 * 730.5
+
+
+def test_burstable_types_do_not_fix_a_lack_of_cpu():
+    cluster = make_memory_bound_cluster().update("shop", cores=1, memory="100MiB")
+    options = cluster.size_workers(on=DAY).to_dict()["options"]
+    assert options
+    assert not any("t3" in option["description"] for option in options)

@@ -127,9 +127,11 @@ class PodTemplate:
         self.amounts = [(r, amount) for r, amount in enumerate(self.request.tolist()) if amount]
         self.eligible_node_count = int(np.count_nonzero(self.selected_nodes & self.tolerated_nodes))
         self.local_storage = self.workload.local_storage()
-        self.shared_volume_types = {claim.type for claim in self.workload.extra_volumes if claim.shared} - {
-            "network"
-        }
+        # Where a new pod may run, given the volumes that it shares with the running ones.
+        shared_types = {claim.type for claim in self.workload.extra_volumes if claim.shared}
+        self.shared_mobility = (
+            "none" if shared_types & {"local", "attached"} else "zone" if "zonal" in shared_types else "any"
+        )
 
 
 class CompiledCluster:

@@ -10,9 +10,10 @@ from typing import Any
 
 from meshlab.model.components import is_specified
 from meshlab.model.errors import MeshlabError
+from meshlab.model.outages import OutageFinder
 from meshlab.model.scheduling.compiled import Scale
 from meshlab.model.scheduling.excepted_pods import ALREADY_PENDING, EXPENDABLE, PINNED, ExceptionRules
-from meshlab.model.scheduling.placement import Pending, Placement, place_on_ready_nodes
+from meshlab.model.scheduling.placement import Pending, Placement, place, place_on_ready_nodes
 from meshlab.model.scope import NODES, compute_scope
 from meshlab.model.topology import Topology
 
@@ -36,7 +37,8 @@ class Loss:
     overloaded
         The resources whose measured use does not fit on the remaining nodes. Only capacity forecasts set it.
     below_minimum, unavailable
-        Workloads left with too few pods to serve; the latter adds those that depend on them.
+        Workloads left with too few pods to serve. The latter adds their dependents, and assumes that nobody deletes the
+        StatefulSet pods or detaches the volumes that wait for the lost nodes.
     quorum
         Whether etcd keeps its quorum. If not, the other fields describe the state after etcd is recovered.
     unknown
@@ -151,18 +153,13 @@ def iter_losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Sca
 def _compute_losses(topology: Topology, domains: Sequence[str], scale: Scale) -> Iterator[Loss]:
     members = group_by_domain(topology, domains)
     initial_placement = place_on_ready_nodes(topology, scale, reschedule=True)
-    dependents = defaultdict(list)
-    for name, dependencies in (
-        *((s.name, s.needs) for s in topology.services),
-        *((w.name, w.needs) for w in topology.all_workloads),
-    ):
-        for dependency in dependencies:
-            dependents[dependency].append(name)
+    # Pods wait on NotReady nodes as they would on any other lost node.
+    stated_placement = place(topology, scale, reschedule=True) if topology.not_ready else initial_placement
+    outages = OutageFinder(topology, stated_placement.nodes)
     workloads = {workload.name for workload in topology.all_workloads}
     unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not is_specified(m, "host"))
-    already_down = _find_workloads_below_minimum(
-        topology, initial_placement, {pods.workload for pods in initial_placement.pending}
-    )
+    initially_pending = {pods.workload for pods in initial_placement.pending}
+    already_down = _find_workloads_below_minimum(topology, initial_placement, initially_pending)
     all_nodes_known = not compute_scope(topology).reasons(NODES)
     rules = ExceptionRules.from_placement(topology, initial_placement)
     initial_pods = rules.classify_initial(initial_placement.pending, already_down)
@@ -179,7 +176,9 @@ def _compute_losses(topology: Topology, domains: Sequence[str], scale: Scale) ->
         ]
         failed_etcd_groups = {group.name for group in groups_without_quorum if group.engine == "etcd"}
         below_minimum = already_down | _find_workloads_below_minimum(topology, placement, affected_workloads)
-        unavailable_names = _with_dependents(below_minimum | failed_etcd_groups, dependents)
+        unavailable_names = outages.find_unavailable(
+            failed_machines, placement.running, affected_workloads | initially_pending, failed_etcd_groups
+        )
         pods = initial_pods + rules.classify(
             placement.pending[len(initial_placement.pending) :], failed_machines
         )
@@ -211,16 +210,6 @@ def _find_workloads_below_minimum(topology: Topology, placement: Placement, name
     for workload in map(topology.workload, names):
         if placement.running(workload.name) < topology.pods_needed(workload):
             affected |= {workload.name, workload.group} - {""}
-    return affected
-
-
-def _with_dependents(names: set[str], dependents: dict[str, list[str]]) -> set[str]:
-    affected = set(names)
-    queue = list(names)
-    while queue:
-        new_dependents = set(dependents.get(queue.pop(), ())) - affected
-        affected |= new_dependents
-        queue += new_dependents
     return affected
 
 

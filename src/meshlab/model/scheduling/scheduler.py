@@ -116,9 +116,9 @@ class Scheduler:
         yield "node-selector", template.selected_nodes
         home = self.homes.get(pod, UNBOUND)
         mobility = template.mobility
-        if home == UNBOUND and template.shared_volume_types:
+        if home == UNBOUND and template.shared_mobility != "any":
             home = max(self.where[pod[0]])
-            mobility = "none" if "local" in template.shared_volume_types else "zone"
+            mobility = template.shared_mobility
         if home != UNBOUND and mobility == "none":
             yield "pinned", np.arange(len(cluster.names)) == home
         elif home != UNBOUND and mobility == "zone":

@@ -154,26 +154,41 @@ class CapacityCheck:
         self, basis: str, quantile: float, days: float, pool: str = ""
     ) -> Iterator[Shortfall]:
         """Yield all shortfalls after some days; those of pods come in the order of the N+1 table."""
-        yield from self._iter_node_shortfalls(basis, quantile, days, pool, rebalanced=False)
+        if basis == MEASURED_USE:
+            yield from self._iter_node_shortfalls(quantile, days, pool, rebalanced=False)
         yield from self.pods.iter_shortfalls(self.get_sizes(basis, quantile, days), pool)
 
     def find_shortfall(
         self, basis: str, quantile: float, days: float, pool: str = "", *, rebalanced: bool = False
     ) -> Shortfall | None:
         """Return whichever shortfall is quickest to find. See `UseCheck.iter_exhausted_nodes` for `rebalanced`."""
-        if shortfall := next(self._iter_node_shortfalls(basis, quantile, days, pool, rebalanced), None):
-            return shortfall
+        shortfall = (
+            self.find_node_shortfall(quantile, days, pool, rebalanced) if basis == MEASURED_USE else None
+        )
+        return shortfall or self.find_pod_shortfall(basis, quantile, days, pool)
+
+    def find_node_shortfall(
+        self, quantile: float, days: float, pool: str, rebalanced: bool = False
+    ) -> Shortfall | None:
+        """Return a shortfall in the measured use of the nodes. This schedules no pods, so it is quick."""
+        return next(self._iter_node_shortfalls(quantile, days, pool, rebalanced), None)
+
+    def find_pod_shortfall(self, basis: str, quantile: float, days: float, pool: str) -> Shortfall | None:
+        """Return a shortfall that leaves pods Pending."""
         sizes = self.get_sizes(basis, quantile, days)
         key = (pool, b"".join(column.tobytes() for column in sizes))
         if key not in self._results:
             self._results[key] = self.pods.find_shortfall(sizes, pool)
         return self._results[key]
 
+    def repeats_shortfall(self, shortfall: Shortfall, basis: str, quantile: float, days: float) -> bool:
+        """Return whether the loss of a shortfall also leaves pods of its pool Pending on another day."""
+        losses = [self._losses.keys.index((shortfall.domain, shortfall.name))] if shortfall.domain else []
+        return any(self.pods.iter_shortfalls(self.get_sizes(basis, quantile, days), shortfall.pool, losses))
+
     def _iter_node_shortfalls(
-        self, basis: str, quantile: float, days: float, pool: str, rebalanced: bool
+        self, quantile: float, days: float, pool: str, rebalanced: bool
     ) -> Iterator[Shortfall]:
-        if basis != MEASURED_USE:
-            return
         if quantile not in self._use_checks:
             self._use_checks[quantile] = [
                 UseCheck(self.topology, self.cluster, self._losses, use)

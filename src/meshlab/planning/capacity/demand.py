@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from datetime import date
 from functools import cache
@@ -48,13 +49,23 @@ class DemandSources:
             (m.subject, m.resource): m for m in topology.inputs.measurements if m.resource in RESOURCES
         }
         table = tables.load_growth_table(topology)
+        tables_by_resource = {
+            resource: {key: row for key, row in table.items() if key.quantity == f"{resource}-growth"}
+            for resource in (*RESOURCES, "replicas")
+        }
+        self._families: dict[str, list[str]] = defaultdict(list)
         calculator = RequirementCalculator(topology, day)
         self._rows: dict[tuple[str, str], tuple[float, list[RangeRow]]] = {}
         for workload in topology.all_workloads:
-            selector = build_row_selector(workload, topology)
+            # Replicas with other requests share the series and the rows of their main workload.
+            main = topology.workload(workload.part_of) if workload.part_of in topology else workload
+            self._families[main.name].append(workload.name)
+            selector = build_row_selector(main, topology)
             is_scalable = workload.controller in ("deployment", "statefulset") and not workload.is_managed
-            for resource in (*RESOURCES, *(("replicas",) if is_scalable else ())):
-                rows = [row for _, row in selector.select_rows(table, f"{resource}-growth")]
+            for resource in (*RESOURCES, *(("replicas",) if is_scalable and main is workload else ())):
+                rows = [
+                    row for _, row in selector.select_rows(tables_by_resource[resource], f"{resource}-growth")
+                ]
                 if rows and (any(row.origin for row in rows) or not self._has_history(workload, resource)):
                     level = (
                         workload.replicas
@@ -93,13 +104,19 @@ class DemandSources:
             for resource in RESOURCES:
                 if (measurement := self._measurements.get((workload.name, resource))) is None:
                     continue
-                pod_count = max(place(self._topology).running(workload.name), 1)
+                names = [
+                    name
+                    for name in self._families.get(workload.name, [workload.name])
+                    if name == workload.name or (name, resource) not in self._measurements
+                ]
+                pod_count = max(sum(map(place(self._topology).running, names)), 1)
                 used, daily_growth = evaluate_trend(measurement.trend, self._day, score)
                 level = max(used, 0.0) / pod_count
-                if measurement.trend.fitted:
-                    yield Demand(workload.name, resource, level, daily_growth / pod_count, "measured")
-                else:
-                    yield self._grow_by_rows(workload.name, resource, level, quantile)
+                for name in names:
+                    if measurement.trend.fitted:
+                        yield Demand(name, resource, level, daily_growth / pod_count, "measured")
+                    else:
+                        yield self._grow_by_rows(name, resource, level, quantile)
 
     def get_relative_growth(self, workload: str, resource: str, quantile: float) -> float:
         """Return the daily growth of a workload's total request, as a fraction of today's."""

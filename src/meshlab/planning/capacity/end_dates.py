@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from meshlab.model import Topology
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.units import humanize_bytes
 from meshlab.planning.capacity.checks import MEDIAN, CapacityCheck
+from meshlab.planning.capacity.demand import MEASURED_USE
 from meshlab.planning.capacity.shortfalls import Shortfall
 from meshlab.planning.progress import StepCounter
 
@@ -73,14 +75,27 @@ class EndDateSearch:
     def _find_first_day(
         self, pool: str, bases: Sequence[str], quantile: float, first: int, last: int
     ) -> int | None:
-        def lacks_capacity(days: int) -> bool:
-            return any(self._check.find_shortfall(basis, quantile, days, pool) for basis in bases)
+        """Return the first day from `first` to `last` without capacity, or None.
 
-        if lacks_capacity(first):
-            return first
-        if not lacks_capacity(last):
-            return None
-        return bisect_left(range(last), True, lo=first + 1, key=lacks_capacity)
+        Trying every loss is slow. So each round bisects one known shortfall, and then tries every loss a day earlier.
+        """
+        check = self._check
+        first_day = None
+        if MEASURED_USE in bases:
+            day = _bisect(first, last + 1, lambda days: check.find_node_shortfall(quantile, days, pool))
+            first_day, last = (day, day - 1) if day <= last else (None, last)
+        for basis in bases:
+            while first <= last and (shortfall := check.find_pod_shortfall(basis, quantile, last, pool)):
+                first_day = _bisect(first, last, partial(check.repeats_shortfall, shortfall, basis, quantile))
+                last = first_day - 1
+        return first_day
+
+
+def _bisect(first: int, end: int, is_short: Callable[[int], object]) -> int:
+    """Return the first day before `end` that is short, or `end`. Today is tried first, as a likely answer."""
+    if first >= end or is_short(first):
+        return min(first, end)
+    return bisect_left(range(end), True, lo=first + 1, key=lambda days: bool(is_short(days)))
 
 
 def describe_no_loss(topology: Topology) -> str:

@@ -139,12 +139,12 @@ def _price_explicit_costs(topology: Topology, sampler: PriceSampler) -> Iterator
 
 def _price_persistent_volumes(topology: Topology, sampler: PriceSampler) -> Iterator[BillLine]:
     """Yield the persistent volumes that are not on the machines' disks."""
-    for kind in ("zonal", "network"):
+    for kind, types in (("zonal", ("zonal",)), ("network", ("network", "attached"))):
         sizes = (
             volume.size * (1 if volume.shared else len(workload.bound))
             for workload in topology.all_workloads
             for volume in workload.claims
-            if volume.type == kind
+            if volume.type in types and topology.platform.find_storage(volume) is None
         )
         name = f"{kind} persistent volumes"
         item = f"{kind}-volume"

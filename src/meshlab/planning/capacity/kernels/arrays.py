@@ -52,33 +52,33 @@ class KernelTrials:
 
     def iter_outcomes(self, sizes: WorkloadSizes, losses: Sequence[int]) -> Iterator[LossOutcome]:
         """Yield the state before any loss and after each of `losses`, if it leaves pods unscheduled."""
-        pods, order, stated_counts, homes = self._build_pods(sizes)
+        pods, homes = self._build_pods(sizes)
         start = self._build_state(homes)
         state = self._build_state(homes)
         buffers = self._build_buffers(len(homes))
 
-        def try_losses(remaining: Array) -> int:
-            return kernels.find_loss_with_unscheduled_pods(
-                self._arrays, pods, start, state, buffers, self._loss_starts, self._loss_nodes, remaining
+        def try_steps(steps: Array) -> int:
+            return kernels.find_step_with_unscheduled_pods(
+                self._arrays, pods, start, state, buffers, self._loss_starts, self._loss_nodes, steps
             )
 
-        kernels.place_pods(self._arrays, pods, start, buffers, order, stated_counts)
-        unscheduled = self._list_unscheduled(pods, start, buffers)
-        if not self._open.all():
-            try_losses(np.array([len(self._loss_starts) - 2], np.int64))
+        unscheduled = []
+        not_ready_steps = [] if self._open.all() else [len(self._loss_starts) - 2]
+        for step in (kernels.INITIAL_PLACEMENT, *not_ready_steps):
+            try_steps(np.array([step], np.int64))
             unscheduled += self._list_unscheduled(pods, state, buffers)
             start, state = state, start
         if unscheduled:
             yield _build_outcome(BEFORE_ANY_LOSS, unscheduled, pods, start)
         remaining = np.array(losses, np.int64)
-        while (position := try_losses(remaining)) < len(remaining):
+        while (position := try_steps(remaining)) < len(remaining):
             yield _build_outcome(
                 int(remaining[position]), self._list_unscheduled(pods, state, buffers), pods, state
             )
             remaining = remaining[position + 1 :]
 
-    def _build_pods(self, sizes: WorkloadSizes) -> tuple[kernels.PodArrays, Array, Array, Array]:
-        """Return the pods, the order in which workloads are placed, their stated pod counts and each pod's home."""
+    def _build_pods(self, sizes: WorkloadSizes) -> tuple[kernels.PodArrays, Array]:
+        """Return the pods and the stated node of each."""
         requests = self._requests.copy()
         requests[:, 0] = np.ceil(np.round(sizes.cores * 1000, 6))
         requests[:, 1] = np.ceil(sizes.memory)
@@ -99,8 +99,9 @@ class KernelTrials:
         queue = np.argsort(ranks[workloads], kind="stable")
         positions = np.empty_like(queue)
         positions[queue] = np.arange(len(queue))
-        pods = kernels.PodArrays(requests, np.append(0, counts.cumsum()), workloads, queue, positions)
-        return pods, order, self._stated_counts + sizes.added_replicas, homes
+        starts = np.append(0, counts.cumsum())
+        stated_counts = self._stated_counts + sizes.added_replicas
+        return kernels.PodArrays(requests, starts, workloads, queue, positions, order, stated_counts), homes
 
     def _build_state(self, homes: Array) -> kernels.State:
         cluster = self._cluster
@@ -230,15 +231,13 @@ def _build_cluster_arrays(cluster: CompiledCluster) -> kernels.ClusterArrays:
 
 def _list_traits(template: PodTemplate, masks: _RowIndex) -> tuple[int, ...]:
     """Return a row of `ClusterArrays.traits`."""
-    shared_types = template.shared_volume_types
-    shared_mobility = "none" if "local" in shared_types else "zone" if shared_types else "any"
     return (
         masks.add(template.selected_nodes & template.tolerated_nodes),
         -1 if template.avoided_nodes is None else masks.add(template.avoided_nodes),
         template.tier,
         template.workload.preempts,
         _MOBILITY[template.mobility],
-        _MOBILITY[shared_mobility],
+        _MOBILITY[template.shared_mobility],
         _CONTROLLERS.get(template.workload.controller, kernels.OTHER_CONTROLLER),
         template.workload.evictable,
         bool(template.affinity) and template.affinity[0][0] in template.groups,

@@ -14,6 +14,7 @@ from meshlab.model.scheduling.compiled import Array
 from meshlab.simulate.kernels.compiling import compiled, inlined, subroutine
 
 UNBOUND = -1
+INITIAL_PLACEMENT = -1
 # Where a pod can be replaced.
 ANY_NODE, SAME_ZONE, SAME_NODE = range(3)
 # Controllers that the scheduler treats specially.
@@ -26,6 +27,8 @@ ELIGIBLE, AVOIDED, TIER, PREEMPTS, MOBILITY, SHARED_MOBILITY, CONTROLLER, EVICTA
 # The values of `State.status`.
 SETTLED, QUEUED, UNSCHEDULED = range(3)
 _NOT_A_CANDIDATE, _TOO_FULL = -2, -1
+# numba compiles a further copy of a function for each Python integer that it is called with.
+_ADD, _SUBTRACT, _LOWEST_TIER = np.int64(1), np.int64(-1), np.int64(0)
 
 
 class ClusterArrays(NamedTuple):
@@ -50,13 +53,19 @@ class ClusterArrays(NamedTuple):
 
 
 class PodArrays(NamedTuple):
-    """The pods at one level of demand. `queue` lists them in scheduling order, and `positions` is its inverse."""
+    """The pods at one level of demand. `queue` lists them in scheduling order, and `positions` is its inverse.
+
+    `placement_order` lists the workloads in the order in which their pods return to their stated machines. A
+    DaemonSet's pods after the first `stated_counts[w]` are those for its other eligible nodes.
+    """
 
     requests: Array
     starts: Array
     workloads: Array
     queue: Array
     positions: Array
+    placement_order: Array
+    stated_counts: Array
 
 
 class State(NamedTuple):
@@ -87,7 +96,9 @@ class Buffers(NamedTuple):
 
 
 @inlined
-def _update_usage(cluster: ClusterArrays, pods: PodArrays, state: State, pod: int, n: int, sign: int) -> None:
+def _update_usage(
+    cluster: ClusterArrays, pods: PodArrays, state: State, pod: int, n: int, sign: np.int64
+) -> None:
     w = pods.workloads[pod]
     for r in range(pods.requests.shape[1]):
         state.used[r, n] += sign * pods.requests[w, r]
@@ -98,7 +109,7 @@ def _update_usage(cluster: ClusterArrays, pods: PodArrays, state: State, pod: in
 
 @subroutine
 def _bind(cluster: ClusterArrays, pods: PodArrays, state: State, pod: int, n: int) -> None:
-    _update_usage(cluster, pods, state, pod, n, 1)
+    _update_usage(cluster, pods, state, pod, n, _ADD)
     state.clock[0] += 1
     state.bound_at[pod] = state.clock[0]
 
@@ -106,7 +117,7 @@ def _bind(cluster: ClusterArrays, pods: PodArrays, state: State, pod: int, n: in
 @subroutine
 def _remove(cluster: ClusterArrays, pods: PodArrays, state: State, pod: int) -> None:
     state.homes[pod] = state.where[pod]
-    _update_usage(cluster, pods, state, pod, state.where[pod], -1)
+    _update_usage(cluster, pods, state, pod, state.where[pod], _SUBTRACT)
 
 
 @inlined
@@ -181,7 +192,7 @@ def _filter_by_volumes(
 
 @subroutine
 def _filter_by_rules(
-    cluster: ClusterArrays, pods: PodArrays, state: State, buffers: Buffers, pod: int, tier: int
+    cluster: ClusterArrays, pods: PodArrays, state: State, buffers: Buffers, pod: int, tier: np.int64
 ) -> None:
     """Apply `Scheduler.filters` except for resources. Rules that count pods below `tier` are skipped."""
     w = pods.workloads[pod]
@@ -219,7 +230,7 @@ def _filter_by_rules(
 @subroutine
 def _filter_nodes(cluster: ClusterArrays, pods: PodArrays, state: State, buffers: Buffers, pod: int) -> None:
     """Store the result of `Scheduler.feasible` in `buffers.feasible`."""
-    _filter_by_rules(cluster, pods, state, buffers, pod, 0)
+    _filter_by_rules(cluster, pods, state, buffers, pod, _LOWEST_TIER)
     feasible = buffers.feasible
     for r in range(pods.requests.shape[1]):
         amount = pods.requests[pods.workloads[pod], r]
@@ -303,21 +314,21 @@ def _select_victims(
         victims[position] = other
         count += 1
     for index in range(count):
-        _update_usage(cluster, pods, state, victims[index], n, -1)
+        _update_usage(cluster, pods, state, victims[index], n, _SUBTRACT)
     _filter_nodes(cluster, pods, state, buffers, pod)
     fits_after_eviction = buffers.feasible[n]
     victim_count = 0
     for index in range(count):
         other = victims[index]
-        _update_usage(cluster, pods, state, other, n, 1)
+        _update_usage(cluster, pods, state, other, n, _ADD)
         if fits_after_eviction:
             _filter_nodes(cluster, pods, state, buffers, pod)
             if not buffers.feasible[n]:
-                _update_usage(cluster, pods, state, other, n, -1)
+                _update_usage(cluster, pods, state, other, n, _SUBTRACT)
                 victims[victim_count] = other
                 victim_count += 1
     for index in range(victim_count):
-        _update_usage(cluster, pods, state, victims[index], n, 1)
+        _update_usage(cluster, pods, state, victims[index], n, _ADD)
     return victim_count
 
 
@@ -411,8 +422,6 @@ def _run(cluster: ClusterArrays, pods: PodArrays, state: State, buffers: Buffers
         for position in range(len(status)):
             if status[position] == UNSCHEDULED:
                 status[position] = QUEUED
-    if unscheduled_count:
-        _record_insufficient(cluster, pods, state, buffers)
     return unscheduled_count
 
 
@@ -421,7 +430,7 @@ def _record_insufficient(cluster: ClusterArrays, pods: PodArrays, state: State, 
     """Store the resources that each unscheduled pod lacks, as `Scheduler.causes` finds them."""
     for pod in range(len(state.where)):
         if state.status[pods.positions[pod]] == UNSCHEDULED:
-            _filter_by_rules(cluster, pods, state, buffers, pod, 0)
+            _filter_by_rules(cluster, pods, state, buffers, pod, _LOWEST_TIER)
             for r in range(pods.requests.shape[1]):
                 amount = pods.requests[pods.workloads[pod], r]
                 is_lacking = False
@@ -430,24 +439,13 @@ def _record_insufficient(cluster: ClusterArrays, pods: PodArrays, state: State, 
                 buffers.insufficient[pod, r] = is_lacking and amount > 0
 
 
-@compiled
-def place_pods(
-    cluster: ClusterArrays,
-    pods: PodArrays,
-    state: State,
-    buffers: Buffers,
-    order: Array,
-    stated_counts: Array,
-) -> int:
-    """The twin of `place_compiled` with rescheduling, for the workloads in `order`. Return the unscheduled count.
-
-    Each pod starts unbound, with its stated machine as its home. A DaemonSet's pods after the first
-    `stated_counts[w]` are those for its other eligible nodes.
-    """
-    for w in order:
+@subroutine
+def _bind_stated_pods(cluster: ClusterArrays, pods: PodArrays, state: State, buffers: Buffers) -> None:
+    """Bind the pods that fit on their homes and queue the others, as `place_compiled` does when it reschedules."""
+    for w in pods.placement_order:
         for pod in range(pods.starts[w], pods.starts[w + 1]):
             n = state.homes[pod]
-            if pod - pods.starts[w] >= stated_counts[w]:
+            if pod - pods.starts[w] >= pods.stated_counts[w]:
                 _filter_nodes(cluster, pods, state, buffers, pod)
                 stays = buffers.feasible[n]
             else:
@@ -456,7 +454,6 @@ def place_pods(
                 _bind(cluster, pods, state, pod, n)
             else:
                 state.status[pods.positions[pod]] = QUEUED
-    return _run(cluster, pods, state, buffers)
 
 
 @inlined
@@ -474,10 +471,8 @@ def _has_open_node(cluster: ClusterArrays, state: State, zone: int) -> bool:
 
 
 @subroutine
-def _lose_nodes(
-    cluster: ClusterArrays, pods: PodArrays, start: State, state: State, buffers: Buffers, nodes: Array
-) -> int:
-    """The twin of `Placement.after_loss`, from `start` into `state`. Return the unscheduled count."""
+def _lose_nodes(cluster: ClusterArrays, pods: PodArrays, start: State, state: State, nodes: Array) -> None:
+    """Copy `start` to `state`, and queue the pods of some nodes that `Placement.after_loss` would reschedule."""
     _copy(start.open, state.open)
     _copy(start.disk_space, state.disk_space)
     _copy(start.where, state.where)
@@ -500,11 +495,10 @@ def _lose_nodes(
         is_stranded = mobility == SAME_ZONE and not _has_open_node(cluster, state, cluster.zones[n])
         if mobility != SAME_NODE and cluster.traits[w, EVICTABLE] and not is_stranded:
             state.status[pods.positions[pod]] = QUEUED
-    return _run(cluster, pods, state, buffers)
 
 
 @compiled
-def find_loss_with_unscheduled_pods(
+def find_step_with_unscheduled_pods(
     cluster: ClusterArrays,
     pods: PodArrays,
     start: State,
@@ -512,14 +506,20 @@ def find_loss_with_unscheduled_pods(
     buffers: Buffers,
     loss_starts: Array,
     loss_nodes: Array,
-    losses: Array,
+    steps: Array,
 ) -> int:
-    """Return the position of the first of `losses` that leaves a pod unscheduled, or their number if none does.
+    """Return the position of the first of `steps` that leaves a pod unscheduled, or their number if none does.
 
-    `state` is left as it is after the last loss that was tried.
+    A step is the index of a loss, which is applied to `start`, or `INITIAL_PLACEMENT` for an empty `state`. `state` is
+    left as it is after the last step that was tried. There is only one entry point, because each compiles all callees.
     """
-    for position in range(len(losses)):
-        nodes = loss_nodes[loss_starts[losses[position]] : loss_starts[losses[position] + 1]]
-        if _lose_nodes(cluster, pods, start, state, buffers, nodes):
+    for position in range(len(steps)):
+        step = steps[position]
+        if step == INITIAL_PLACEMENT:
+            _bind_stated_pods(cluster, pods, state, buffers)
+        else:
+            _lose_nodes(cluster, pods, start, state, loss_nodes[loss_starts[step] : loss_starts[step + 1]])
+        if _run(cluster, pods, state, buffers):
+            _record_insufficient(cluster, pods, state, buffers)
             return position
-    return len(losses)
+    return len(steps)
