@@ -17,6 +17,7 @@ from meshlab.planning.explore.measures import COMPARED_REQUEST_TYPES, DesignMetr
 MINUTES_PER_YEAR = 525_960.0
 CONFIDENCE = 0.9
 """The required probability that no resource runs out within the horizon."""
+VARY_HINT = "; try --vary "
 
 
 @dataclass(frozen=True)
@@ -241,7 +242,7 @@ def _check_limits(
             f"{constraints.horizon:.4g}-month horizon"
         )
         if suggestion := suggest_dimension(topology, measures, constraints):
-            reason += f"; try --vary {suggestion}"
+            reason += VARY_HINT + suggestion
         yield (
             constraints.horizon / max(months, 1e-9) - 1,
             ConstraintViolation("horizon", months, constraints.horizon, reason),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.model import Estimate
 from meshlab.model.units import humanize_duration
 from meshlab.planning.explore.designs import CURRENT_DESIGN_NAME, Design
-from meshlab.planning.explore.limits import MINUTES_PER_YEAR, ConstraintViolation, Limits
+from meshlab.planning.explore.limits import MINUTES_PER_YEAR, VARY_HINT, ConstraintViolation, Limits
 from meshlab.planning.explore.measures import LATENCY_BATCHES, DesignMetrics
 
 if TYPE_CHECKING:
@@ -261,7 +261,8 @@ def recommend(
             ),
         )
         rule = _CHEAPEST_RULE
-        reason = f"the current design misses a requirement: {violation.reason}"
+        problem = violation.reason.partition(VARY_HINT)[0]  # the search has found a design, so needs no hint
+        reason = f"the current design misses a requirement: {problem}"
         if not regression_free_indices:
             regression = regressions[chosen_index]
             reason += (

@@ -1,4 +1,4 @@
-"""What happens if a review finding is left as it is. A plan ranks its risks by this."""
+"""The consequences of review findings, by which a plan ranks its risks."""
 
 from __future__ import annotations
 

@@ -105,8 +105,9 @@ def cost_figure(answers: Answers) -> Figure:
 
 def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | None = None) -> Figure:
     """Plot each service's yearly downtime and its interval on a log scale marked with availability nines."""
-    known_results = (result for result in services.values() if not result.unknown)
-    ranked = sorted(known_results, key=lambda result: (result.unavailability, result.service))
+    known_results = [result for result in services.values() if not result.unknown]
+    # Of services that differ only by floating-point noise, the first is drawn on top.
+    ranked = sorted(reversed(known_results), key=lambda result: round(result.unavailability, 14))
     if not ranked:
         return _plot_placeholder("Availability is unknown: the spec has no service with failure rates", ax)
     floor_minutes = 0.01  # a log scale cannot show zero

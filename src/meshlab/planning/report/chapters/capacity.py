@@ -97,7 +97,7 @@ def _build_machine_table(fits: Sequence[Fit], sources: Sources) -> Table:
             (Number(_format_demand(by_name[name]), basis),) if name in by_name else ("",)
             for name in resources
         )
-        return (machine,), *cells, numbered(_judge_fits(list(by_name.values())), basis)
+        return (machine,), *cells, numbered(_assess_fits(list(by_name.values())), basis)
 
     return build_limited_table(
         ("Current demand and capacity per machine, fullest first",),
@@ -118,7 +118,7 @@ def _build_disk_table(fits: Sequence[Fit], sources: Sources) -> Iterator[Table]:
     def format_row(fit: Fit) -> Row:
         metric, _, disk = fit.resource.partition(" of ")
         basis = get_fit_basis(fit.machine, sources)
-        verdict = numbered(_judge_fits([fit]), basis)
+        verdict = numbered(_assess_fits([fit]), basis)
         return (f"{fit.machine}, {disk}",), (metric,), (Number(_format_demand(fit), basis),), verdict
 
     if fits:
@@ -132,7 +132,7 @@ def _build_disk_table(fits: Sequence[Fit], sources: Sources) -> Iterator[Table]:
         )
 
 
-def _judge_fits(fits: Sequence[Fit]) -> str:
+def _assess_fits(fits: Sequence[Fit]) -> str:
     if shortfalls := "; ".join(fit.reason for fit in fits if not fit.fits):
         return f"✖ {shortfalls}"
     if unknown_resources := ", ".join(get_resource_kind(fit) for fit in fits if fit.unknown):

@@ -1,4 +1,4 @@
-"""The sections on the design review, the plan's limitations, and what the input does not describe."""
+"""The sections on the design review, the plan's limitations, and missing input."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def _build_findings_table(caption: str, findings: Sequence[Finding], sources: So
 
 
 def build_limitations_section(results: Answers, sources: Sources) -> Section:
-    """Return what the models leave out or assume."""
+    """Return the omissions and assumptions of the models."""
     topology = results.topology
     growth_changes = (
         "A chain fork, fee change or pruning option" if results.has_chain_nodes else "A new workload"

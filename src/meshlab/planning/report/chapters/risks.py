@@ -116,7 +116,7 @@ def _list_shortfalls(results: Answers, sources: Sources) -> Iterator[Risk]:
 
 
 def _list_single_loss_risks(results: Answers, sources: Sources) -> Iterator[Risk]:
-    """Yield what the loss of one node, host or zone does that the N+1 fix does not prevent."""
+    """Yield the effects of losing one node, host or zone that the N+1 fix does not prevent."""
     if results.sizing is None:
         return
     headroom = results.sizing.headroom

@@ -76,14 +76,20 @@ def _build_limits_table(exploration: Exploration, basis: Basis) -> Table:
 
 
 def _build_rejections_table(exploration: Exploration, basis: Basis, sources: Sources) -> Iterator[Table]:
-    rows = []
+    names_by_rejection: dict[tuple[str, str, str], list[str]] = {}
     for design in exploration.designs:
         if design.missed_limits:
             first, *others = design.missed_limits
-            other_names = ", ".join(violation.constraint for violation in others)
-            rows.append((design.design.name, first.constraint, first.reason, other_names))
+            other_constraints = ", ".join(violation.constraint for violation in others)
+            rejection = first.constraint, first.reason, other_constraints
+            names_by_rejection.setdefault(rejection, []).append(design.design.name)
+    rows = [
+        (f"{first_name} (and {len(other_names)} more)" if other_names else first_name, *rejection)
+        for rejection, (first_name, *other_names) in names_by_rejection.items()
+    ]
     if rows:
-        caption = numbered(f"{len(rows)} of {len(exploration.designs)} designs are rejected", basis)
+        rejected_count = sum(map(len, names_by_rejection.values()))
+        caption = numbered(f"{rejected_count} of {len(exploration.designs)} designs are rejected", basis)
         headings = ("design", "rejected by", "reason", "other requirements missed")
         yield build_limited_table(
             caption, headings, rows, lambda row: build_row(row, basis), sources, "explore"

@@ -48,13 +48,13 @@ def summarise(
         details = [numbered(formatting.to_sentence(line), basis) for line in _list_details(sizing)]
         verdicts = [
             Verdict(
-                "Is there N+1 capacity?", "", (verdict.judge_n_plus_one(sizing.headroom.status),), answer
+                "Is there N+1 capacity?", "", (verdict.assess_n_plus_one(sizing.headroom.status),), answer
             ),
             Verdict("What is the fix?", "", (fix_mark,), fix),
         ]
     headline += _describe_earlier_limit(results, sources)
     verdicts += [
-        verdict.judge_priority(results, risks, fix, sources),
+        verdict.assess_priority(results, risks, fix, sources),
         *verdict.list_verdicts(results, sources, exploration),
     ]
     return Summary(tuple(headline), tuple(details), tuple(risks[:MAX_MAIN_RISKS]), tuple(verdicts))
@@ -89,7 +89,7 @@ def _describe_fix(sizing: Sizing) -> tuple[str, str]:
 
 
 def _list_details(sizing: Sizing) -> Iterator[str]:
-    """Yield what qualifies the answer. Problems that more workers do not solve are risks instead."""
+    """Yield the qualifications of the answer. Problems that more workers do not solve are risks instead."""
     headroom = sizing.headroom
     if sizing.fix:
         yield f"The fix gives {sizing.goal}"

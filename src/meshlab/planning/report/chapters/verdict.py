@@ -30,33 +30,33 @@ LOWER_BOUND = "▲ lower bound"
 NEEDED = "✖ needed"
 BAD = "✖ no"
 
-Judgement = tuple[str, Line]
+Assessment = tuple[str, Line]
 """A verdict and its answer."""
 
 
 def list_verdicts(results: Answers, sources: Sources, exploration: Exploration | None) -> list[Verdict]:
     """Return the verdicts that apply to this design."""
     scope = compute_scope(results.topology)
-    search_result = _judge_search(results, exploration, sources) if exploration else None
+    search_result = _assess_search(results, exploration, sources) if exploration else None
     # The question, the topic, the result, and the gaps of an import that could change the result.
     rows = (
-        ("Is it big enough?", "Enough capacity today", _judge_capacity(results, sources), scope.missing),
-        ("Until when?", "Lasts until the horizon", _judge_horizon(results, sources), scope.missing),
-        ("Is it available?", "Highly available", _judge_availability(results, sources), scope.missing),
+        ("Is it big enough?", "Enough capacity today", _assess_capacity(results, sources), scope.missing),
+        ("Until when?", "Lasts until the horizon", _assess_horizon(results, sources), scope.missing),
+        ("Is it available?", "Highly available", _assess_availability(results, sources), scope.missing),
         (
             "Is a quorum safe?",
             "Quorum is safe",
-            _judge_quorums(results, sources),
+            _assess_quorums(results, sources),
             scope.reasons(NODES, NODE_STATES),
         ),
-        ("Is it fast enough?", "Fast enough", _judge_latency(results, sources), ()),
-        ("At what price?", "Monthly cost", _judge_cost(results, sources), scope.reasons(NODES)),
+        ("Is it fast enough?", "Fast enough", _assess_latency(results, sources), ()),
+        ("At what price?", "Monthly cost", _assess_cost(results, sources), scope.reasons(NODES)),
         ("Which design?", "Best design", search_result, scope.missing),
     )
     verdicts = []
-    for question, topic, judgement, gaps in rows:
-        if judgement:
-            verdict = Verdict(question, topic, judgement[:1], judgement[1])
+    for question, topic, assessment, gaps in rows:
+        if assessment:
+            verdict = Verdict(question, topic, assessment[:1], assessment[1])
             verdicts.append(_qualify_partial_result(verdict) if gaps else verdict)
     return verdicts
 
@@ -69,12 +69,12 @@ def _qualify_partial_result(verdict: Verdict) -> Verdict:
     return replace(verdict, mark=mark, answer=("Imported part only. ", *verdict.answer))
 
 
-def judge_n_plus_one(status: str) -> str:
+def assess_n_plus_one(status: str) -> str:
     """Return the verdict for a `Headroom.status`."""
     return {"lost": BAD, "ends": "▲ for now", "unknown": UNKNOWN}.get(status, GOOD)
 
 
-def judge_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources: Sources) -> Verdict:
+def assess_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources: Sources) -> Verdict:
     """Return the N+1 `fix` if N+1 capacity ends and the review has no error, or else the worst risk and its remedy."""
     question = "What to change first?"
     error_count = sum(finding.severity == "error" for finding in results.findings)
@@ -94,7 +94,7 @@ def judge_priority(results: Answers, risks: Sequence[Risk], fix: Line, sources: 
     )
 
 
-def _judge_capacity(results: Answers, sources: Sources) -> Judgement:
+def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
     status = results.sizing.headroom.status if results.sizing else "unknown"
     if shortfalls := find_shortfalls(results.fits, (runout.resource for runout in results.runouts)):
         text = formatting.capitalise(shortfalls[0].reason)
@@ -119,11 +119,11 @@ def _judge_capacity(results: Answers, sources: Sources) -> Judgement:
         )
     if status == "unknown":
         return UNKNOWN, (*answer, ". N+1 capacity is unknown")
-    return judge_n_plus_one(status), answer
+    return assess_n_plus_one(status), answer
 
 
-def _judge_horizon(results: Answers, sources: Sources) -> Judgement:
-    mark, answer = _judge_runouts(results, sources)
+def _assess_horizon(results: Answers, sources: Sources) -> Assessment:
+    mark, answer = _assess_runouts(results, sources)
     headroom = results.sizing.headroom if results.sizing else None
     if headroom and headroom.date:
         end = (
@@ -140,7 +140,7 @@ def _judge_horizon(results: Answers, sources: Sources) -> Judgement:
     return mark, answer
 
 
-def _judge_runouts(results: Answers, sources: Sources) -> Judgement:
+def _assess_runouts(results: Answers, sources: Sources) -> Assessment:
     topology = results.topology
     has_compute_growth = bool(topology.workloads or (results.sizing and results.sizing.headroom.basis))
     has_user_data = any(measurement.trend.fitted for measurement in topology.inputs.measurements) or any(
@@ -177,7 +177,7 @@ def _judge_runouts(results: Answers, sources: Sources) -> Judgement:
     )
 
 
-def _judge_availability(results: Answers, sources: Sources) -> Judgement | None:
+def _assess_availability(results: Answers, sources: Sources) -> Assessment | None:
     services = list(results.services.values())
     if not services:
         return None
@@ -204,7 +204,7 @@ def _judge_availability(results: Answers, sources: Sources) -> Judgement | None:
     return GOOD, answer
 
 
-def _judge_quorums(results: Answers, sources: Sources) -> Judgement | None:
+def _assess_quorums(results: Answers, sources: Sources) -> Assessment | None:
     if not results.advice:
         return None
     answer: Line = ()
@@ -230,7 +230,7 @@ def _judge_quorums(results: Answers, sources: Sources) -> Judgement | None:
     return AT_RISK if any(advice.now.critical_components for advice in results.advice) else GOOD, answer
 
 
-def _judge_latency(results: Answers, sources: Sources) -> Judgement | None:
+def _assess_latency(results: Answers, sources: Sources) -> Assessment | None:
     if not results.requests:
         return None
     if saturated := next((request for request in results.requests if request.saturated), None):
@@ -262,7 +262,7 @@ def _judge_latency(results: Answers, sources: Sources) -> Judgement | None:
     return mark, answer
 
 
-def _judge_cost(results: Answers, sources: Sources) -> Judgement:
+def _assess_cost(results: Answers, sources: Sources) -> Assessment:
     total = results.total
     if total.missing and not total.monthly.high:
         return UNKNOWN, ("No item has a price",)
@@ -280,7 +280,7 @@ def _judge_cost(results: Answers, sources: Sources) -> Judgement:
     return "● known", answer
 
 
-def _judge_search(results: Answers, exploration: Exploration, sources: Sources) -> Judgement:
+def _assess_search(results: Answers, exploration: Exploration, sources: Sources) -> Assessment:
     basis = search.get_basis(exploration, sources)
     recommendation = exploration.recommendation
     count = len(exploration.designs)
