@@ -152,9 +152,9 @@ def render_sections(
 
 
 def _render_pools(result: WhatIfResult) -> str:
-    """Render the N+1 date of each node pool and the exceptions, unless the summary already has the only pool's."""
+    """Render the N+1 date of each node pool and the exceptions."""
     headroom = result.headroom
-    if headroom is None or (len(headroom.pools) <= 1 and not headroom.exceptions and not headroom.maxima):
+    if headroom is None or not headroom.pools:
         return ""
     rows = [
         (pool.name, describe_status(pool), f"{pool.resource}, by {pool.limited_by}" if pool.resource else "")

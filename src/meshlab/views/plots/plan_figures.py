@@ -107,7 +107,7 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     """Plot each service's yearly downtime and its interval on a log scale marked with availability nines."""
     known_results = [result for result in services.values() if not result.unknown]
     # Of services that differ only by floating-point noise, the first is drawn on top.
-    ranked = sorted(reversed(known_results), key=lambda result: round(result.unavailability, 14))
+    ranked = sorted(known_results, key=lambda result: -round(result.unavailability, 14))[::-1]
     if not ranked:
         return _plot_placeholder("Availability is unknown: the spec has no service with failure rates", ax)
     floor_minutes = 0.01  # a log scale cannot show zero
