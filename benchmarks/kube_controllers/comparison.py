@@ -262,7 +262,6 @@ class _RealRun:
             is_drained = case.disruption == "loss-and-drain"
             drain = pool.submit(self._drain, node, case.outage_s) if is_drained else None
             self._sleep_until(case.outage_s + BOOT_S)
-            self._api.connection.close()
             self._nodes.power_on(self._api, node)
             if drain:
                 drain.result()
@@ -288,7 +287,6 @@ class _RealRun:
         return True
 
     def _uncordon(self, node: str) -> None:
-        self._api.connection.close()  # the server closes idle connections
         self._api.call("PATCH", f"nodes/{node}", {"spec": {"unschedulable": None}})
 
     def _sleep_until(self, time_s: float) -> None:

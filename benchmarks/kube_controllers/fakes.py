@@ -67,6 +67,7 @@ class FakeNodes:
         self._block_volumes = block_volumes
         self._nodes: dict[str, _Node] = {}
         self._pods: dict[str, Object] = {}
+        self._node_objects: dict[str, Object] = {}
         self._attachments: dict[str, Object] = {}
         self._attachment_steps: dict[tuple[str, str], float] = {}
         self._lock = threading.RLock()
@@ -76,6 +77,7 @@ class FakeNodes:
     def run(self) -> Iterator[None]:
         """Work in background threads for the duration of the block."""
         self._start(self._mirror, "/api/v1/pods", self._pods)
+        self._start(self._mirror, "/api/v1/nodes", self._node_objects)
         self._start(self._mirror, _ATTACHMENTS, self._attachments)
         loops = [
             self._start(self._repeat, self._sync_pods, _TICK_S),
@@ -108,9 +110,8 @@ class FakeNodes:
             node.is_on, node.containers = False, {}
 
     def power_on(self, api: ControlPlane, name: str) -> None:
-        ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": _format_now()}
         self._renew_lease(api, name)
-        api.call("PATCH", f"nodes/{name}/status", {"status": {"conditions": [ready]}})
+        self._report_ready(api, name)
         self._nodes[name].is_on = True
 
     def count_ready_pods(self, namespace: str, group: str = "") -> int:
@@ -152,6 +153,18 @@ class FakeNodes:
         for name, node in list(self._nodes.items()):
             if node.is_on:
                 self._renew_lease(api, name)
+        # A renewal can be late on a busy machine. The kubelet then reports the node as Ready again.
+        for item in list(self._node_objects.values()):
+            name = item["metadata"]["name"]
+            is_unknown = any(
+                c["type"] == "Ready" and c["status"] != "True" for c in item["status"]["conditions"]
+            )
+            if is_unknown and self._nodes[name].is_on:
+                self._report_ready(api, name)
+
+    def _report_ready(self, api: ControlPlane, name: str) -> None:
+        ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": _format_now()}
+        api.call("PATCH", f"nodes/{name}/status", {"status": {"conditions": [ready]}})
 
     def _renew_lease(self, api: ControlPlane, name: str) -> None:
         api.call("PATCH", f"{_LEASES}/{name}", {"spec": {"renewTime": _format_now()}})

@@ -26,6 +26,8 @@ from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
 
 Object = dict[str, Any]
 PROGRAMS = ("etcd", "kube-apiserver", "kube-scheduler")
+_MAX_IDLE_S = 30.0
+"""kube-apiserver closes idle connections, so an older one is replaced before a request."""
 AUDIT_POLICY = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, users: [reader]}]"
 
 
@@ -59,6 +61,7 @@ class ControlPlane:
         self.connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=120)
         self._token = token
         self._ca_pem = ca_pem
+        self._last_used_at = time.monotonic()
 
     def connect(self) -> ControlPlane:
         """Return a client with its own connection, for another thread."""
@@ -79,6 +82,9 @@ class ControlPlane:
 
     def call(self, method: str, path: str, body: Object | None = None) -> Any:
         """Send one request and return the decoded response. A relative path is below /api/v1."""
+        if time.monotonic() > self._last_used_at + _MAX_IDLE_S:
+            self.connection.close()
+        self._last_used_at = time.monotonic()
         content = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": content}
         self.connection.request(
