@@ -139,9 +139,13 @@ def test_results_name_the_interruptions_and_the_block() -> None:
     assert (document["completed"], document["duration_p50_s"]) == (0, None)
 
 
-def test_an_operation_that_outlasts_the_horizon_is_not_completed() -> None:
-    outlook = build_simulation(make_rack(), Fault.rolling_reboot(*WORKERS, at=3500)).prediction.maintenance
-    assert (outlook.completed, outlook.blocks) == (0, ())
+def test_a_short_wait_at_the_horizon_is_not_reported_as_the_obstacle() -> None:
+    web = make_app("web", "w1 w1", startup=50, disruption_budget=DisruptionBudget(max_unavailable=1))
+    result = build_simulation(make_rack(web), Fault.rolling_reboot(*WORKERS, at=3500))
+    outlook = result.prediction.maintenance
+    assert (outlook.completed, [block.outcome for block in outlook.blocks]) == (0, ["still-blocked"])
+    assert "default/web" not in outlook.verdict
+    assert "w1, w2" in result.notes[0]
 
 
 def test_a_scenario_without_maintenance_has_no_such_tables() -> None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
+from meshlab.simulate.layers.maintenance import MIN_REPORTED_WAIT_S
 from meshlab.simulate.layers.maintenance_records import (
     Block,
     BlockReason,
@@ -74,6 +75,13 @@ class BlockOutlook:
     detail: str
 
     @property
+    def is_lasting(self) -> bool:
+        """Whether it stops the operation. A wait that began just before the horizon may have been about to end."""
+        return self.outcome == "gave-up" or (
+            self.outcome == "still-blocked" and self.blocked_p95_s >= MIN_REPORTED_WAIT_S
+        )
+
+    @property
     def obstacle(self) -> str:
         """What blocks the operation, as a clause."""
         return _OBSTACLES[self.reason].format(budget=self.budget, workload=self.workload)
@@ -120,9 +128,9 @@ class MaintenanceOutlook:
         else:
             text = f"takes {_format_seconds(self.duration_p50_s)}"
             if self.completed < 1:
-                text += f", but does not finish in {math.ceil(100 * (1 - self.completed) - 1e-9)} % of runs"
+                text += f", but does not finish in {_format_share(1 - self.completed)}"
         worst = self.blocks[0] if self.blocks else None
-        if self.completed < 1 and (worst is None or worst.outcome == "cleared"):
+        if self.completed < 1 and not (worst and worst.is_lasting):
             return f"{text} within the simulated time"
         if worst is None:
             return text
@@ -132,7 +140,19 @@ class MaintenanceOutlook:
             "gave-up": f"the drain of {worst.machine} gives up after {duration}",
             "still-blocked": f"blocked on {worst.machine} since {since}",
         }[worst.outcome]
-        return f"{text}; {action}: {worst.obstacle}"
+        frequency = f" in {_format_share(worst.share)}" if worst.share < 1 else ""
+        return f"{text}; {action}{frequency}: {worst.obstacle}"
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """The caveat about nodes whose maintenance the figures do not cover."""
+        names = [node.machine for node in self.nodes if node.completed < 1]
+        if not names:
+            return ()
+        return (
+            f"The maintenance of {join_truncated(names)} is not completed in every run, so its interruptions may be "
+            "missing from the figures. Remove the block, or use a longer horizon.",
+        )
 
     def to_dict(self) -> dict[str, Any]:
         """Return the ``maintenance`` entry of ``meshlab simulate --json``."""
@@ -286,6 +306,10 @@ def _find_quantile(values: Sequence[float], quantile: float) -> float | None:
     """Return a quantile of the finite values, or None if there are none."""
     finite_values = [value for value in values if value < math.inf]
     return _compute_quantile(finite_values, quantile) if finite_values else None
+
+
+def _format_share(share: float) -> str:
+    return f"{max(1, round(100 * share))} % of runs"
 
 
 def _format_seconds(seconds: float) -> str:

@@ -33,7 +33,7 @@ class Prediction:
         """Caveats to show with the figures: outages cut off by the horizon, Pending pods and assumptions."""
         if not self.services:
             return (NO_SERVICES,)
-        notes = []
+        notes = list(self.maintenance.notes) if self.maintenance else []
         down = [
             f"{name} ({round((1 - outlook.recovered) * self.replicates)} of {self.replicates} replicates)"
             for name, outlook in self.services.items()
