@@ -50,7 +50,7 @@ class _Rollout:
     active_machines: list[Machine] = field(default_factory=list)
     is_stopped: bool = False
 
-    def has_room_for(self, machine: Machine) -> bool:
+    def can_start(self, machine: Machine) -> bool:
         is_serial = any(other.role == "control-plane" for other in (machine, *self.active_machines))
         return len(self.active_machines) < (1 if is_serial else self.fault.parallel)
 
@@ -93,7 +93,7 @@ class MaintenanceSimulation:
         rollout = _Rollout(fault)
         for node in nodes:
             machine = self._infrastructure.topology.machine(node.machine)
-            while not rollout.has_room_for(machine):
+            while not rollout.can_start(machine):
                 yield Wait(FOREVER, wakes_on_change=True)
             if rollout.is_stopped:
                 return
@@ -268,7 +268,7 @@ class MaintenanceSimulation:
         find_time: Callable[[], tuple[float, str]],
         deadline: float = FOREVER,
     ) -> Routine:
-        """Wait until `find_time` returns the present. It is asked again, because a reboot can change its answer."""
+        """Wait until `find_time` returns the present. It is called repeatedly, because a reboot can change the time."""
         loop = self._loop
         started_at = loop.now
         block = None
