@@ -8,7 +8,7 @@ from datetime import date
 from functools import cache, cached_property, partial
 from typing import NamedTuple
 
-from meshlab.model import Topology
+from meshlab.model import Topology, Workload
 from meshlab.model.scheduling import Loss, Placement, n_plus_one
 from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.excepted_pods import ExceptionRules
@@ -137,10 +137,16 @@ class CapacityCheck:
         self._demand = demand
         self._losses = FailureDomains(topology, pool_by_machine, domains)
         rules = ExceptionRules.from_cluster(topology, cluster, demand.rules.stuck)
-        self.pods = PodCheck(topology, cluster, self._losses, rules)
+        self.pods = PodCheck(topology, cluster, self._losses, rules, self._count_needed_pods)
         self._projections: dict[tuple[str, float], SizeProjection] = {}
         self._use_checks: dict[float, list[UseCheck]] = {}
         self._results: dict[tuple[str, bytes], Shortfall | None] = {}
+
+    def _count_needed_pods(self, workload: Workload) -> int:
+        """Ask the original topology about an unchanged workload; a variant would recognise all software again."""
+        original = self._demand.topology
+        is_unchanged = workload.name in original and original[workload.name] is workload
+        return (original if is_unchanged else self.topology).pods_needed(workload)
 
     def get_sizes(self, basis: str, quantile: float, days: float) -> WorkloadSizes:
         """Return the workloads' sizes after some days. At measured use, an unmeasured workload uses its request."""

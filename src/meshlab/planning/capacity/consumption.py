@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from statistics import fmean
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
@@ -329,9 +330,17 @@ def _sample_requests(
     used = calculator.for_system(machine, resource).effective + sum(
         requirements[workload.name].effective for workload in pods
     )
+    # Pods that share their rows grow as that many pods of their mean size.
+    consumers_by_rows: dict[object, list[ResourceConsumer]] = {}
+    for entry in growing_consumers:
+        row_keys = tuple(key for key, _ in sampler.select_rows(entry.selector, quantity))
+        consumers_by_rows.setdefault(row_keys, []).append(entry)
     rates = (
-        sampler.sample_daily_growth(entry.selector, quantity, requirements[entry.name].effective)
-        for entry in growing_consumers
+        len(entries)
+        * sampler.sample_daily_growth(
+            entries[0].selector, quantity, fmean(requirements[entry.name].effective for entry in entries)
+        )
+        for entries in consumers_by_rows.values()
     )
     minimum_sources = [
         text for entry in requirements.values() if entry.least > entry.asked for text in entry.sources

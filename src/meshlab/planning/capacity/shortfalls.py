@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import compress
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from meshlab.model import Topology
+from meshlab.model import Topology, Workload
 from meshlab.model.scheduling.compiled import Array, CompiledCluster
 from meshlab.model.scheduling.excepted_pods import ExceptionRules, find_equipped_nodes
 from meshlab.model.scheduling.placement import UnscheduledPod
@@ -25,7 +25,7 @@ from meshlab.planning.usage.limits import get_effective_limit
 if TYPE_CHECKING:
     from meshlab.planning.capacity.kernels.arrays import KernelTrials
 
-MIN_PODS_FOR_KERNEL = 200
+MIN_PODS_FOR_KERNEL = 300
 """With fewer pods, a search ends sooner than the kernel loads."""
 _UNLIMITED = 2.0**50
 
@@ -101,12 +101,18 @@ class PodCheck:
     """Schedules the pods of one topology at any size, and finds the Pending pods that are not exceptions."""
 
     def __init__(
-        self, topology: Topology, cluster: CompiledCluster, losses: FailureDomains, rules: ExceptionRules
+        self,
+        topology: Topology,
+        cluster: CompiledCluster,
+        losses: FailureDomains,
+        rules: ExceptionRules,
+        count_needed_pods: Callable[[Workload], int],
     ) -> None:
         self._topology = topology
         self._cluster = cluster
         self._losses = losses
         self._rules = rules
+        self._count_needed_pods = count_needed_pods
         self._last_failed_loss: dict[str, int] = {}
         self._main_pools: dict[int, str] = {}
 
@@ -147,7 +153,7 @@ class PodCheck:
         for w, running in outcome.running.items():
             workload = self._cluster.workloads[w]
             if not self._rules.get_kind(workload.name, failed_machines):
-                is_down[w] = running < self._topology.pods_needed(workload)
+                is_down[w] = running < self._count_needed_pods(workload)
         pods_by_pool: dict[str, list[UnscheduledPod]] = {}
         for pod in outcome.unscheduled:
             if pod.workload not in is_down or not (pod.insufficient or is_down[pod.workload]):

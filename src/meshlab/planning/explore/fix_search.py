@@ -27,9 +27,8 @@ from meshlab.planning.progress import Progress, StepCounter
 _MAX_GROUPS = 3
 _KEPT_OPTIONS = 3
 """A trial is abandoned once it costs more than this many finished ones."""
-_SCHEDULED_PODS = 12_000
-"""Bounds the work on a large cluster: the number of trials times the number of pods."""
-_MIN_TRIALS = 2
+_MAX_PODS_FOR_FULL_SEARCH = 1_000
+_MAX_QUICK_TRIALS = 3
 _MAX_TRIMMED_WORKERS = 30
 
 
@@ -74,8 +73,9 @@ class FixSearch:
     to every larger priced type. Without prices, they are resized to the next larger sizes. Workers are added until
     every loss is survived, and then dropped again while that still holds.
 
-    Trials run in the order of their estimated cost; a large cluster runs only the first few. Every option is checked
-    by placing all pods, but the search is greedy: it can miss a cheaper mix of sizes, and never removes a node.
+    Trials run in the order of their estimated cost. For a large cluster the search is quick: it runs only the most
+    promising trials and drops no workers again. Every option is checked by placing all pods, but the search is greedy:
+    it can miss a cheaper mix of sizes, and never removes a node.
     """
 
     def __init__(
@@ -87,6 +87,7 @@ class FixSearch:
         self._progress = progress
         self._topology = demand.topology
         self._new_machine_pools: dict[str, str] = {}
+        self._is_quick = sum(w.replicas for w in self._topology.all_workloads) > _MAX_PODS_FOR_FULL_SEARCH
         self.accepted_change = WorkerChange()
 
     def accept(self, change: WorkerChange, pool: str) -> None:
@@ -125,14 +126,13 @@ class FixSearch:
             self._iter_trials(shortfall),
             key=lambda trial: (not trial.only_copies_nodes, trial.estimate_usd(trial.worker_count)),
         )
-        pod_count = sum(workload.replicas for workload in self._topology.all_workloads)
-        max_trials = max(_MIN_TRIALS, _SCHEDULED_PODS // max(pod_count, 1))
         steps = StepCounter(len(trials), self._progress)
         changes: list[WorkerChange] = []
         costs: list[float] = []
         for number, trial in enumerate(trials):
             steps.begin(f"N+1 of {shortfall.pool} with {trial.added_type or trial.size}")
-            if changes and number > max_trials:
+            is_promising = not costs or trial.estimate_usd(trial.worker_count) < min(costs)
+            if self._is_quick and changes and (number >= _MAX_QUICK_TRIALS or not is_promising):
                 break
             budget_usd = math.inf if trial.only_copies_nodes else _find_budget(costs)
             if costs and math.isinf(trial.resize_usd) and instance_type(trial.size):
@@ -265,10 +265,8 @@ class FixSearch:
             if not templates or attempts[state] > 2 + len(variant.zones):
                 return None
             needed = _count_workers(shortfall, templates[0])
-            # Small steps keep a small fix minimal. Steps of 2 % let a large one converge.
-            step = max(
-                1, len(added) // 50, math.floor(needed if needed > _MAX_TRIMMED_WORKERS else needed / 2)
-            )
+            # Half steps keep a fix minimal. A quick search takes whole steps, and at least 2 % of the new workers.
+            step = max(1, len(added) // 50, math.ceil(needed) if self._is_quick else math.floor(needed / 2))
             if (
                 len(variant.workers) + max(needed, 1) > max_workers
                 or trial.estimate_usd(len(added) + step) > budget_usd
@@ -276,7 +274,9 @@ class FixSearch:
                 return None
             added = [*added, *workers.pick_least_crowded(variant, templates, step)]
         # Remove added workers that turn out to be unnecessary.
-        for template in dict.fromkeys(added if 1 < len(added) <= _MAX_TRIMMED_WORKERS else ()):
+        for template in dict.fromkeys(
+            added if len(added) <= _MAX_TRIMMED_WORKERS and not self._is_quick else ()
+        ):
             while template in added and len(added) > 1:
                 remaining = list(added)
                 remaining.remove(template)

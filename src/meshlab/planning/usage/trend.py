@@ -32,9 +32,9 @@ They apply to the whole history, and are relative to the variance of the noise.
 _MODEL_VARIANCES = _MODEL_VARIANCES[_MODEL_VARIANCES[:, 1] <= _MODEL_VARIANCES[:, 2]]
 _LOG_PRIOR = (_MODEL_VARIANCES.min(axis=0) < _MODEL_VARIANCES) @ np.array([-2.0, -4.0, -1.0])
 """The log prior of each model, which penalises every added term. The weights are tuned with benchmarks/backtest.py."""
-_MARGIN_FACTORS = np.geomspace(0.5, 8, 17)[:, None]
+_MARGIN_FACTORS = np.geomspace(0.5, 8, 17)
 """The candidate margins of a forecast, as multiples of its spread."""
-_ANGLES = np.linspace(-np.pi / 2, np.pi / 2, 2_049)
+_CDF_STEPS = 4_096
 
 
 def fit_trend(times: Values, values: Values) -> Trend:
@@ -91,17 +91,20 @@ def fit_trend(times: Values, values: Values) -> Trend:
 
 def _median(values: NDArray[Any]) -> float:
     """Return the median. `np.median` spends ten times as long on an array of a few dozen values."""
-    ordered = np.sort(values)
+    ordered = values.copy()
+    ordered.sort()
     return float(ordered[(len(ordered) - 1) // 2] + ordered[len(ordered) // 2]) / 2
 
 
 def smooth_by_median(values: Values) -> Values:
     """Return the median of the five values around each one. The series is mirrored at its ends."""
-    last = len(values) - 1
-    if not last:
-        return values
-    positions = (np.arange(last + 1)[:, None] + np.arange(-2, 3)) % (2 * last)
-    return np.sort(values[last - abs(last - positions)])[:, 2]
+    return np.sort(values[_list_neighbours(len(values))])[:, 2]
+
+
+@lru_cache(maxsize=16)
+def _list_neighbours(count: int) -> NDArray[np.intp]:
+    positions = (np.arange(count)[:, None] + np.arange(-2, 3)) % max(2 * (count - 1), 1)
+    return count - 1 - abs(count - 1 - positions)
 
 
 def _find_peaks(
@@ -110,6 +113,8 @@ def _find_peaks(
     """Return the time and value of each window's peak, skipping windows in which a gap may hide the peak."""
     windows = np.floor(-days / window + 1e-9) if window == 1 else np.floor(-days + 1e-9) // window
     starts = np.flatnonzero(np.diff(windows, prepend=np.inf))
+    if len(starts) == len(days):
+        return days, values
     ends = np.append(starts[1:], len(days))
     peak_indices = np.lexsort((values, -windows))[ends - 1]
     keep = ends - starts >= np.floor(min_coverage * _median(ends - starts))
@@ -129,6 +134,8 @@ def _find_pruning_drops(days: Values, values: Values) -> NDArray[np.intp]:
     no_drops = np.array([], dtype=np.intp)
     change = np.diff(values)
     is_falling = change < min(_median(change) - _OUTLIER_SIGMAS * _estimate_robust_sigma(change), 0.0)
+    if np.count_nonzero(is_falling) < 2:
+        return no_drops
     drop_starts = np.flatnonzero(is_falling & ~np.append(False, is_falling[:-1]))
     drop_ends = np.flatnonzero(is_falling & ~np.append(is_falling[1:], False)) + 1
     if len(drop_starts) < 2:
@@ -172,8 +179,6 @@ def _find_cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> 
 
 def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     """Return the noise around a weekly cycle, or 0 if an F test finds no such cycle."""
-    from scipy.special import fdtrc
-
     day = np.floor(-peak_days + 1e-9)
     if len(peak_days) < 14 or _median(np.diff(day)) != -1:
         return 0.0
@@ -183,10 +188,11 @@ def _estimate_weekly_noise(peak_days: Values, peaks: Values) -> float:
     )
     # The model has 9 parameters: 3 for the quadratic trend and 6 for the weekdays.
     variance = weekly_residual / (len(peak_days) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
-    is_significant = (
-        trend_residual > 2 * weekly_residual
-        and fdtrc(6, len(peak_days) - 9, (trend_residual - weekly_residual) / 6 / variance) < 0.002
-    )
+    if trend_residual <= 2 * weekly_residual:
+        return 0.0
+    from scipy.special import fdtrc
+
+    is_significant = fdtrc(6, len(peak_days) - 9, (trend_residual - weekly_residual) / 6 / variance) < 0.002
     return float(np.sqrt(variance)) if is_significant else 0.0
 
 
@@ -263,17 +269,32 @@ def _fit_local_trend(peak_days: Values, peaks: Values, noise: float) -> tuple[fl
     posterior_variance = (factor[:, count:-1, count:-1] ** 2).sum(axis=2).T
     spreads = np.sqrt(np.maximum(posterior_variance, 1.0) * sum_of_squares / degrees_of_freedom)
     centres = means @ weights
-    student_cdf = _tabulate_student_cdf(degrees_of_freedom)
-    margins = []
-    for centre, mean, spread in zip(centres, means, spreads, strict=True):
-        widths = _MARGIN_FACTORS * (weights @ np.hypot(spread, mean - centre))
-        upper_cdf, lower_cdf = (
-            np.interp(np.arctan((centre + side * widths - mean) / spread), _ANGLES, student_cdf)
-            for side in (1, -1)
-        )
-        margins.append(scale * float(np.interp(0.9, (upper_cdf - lower_cdf) @ weights, widths[:, 0])))
+    margins = _find_margins(weights, means - centres[:, None], spreads, degrees_of_freedom)
+    level_margin, later_margin = (scale * margin for margin in margins)
     slope = scale * float(centres[1] - centres[0]) / span
-    return float(peaks[-1] + scale * centres[0]), slope, margins[0], max(margins[1] - margins[0], 0.0) / span
+    return (
+        float(peaks[-1] + scale * centres[0]),
+        slope,
+        level_margin,
+        max(later_margin - level_margin, 0.0) / span,
+    )
+
+
+def _find_margins(weights: Values, offsets: Values, spreads: Values, degrees_of_freedom: int) -> list[float]:
+    """Return the half-width of each forecast's 90 % interval, in a mixture of Student's t distributions.
+
+    `offsets` from the mixture's mean and `spreads` have a row per forecast and a column per model.
+    """
+    widths = (np.hypot(spreads, offsets) @ weights)[:, None] * _MARGIN_FACTORS
+    is_relevant = weights > 1e-6
+    # The axes are: the side of the interval, the forecast, the candidate width and the model.
+    bounds = np.array([widths, -widths])[..., None] - offsets[:, None, is_relevant]
+    angles = np.arctan2(bounds, spreads[:, None, is_relevant] * degrees_of_freedom**0.5)
+    positions = (angles / np.pi + 0.5) * _CDF_STEPS
+    steps = positions.astype(np.intp)
+    cdf, increments = _tabulate_student_cdf(degrees_of_freedom)
+    upper_cdf, lower_cdf = (cdf[steps] + (positions - steps) * increments[steps]) @ weights[is_relevant]
+    return [float(np.interp(0.9, *pair)) for pair in zip(upper_cdf - lower_cdf, widths, strict=True)]
 
 
 @lru_cache(maxsize=16)
@@ -298,8 +319,12 @@ def _build_covariance(peak_day_bytes: bytes) -> Values:
 
 
 @cache
-def _tabulate_student_cdf(degrees_of_freedom: int) -> Values:
-    """Return Student's t distribution function at the tangents of `_ANGLES`."""
-    from scipy.special import stdtr
+def _tabulate_student_cdf(degrees_of_freedom: int) -> tuple[Values, Values]:
+    """Return Student's t distribution function and its increments, at equal steps of the angle a.
 
-    return np.asarray(stdtr(degrees_of_freedom, np.tan(_ANGLES)))
+    With t = sqrt(degrees_of_freedom) tan(a), the density of a is proportional to cos(a) ** (degrees_of_freedom - 1).
+    """
+    midpoints = ((np.arange(_CDF_STEPS) + 0.5) / _CDF_STEPS - 0.5) * np.pi
+    increments = np.cos(midpoints) ** (degrees_of_freedom - 1)
+    increments /= increments.sum()
+    return np.append(0.0, increments.cumsum()), np.append(increments, 0.0)
