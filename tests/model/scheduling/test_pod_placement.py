@@ -120,7 +120,9 @@ def test_where_a_lost_pod_can_move(fields: str, lost: str, target: str, cause: s
     row = find_loss(topology, lost)
     assert place(topology).after_loss(row.machines).nodes["db"] == (target,)
     assert [pods.causes[0][0] for pods in row.pinned] == ([cause] if cause else [])
-    assert row.unavailable == (("db", "web") if cause else ())
+    # A zonal volume has room in its zone, but stays attached to the lost node until someone releases it.
+    assert row.below_minimum == (("db",) if cause else ())
+    assert row.unavailable == (("db", "web") if cause or "zonal" in fields else ())
 
 
 @pytest.mark.parametrize(("honor", "expected"), [("false", False), ("true", True)])

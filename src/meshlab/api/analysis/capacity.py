@@ -60,7 +60,7 @@ class Capacity(Result):
     """A forecast of N+1 capacity and resource exhaustion. Returned by `Cluster.capacity`.
 
     The forecast starts on `day` and covers `horizon` seconds, with all growth rates multiplied by `growth`.
-    `coverage` records how much of the cluster the spec describes.
+    `coverage` records how much of the cluster the spec describes. `progress` replaces the notebook's progress bars.
     """
 
     def __init__(
@@ -85,13 +85,12 @@ class Capacity(Result):
         self._fits = fits(topology, day)
         self._day = day
         self._usage = usage_rows(topology)
-        runouts = [
-            Runout(
-                scale_forecast(forecast, horizon=horizon, growth=growth),
-                *(scale_days_left(days, growth) for days in forecast.quantiles(0.1, 0.5, 0.9)),
-            )
-            for forecast in iter_sampled_forecasts(topology, samples, seed, day)
-        ]
+        runouts: list[Runout] = []
+        with NotebookProgressBar("Forecasting") as bar:
+            for forecast in iter_sampled_forecasts(topology, samples, seed, day):
+                (progress or bar.update)(len(runouts), 0, forecast.consumption.subject)
+                days = (scale_days_left(days, growth) for days in forecast.quantiles(0.1, 0.5, 0.9))
+                runouts.append(Runout(scale_forecast(forecast, horizon=horizon, growth=growth), *days))
         self._resources = [runout.resource for runout in runouts]
         self._runouts = sorted(
             runouts, key=lambda runout: (runout.p50, runout.resource.subject, runout.resource.resource)
@@ -242,14 +241,9 @@ class Capacity(Result):
             notes.append(
                 f"no CPU or memory growth data, held constant: {format_name_list(self.headroom.without_growth)}"
             )
-        if autoscaled_names := [
-            workload.name
-            for workload in self._topology.applications
-            if workload.max_replicas > workload.replicas
-        ]:
-            notes.append(
-                f"autoscaled, and counted at the current number of replicas: {format_name_list(autoscaled_names)}"
-            )
+        if maxima := self.headroom.maxima:
+            counts = (f"{name} ({replicas} of {maximum})" for name, replicas, maximum in maxima.workloads)
+            notes.append(f"the date counts today's replicas, not `max-replicas`: {format_name_list(counts)}")
         if estimated_names := [resource.subject for resource in self._resources if resource.generic]:
             notes.append(f"the size of {format_name_list(estimated_names)} is a generic estimate")
         if not any(row.measurement.trend.fitted for row in self._usage):

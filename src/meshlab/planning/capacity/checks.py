@@ -9,7 +9,7 @@ from functools import cache, cached_property, partial
 from typing import NamedTuple
 
 from meshlab.model import Topology, Workload
-from meshlab.model.scheduling import Loss, Placement, n_plus_one
+from meshlab.model.scheduling import Loss, Placement, iter_losses
 from meshlab.model.scheduling.compiled import CompiledCluster
 from meshlab.model.scheduling.excepted_pods import ExceptionRules
 from meshlab.model.scheduling.placement import place_on_ready_nodes
@@ -19,6 +19,7 @@ from meshlab.planning.capacity.demand import MEASURED_USE, REQUESTS, Demand, Dem
 from meshlab.planning.capacity.node_use import NodeUse, NodeUseModel
 from meshlab.planning.capacity.shortfalls import FailureDomains, PodCheck, Shortfall, UseCheck
 from meshlab.planning.capacity.trials import WorkloadSizes
+from meshlab.planning.progress import Progress, StepCounter
 
 MEDIAN = 0.5
 
@@ -94,13 +95,21 @@ class ClusterDemand:
                 )
         return CapacityCheck(self, variant, CompiledCluster(variant), pool_by_machine, domains)
 
-    def get_losses(self, domains: Sequence[str] = DOMAINS) -> tuple[Loss, ...]:
+    def get_losses(
+        self, domains: Sequence[str] = DOMAINS, progress: Progress | None = None
+    ) -> tuple[Loss, ...]:
         """Return the N+1 table for today's requests, with the losses marked that measured use does not survive."""
         key = tuple(domains)
         if key not in self._losses:
             check = self.get_check(domains)
-            losses = n_plus_one(check.get_sizes(REQUESTS, MEDIAN, 0).apply(self.topology), domains)
-            self._losses[key] = self._mark_overloaded(losses, check) if self.has_measurements else losses
+            steps = StepCounter(len(group_by_domain(self.topology, domains)), progress)
+            losses = []
+            for loss in iter_losses(check.get_sizes(REQUESTS, MEDIAN, 0).apply(self.topology), domains):
+                steps.begin(f"N+1 today, {loss.domain} {loss.name}")
+                losses.append(loss)
+            self._losses[key] = (
+                self._mark_overloaded(losses, check) if self.has_measurements else tuple(losses)
+            )
         return self._losses[key]
 
     @cached_property

@@ -74,9 +74,8 @@ def find_headroom(
     domains = [domains] if isinstance(domains, str) else domains
     last_day = count_horizon_days(horizon, demand.day)
     step_count = len(demand.pools) * EndDateSearch.count_steps(demand.get_growth(MEDIAN).bases)
-    steps = StepCounter(1 + 2 * step_count, progress)
-    steps.begin("N+1 today")
-    losses = demand.get_losses(domains)
+    losses = demand.get_losses(domains, progress)
+    steps = StepCounter(2 * step_count, progress)  # the search may be repeated for single nodes
     headroom = _HeadroomBuilder(demand, losses, last_day, steps).build()
     node_losses = [loss for loss in losses if loss.domain == "node"]
     if (
