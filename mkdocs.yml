@@ -49,6 +49,7 @@ nav:
       - capacity-planning.md
       - latency.md
       - platform.md
+      - maintenance.md
       - bring-up.md
       - bind.md
       - post-mortem.md

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import ClassVar, Literal
 
 from meshlab.model.constraints import (
@@ -64,8 +65,13 @@ def is_specified(component: Component, field: str) -> bool:
 
     One gap may cover several fields: "cores: the design gives no cores or memory".
     """
+    return not _has_gap(tuple(component.gaps), field)
+
+
+@lru_cache(maxsize=4096)
+def _has_gap(gaps: tuple[str, ...], field: str) -> bool:
     gap_pattern = rf"(?i)gives no [^;]*\b{field}\b"
-    return not any(gap.partition(":")[0] == field or re.search(gap_pattern, gap) for gap in component.gaps)
+    return any(gap.partition(":")[0] == field or re.search(gap_pattern, gap) for gap in gaps)
 
 
 @dataclass(frozen=True, kw_only=True)

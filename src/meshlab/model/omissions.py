@@ -143,7 +143,7 @@ OMISSIONS = (
         "the Raft leader is assumed to be stable; see `simulate`",
     ),
     Omission(
-        "`dead-server-after`", _STEADY, _find_removing_autopilots, "failed voters count towards the quorum"
+        "`dead-server-after`", _ALL, _find_removing_autopilots, "failed voters count towards the quorum"
     ),
     Omission("`quota` and `database-size`", _ALL, _find_full_databases, "etcd is assumed to accept writes"),
     Omission(

@@ -243,11 +243,11 @@ def _find_header(text: str, file: str, separators: str, aliases: Mapping[str, st
     for separator in separators:
         try:
             for line, cells in islice(_iter_records(text[:4_000_000], file, separator), _HEADER_SEARCH_ROWS):
+                text_cells = [cell for cell in cells if cell and not cell[0].isdigit()]
                 expected_name_count = len(
-                    {_parse_column_header(cell, aliases)[0] for cell in cells} & set(aliases.values())
+                    {_parse_column_header(cell, aliases)[0] for cell in text_cells} & set(aliases.values())
                 )
-                text_cell_count = sum(bool(cell) and not cell[0].isdigit() for cell in cells)
-                candidates.append(((expected_name_count, text_cell_count, -line), separator, line))
+                candidates.append(((expected_name_count, len(text_cells), -line), separator, line))
         except InputError as error:
             errors.append(error)
     if not candidates:
