@@ -91,7 +91,7 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
         statements.append(
             (GOOD_SYMBOL, f"Slowest request: {slowest.request}, p99 {milliseconds(slowest.p99.value)}")
         )
-    price = f"Monthly cost: {least(result.total)} USD"
+    price = f"Monthly cost: {least(result.total)}{' USD' if result.total.monthly.high else ''}"
     if result.total.missing:
         statements.append((WARNING_SYMBOL, f"{price}. Excludes: {'; '.join(result.total.missing)}"))
     else:

@@ -133,6 +133,8 @@ def format_cost_change(value: float, *, is_lower_bound: bool = False) -> str:
 
 def least(total: CostItem) -> str:
     """Format a bill's total with its interval. Unpriced items make it a lower bound."""
+    if total.missing and not total.monthly.high:
+        return "unknown"
     return f"{'at least ' if total.missing else ''}{money_between(total.monthly)}"
 
 

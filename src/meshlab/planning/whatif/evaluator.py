@@ -51,7 +51,7 @@ class WhatIfResult:
 
 
 class WhatIfEvaluator:
-    """Evaluates changes to one design, in under 0.1 s each.
+    """Evaluates changes to one design, in about 0.1 s each for a small cluster.
 
     Each result is cached by the inputs it depends on. Availability, fit and cost depend only on the machines.
     Latency also depends on load and distance, and the forecast and N+1 date on growth and horizon.

@@ -99,7 +99,7 @@ def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
     if shortfalls := find_shortfalls(results.fits, (runout.resource for runout in results.runouts)):
         text = formatting.capitalise(shortfalls[0].reason)
         if len(shortfalls) > 1:
-            text += f"; see Capacity for {len(shortfalls) - 1:,} more"
+            text += f" (and {len(shortfalls) - 1:,} more)"
         return BAD, numbered(text, capacity.get_shortfall_basis(shortfalls[0], sources))
     if status == "lost":
         return BAD, ("The pods' requests fit today, but there is no N+1 capacity",)
@@ -112,7 +112,7 @@ def _assess_capacity(results: Answers, sources: Sources) -> Assessment:
     if unchecked := list(
         dict.fromkeys(capacity.get_resource_kind(fit) for fit in results.fits if fit.unknown)
     ):
-        text = f". Not fully checked: {formatting.join_names(unchecked)}; see “{MISSING_INPUT_TITLE}”"
+        text = f". Not fully checked: {formatting.join_names(unchecked)}; see “{MISSING_INPUT_TITLE}” in the plan"
         is_compute_known = status != "unknown" and not {"cores", "memory", "workloads"} & set(unchecked)
         return "▲ partly checked" if is_compute_known else UNKNOWN, answer + numbered(
             text, sources.get_count_basis()
