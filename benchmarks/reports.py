@@ -3,7 +3,8 @@
 Target at 600 workers: at most eight times the CPU time of the N+1 table, and 1 GiB, for the whole process. The
 cluster is a kubectl export of m6i.4xlarge workers in three zones. Its Deployments have five replicas; a third each
 has anti-affinity or zone spread. Memory grows fast enough to end N+1 capacity before the horizon, so both commands
-search for a date and a fix. `--workers 5000` measures another size. `--small`: 6 workers.
+search for a date and a fix. `capacity.py` measures them with usage series instead. `--workers 5000` measures
+another size. `--small`: 6 workers.
 """
 
 from __future__ import annotations

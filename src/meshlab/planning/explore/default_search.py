@@ -9,7 +9,12 @@ from math import prod
 
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore.data_centre import with_switches
-from meshlab.planning.explore.designs import FIX_DIMENSION, FIX_VALUES, WORKER_DIMENSIONS, apply_choices
+from meshlab.planning.explore.designs import (
+    FIX_DIMENSION,
+    FIX_VALUES,
+    WORKER_DIMENSIONS,
+    apply_worker_choices,
+)
 from meshlab.planning.explore.dimensions import (
     DIMENSIONS,
     list_default_values,
@@ -80,11 +85,11 @@ def _describe_fix(topology: Topology, fixes: Sequence[WorkerChange]) -> Choices:
     # The workers of a cluster without applications are resized by the `worker-memory` dimension.
     if not fixes or not (fixes[0].added or topology.applications):
         return {}
-    fixed_topology = fixes[0].apply(topology)
+    fixed_topology = fixes[0].apply_to_machines(topology)
     current = {"worker-size": "1x", "workers": str(len(topology.workers))}
     fixed = {"worker-size": fixes[0].size, "workers": str(len(fixed_topology.workers))}
     changes = {name: value for name, value in fixed.items() if value != current[name]}
     with suppress(InputError):  # the size may not exist for the workers of other pools
-        if changes and apply_choices(topology, changes, fixes) == fixed_topology:
+        if changes and apply_worker_choices(topology, changes, fixes) == fixed_topology:
             return {name: (current[name], value) for name, value in changes.items()}
     return {FIX_DIMENSION: FIX_VALUES}

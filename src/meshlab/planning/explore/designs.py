@@ -76,7 +76,7 @@ def generate_designs(
     if refinements:
         name = _format_name(refinements)
         note = "; ".join(DIMENSIONS[key].note for key in refinements)
-        designs_by_name[name] = Design(name, current_choices, apply_choices(topology, refinements), note)
+        designs_by_name[name] = Design(name, current_choices, _apply_choices(topology, refinements), note)
     for combination in product(*values_by_dimension.values()):
         choices = dict(zip(values_by_dimension, combination, strict=True))
         changes = {
@@ -88,7 +88,7 @@ def generate_designs(
         if choices == current_choices or name in designs_by_name:
             continue
         try:
-            designs_by_name[name] = Design(name, choices, apply_choices(topology, changes, fixes))
+            designs_by_name[name] = Design(name, choices, _apply_choices(topology, changes, fixes))
         except InputError:
             if explicit:
                 raise
@@ -110,18 +110,26 @@ def _refines_spec(name: str, value: str, topology: Topology) -> bool:
     return dimension is not None and bool(dimension.note) and dimension.change(topology, value) != topology
 
 
-def apply_choices(
+def _apply_choices(
     topology: Topology, choices: Mapping[str, str], fixes: Sequence[WorkerChange] = ()
 ) -> Topology:
-    """Return the topology with these values. New workers are placed as in the first of `fixes` with their size."""
+    """Return the topology with these values."""
     if FIX_DIMENSION in choices:
         topology = fixes[0].apply(topology)
-    size = choices.get("worker-size", "1x")
-    topology = with_worker_size(topology, size)
-    if "workers" in choices:
-        templates = next((fix.added for fix in fixes if fix.size == size), ())
-        topology = with_worker_count(topology, choices["workers"], templates)
+    topology = apply_worker_choices(topology, choices, fixes)
     for name, dimension in DIMENSIONS.items():
         if name in choices and name not in WORKER_DIMENSIONS:
             topology = dimension.change(topology, choices[name])
     return rebalance(topology) if choices.keys() & WORKER_DIMENSIONS else topology
+
+
+def apply_worker_choices(
+    topology: Topology, choices: Mapping[str, str], fixes: Sequence[WorkerChange]
+) -> Topology:
+    """Resize, add or remove workers, without moving pods. New ones are placed as in the first fix of their size."""
+    size = choices.get("worker-size", "1x")
+    topology = with_worker_size(topology, size)
+    if "workers" not in choices:
+        return topology
+    templates = next((fix.added for fix in fixes if fix.size == size), ())
+    return with_worker_count(topology, choices["workers"], templates)

@@ -290,7 +290,7 @@ def _allow_unpriced_fixes(
     unpriced = dict(metrics.unpriced)
     same_size_fixes = [fix for fix in fixes if not fix.resized]
     for fix in dict.fromkeys((*fixes[:1], *same_size_fixes[:1])):
-        fixed_topology = fix.apply(topology)
+        fixed_topology = fix.apply_to_machines(topology)
         required_items = {
             **measurer.count_unpriced(fixed_topology),
             **count_unbilled_capacity(topology, fixed_topology, measurer.price_sampler),
