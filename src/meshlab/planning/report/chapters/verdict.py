@@ -267,7 +267,7 @@ def _assess_cost(results: Answers, sources: Sources) -> Assessment:
     if total.missing and not total.monthly.high:
         return UNKNOWN, ("No item has a price",)
     amount = Number(f"{formatting.money_between(total.monthly)} USD", cost.get_total_basis(results, sources))
-    answer: Line = ("At least " if total.missing else "", amount)
+    answer: Line = ("at least " if total.missing else "", amount, " per month")
     for item in cost.rank_items(results)[:1]:
         text = (
             f"; the largest item is {formatting.cost_item(item.item)} ({formatting.money(item.monthly.mid)})"
