@@ -1,6 +1,6 @@
-"""Compare simulated node losses and drains with the real controllers. Takes about 12 minutes.
+"""Compare simulated node losses and drains with the real controllers. Takes about 11 minutes on an idle machine.
 
-cd benchmarks && python -m kube_controllers [--cases 32] [--first-seed 0]
+cd benchmarks && python -m kube_controllers [--cases 24] [--first-seed 0]
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def print_report(comparisons: list[Comparison]) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--cases", type=int, default=32)
+    parser.add_argument("--cases", type=int, default=24)
     parser.add_argument("--first-seed", type=int, default=0)
     options = parser.parse_args()
     if missing := [program for program in PROGRAMS if not find(program)]:

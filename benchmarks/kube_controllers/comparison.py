@@ -30,7 +30,6 @@ from kube_controllers.fakes import ATTACH_S, DETACH_S, FakeNodes, WebhookServer
 from meshlab.importers import import_design
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
-from meshlab.parameters.overrides import with_file
 from meshlab.simulate import Fault, Scenario
 from meshlab.simulate.layers.underlay import build_underlay
 from meshlab.simulate.run.replicate import simulate_layers
@@ -141,7 +140,7 @@ def compare(cases: Sequence[Case], stagger_s: float = 2.0, patience_s: float = 0
                 [*kubectl, "get", _RESOURCES, "-A", "-o", "json"], capture_output=True, check=True
             )
             items = json.loads(export.stdout)["items"]
-            predictions = [simulate_case(case, import_case(case, items, folder), folder) for case in cases]
+            predictions = [simulate_case(case, import_case(case, items, folder)) for case in cases]
             with ThreadPoolExecutor(len(cases)) as pool:
                 futures = [
                     pool.submit(
@@ -270,12 +269,13 @@ class _RealRun:
 
     def _drain(self, node: str, timeout_s: float) -> bool:
         """Run ``kubectl drain``. It is stopped at the timeout, which counts from the cordon."""
-        self._webhook.held_until[self._case.name] = math.inf
+        refusal_s = 1.5 if self._nodes.runs_webhook(node) else 0.0
+        self._webhook.refused_until[self._case.name] = math.inf if refusal_s else 0.0
         command = [*self._kubectl, "drain", node, "--ignore-daemonsets", "--force"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
             assert process.stdout and b"cordoned" in process.stdout.readline()
             self._started_at = min(self._started_at, time.monotonic())
-            self._webhook.held_until[self._case.name] = time.monotonic() + 1.0
+            self._webhook.refused_until[self._case.name] = time.monotonic() + refusal_s
             try:
                 process.communicate(timeout=timeout_s)
             except subprocess.TimeoutExpired:
@@ -311,11 +311,11 @@ def import_case(case: Case, items: list[Object], folder: Path) -> Topology:
     return topology
 
 
-def simulate_case(case: Case, topology: Topology, folder: Path) -> Course:
+def simulate_case(case: Case, topology: Topology) -> Course:
     """Simulate one replicate with the timers of the real run."""
     faults = tuple(replace(fault, at=_START_S + fault.at) for fault in _list_faults(case))
     scenario = Scenario(case.name, _START_S + case.horizon_s, faults)
-    parameters = _build_parameters(topology, folder)
+    parameters = _build_parameters(topology)
     timeline, layers = simulate_layers(
         topology, scenario, parameters, build_underlay(topology, scenario), 0, 0
     )
@@ -352,20 +352,20 @@ def _list_faults(case: Case) -> list[Fault]:
     }[case.disruption]
 
 
-def _build_parameters(topology: Topology, folder: Path) -> Parameters:
-    """Return the defaults with the shortened timers. Waits for the next period of a controller take their mean."""
-    defaults = Parameters.defaults()
-    seconds = {
+def _build_parameters(topology: Topology) -> Parameters:
+    """Return the defaults with the shortened timers. The wait for the pod garbage collector takes its mean."""
+    parameters = Parameters.defaults()
+    values = {
         "node.grace": NODE_GRACE_S,
         "node.lease-phase": 0.0,
         "node.monitor": NODE_MONITOR_S,
-        "node.orphans": defaults.value("node.orphans"),
+        "node.orphans": parameters.value("node.orphans"),
         "machine.boot": BOOT_S,
         "volume.attach": ATTACH_S,
         "volume.detach": DETACH_S,
+        "pod.stop-exponent": 1.0,
+        "controller.exit-syncs": 2.0,
     }
-    rows = [f"{name},constant {value},s,{value},{value},[M] fake nodes," for name, value in seconds.items()]
-    rows.append("pod.stop-exponent,constant 1,x,1,1,[M] fake nodes,")
-    file = folder / "parameters.csv"
-    file.write_text("\n".join(["name,value,unit,low,high,source,meaning", *rows]))
-    return with_file(defaults, file, topology).joined(topology)
+    for name, value in values.items():
+        parameters = parameters.with_value(name, value, "[M] the fake nodes")
+    return parameters.joined(topology)

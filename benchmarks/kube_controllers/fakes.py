@@ -121,6 +121,12 @@ class FakeNodes:
             if change.namespace == namespace and group in ("", change.group)
         )
 
+    def runs_webhook(self, name: str) -> bool:
+        """Return whether a node has a ready pod of the webhook."""
+        with self._lock:
+            containers = self._nodes[name].containers.values()
+            return any(c.is_ready and c.pod["metadata"]["labels"]["app"] == WEBHOOK for c in containers)
+
     def _start(self, function: Callable[..., None], *arguments: object) -> threading.Thread:
         def work() -> None:
             api = self._plane.connect()
@@ -253,14 +259,14 @@ class FakeNodes:
 class WebhookServer(ThreadingHTTPServer):
     """Admits a pod while its namespace has a ready webhook pod, and fails otherwise.
 
-    A drain evicts all pods within moments, so the first replacement races with the webhook's own eviction. Answers
-    wait for the time in `held_until`, which decides the race as the simulator does: against the replacement.
+    A drain evicts all pods within moments, so the first replacement races with the webhook's own eviction. A
+    namespace is therefore refused until its time in `refused_until`, which decides the race as the simulator does.
     """
 
     def __init__(self, nodes: FakeNodes, namespaces: Collection[str], folder: Path) -> None:
         super().__init__(("127.0.0.1", 0), _WebhookHandler)
         self.nodes = nodes
-        self.held_until: dict[str, float] = {}
+        self.refused_until: dict[str, float] = {}
         ca = pki.create_ca("ecdsa", common_name="webhook")
         names = [f"{WEBHOOK}.{namespace}.svc" for namespace in namespaces]
         pair = pki.issue(ca, usage="server", common_name=WEBHOOK, names=names)
@@ -294,10 +300,11 @@ class _WebhookHandler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         request = review.pop("request")
-        while time.monotonic() < self.server.held_until.get(request["namespace"], 0.0):
-            time.sleep(_TICK_S)
+        namespace = request["namespace"]
+        is_refused = time.monotonic() < self.server.refused_until.get(namespace, 0.0)
+        is_serving = not is_refused and self.server.nodes.count_ready_pods(namespace, WEBHOOK)
         body = json.dumps({**review, "response": {"uid": request["uid"], "allowed": True}}).encode()
-        self.send_response(200 if self.server.nodes.count_ready_pods(request["namespace"], WEBHOOK) else 503)
+        self.send_response(200 if is_serving else 503)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

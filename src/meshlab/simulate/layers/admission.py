@@ -1,7 +1,8 @@
 """The creation of replacement pods, which a fail-closed admission webhook rejects while it has no ready pod.
 
-The ReplicaSet and StatefulSet controllers retry with exponential backoff, and nothing tells them that the
-webhook is back. After an outage of the webhook they can therefore wait as long again, up to the longest backoff.
+The ReplicaSet and StatefulSet controllers retry with exponential backoff, and are not notified when the
+webhook recovers. Each change to one of their pods causes a further attempt, which doubles the backoff if it fails.
+A webhook that is down for seconds during a drain can therefore delay a replacement by minutes.
 """
 
 from __future__ import annotations

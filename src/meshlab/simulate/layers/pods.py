@@ -103,8 +103,6 @@ class PodSimulation(PodHistory):
             self._loop.enqueue(gone_at, partial(self._recreate, pod))
         else:
             self._recreate(pod, now)
-            if gone_at > now:
-                self._admission.resync(workload.name, gone_at)
         return gone_at
 
     def get_grace_period(self, workload: Workload) -> float:
@@ -227,7 +225,12 @@ class PodSimulation(PodHistory):
         orphaned_at = self._find_orphan_deletion(machine, self._loop.now)
         self._state.remove(pod)
         self._stop(pod, stopped_at, cause)
-        self.terminating.setdefault(machine, []).append((workload, min(exited_at, orphaned_at)))
+        gone_at = min(exited_at, orphaned_at)
+        self.terminating.setdefault(machine, []).append((workload, gone_at))
+        if gone_at > self._loop.now and self._topology.admission_webhooks_of(workload):
+            exit_syncs = self._parameters.distribution("controller.exit-syncs")
+            for _ in range(round(float(exit_syncs.sample(self._streams.get(f"{workload.name}/syncs"))))):
+                self._admission.resync(workload.name, gone_at)
         if workload.has_attached_volume:
             released_at = min(exited_at, orphaned_at + self._parameters.value("volume.force-detach"))
             # A pod that never got the volume cannot release it.
