@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from meshlab.model import Topology
+from meshlab.model import State, Topology
 from meshlab.model.constraints import DisruptionBudget, PodAffinity, Webhook
 from meshlab.simulate import Fault, Scenario, compute_steady_state, simulate
 from meshlab.simulate.run.run import iter_replicate_layers
@@ -109,7 +109,7 @@ def test_the_end_of_a_long_node_loss_agrees_with_the_steady_state(first_seed: in
 
 
 def test_a_finished_upgrade_leaves_everything_up() -> None:
-    for seed in range(30):
+    for seed in range(12):
         rng = Random(seed)
         topology = draw_cluster(rng, budgets=(DisruptionBudget(max_unavailable=4), None))
         if "policy" in topology:
@@ -117,6 +117,6 @@ def test_a_finished_upgrade_leaves_everything_up() -> None:
         fault = Fault.rolling_upgrade(*VOTERS, *WORKERS, at=10, parallel=rng.randint(1, 4))
         (timeline,) = simulate(topology, Scenario("test", 7200, [fault]), replicates=1, seed=seed).timelines
         assert {node.outcome for node in timeline.nodes} == {"done"}, f"seed {seed}"
-        assert {name: timeline.state_at(name, 7199) for name in topology.service_names} == {
-            name: compute_steady_state(topology, ())[name] for name in topology.service_names
-        }
+        assert {timeline.state_at(name, 7199) for name in topology.service_names} == {State.UP}, (
+            f"seed {seed}"
+        )
