@@ -39,6 +39,7 @@ SMALL_RUN = {
     "real_faults": ("incidents", "--list"),
     "import_graph": ("--check",),
     "sbom": (),
+    "tcp_accuracy": ("--help",),  # a real run needs root and takes minutes
     "validation": ("check",),
 }
 """Arguments that make each script check its generated files or do minimal work."""

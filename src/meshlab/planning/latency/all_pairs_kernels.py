@@ -41,19 +41,19 @@ def _relax_unrolled(delay: Matrix, row: int, via: int, column: int) -> None:
             second = delay[a, k + 1]
             third = delay[a, k + 2]
             fourth = delay[a, k + 3]
-            one = delay[k, column : column + _TILE]
-            two = delay[k + 1, column : column + _TILE]
-            three = delay[k + 2, column : column + _TILE]
-            four = delay[k + 3, column : column + _TILE]
+            via_first = delay[k, column : column + _TILE]
+            via_second = delay[k + 1, column : column + _TILE]
+            via_third = delay[k + 2, column : column + _TILE]
+            via_fourth = delay[k + 3, column : column + _TILE]
             for b in range(_TILE):
                 least = best[b]
-                relayed = first + one[b]
+                relayed = first + via_first[b]
                 least = relayed if relayed < least else least
-                relayed = second + two[b]
+                relayed = second + via_second[b]
                 least = relayed if relayed < least else least
-                relayed = third + three[b]
+                relayed = third + via_third[b]
                 least = relayed if relayed < least else least
-                relayed = fourth + four[b]
+                relayed = fourth + via_fourth[b]
                 best[b] = relayed if relayed < least else least
 
 

@@ -1,4 +1,4 @@
-"""Which etcd timers to choose: each pair's failover, simulated on the group's own links and disks, and false alarms."""
+"""Choose etcd's timeouts by simulating failovers on the group's own links and disks."""
 
 from __future__ import annotations
 
@@ -10,17 +10,18 @@ from meshlab.planning.latency.timers import advised, timers, worst_round_trip
 
 HEARTBEATS = (0.05, 0.1, 0.15, 0.2, 0.3, 0.5)
 ELECTIONS = (0.5, 1.0, 1.5, 2.0, 3.0, 5.0)
-MOST_FALSE = 1 / 30
-"""False alarms a day that are accepted: one a month."""
+MAX_SPURIOUS_PER_DAY = 1 / 30
+"""One spurious election per month is acceptable."""
 
 
 @dataclass(frozen=True)
 class Choice:
-    """One pair of timers: seconds from the leader's death until another one leads, and until it has committed.
+    """A heartbeat interval and an election timeout, with their simulated failover in seconds.
 
-    ``elected`` and ``serving`` are simulated: their mid is the median, low and high the 5 % and 95 % points;
-    ``slowest`` is the 99 % point of `serving`. ``split`` is the share of failovers with a split vote.
-    ``false_elections`` a day is the bound of :func:`timers`. ``against`` says what the pair breaks, if anything.
+    ``elected`` is the time from the leader's failure to the next election win, and ``serving`` to the new leader's
+    first commit. Both give the median and the 5 % and 95 % quantiles; ``slowest`` is p99 of ``serving``. ``split`` is
+    the fraction of failovers with a split vote, and ``false_elections`` the daily bound of :func:`timers`. ``against``
+    names the rule that the pair violates, if any.
     """
 
     heartbeat: float
@@ -42,44 +43,45 @@ class Choice:
 def choices(
     topology: Topology, group: RaftGroup, *, samples: int = 1_000, seed: int = 0
 ) -> tuple[Choice, ...]:
-    """Gives pairs of timers for an etcd group, quickest failover first, with the one to choose marked.
+    """Return candidate timeouts for an etcd group, fastest failover first, with one marked as chosen.
 
-    Chosen is, among the pairs that etcd's guide allows (heartbeat of half to one and a half round trips, or the
-    default; election time-out of at least ten round trips and five heartbeats) and that raise less than one false
-    alarm a month, one whose failover (99 % point) is within a tenth of the quickest, which is what sampling can tell
-    apart: of those the one with the longest heartbeat, which sends least. Where there is none, the guide's own.
+    A candidate is acceptable if it follows etcd's tuning guide and causes less than one spurious election per month.
+    Sampling cannot separate those whose p99 failover is within 10 % of the fastest, so the longest heartbeat among
+    them is chosen, which sends the fewest messages. If none is acceptable, the guide's suggestion is chosen.
     """
     from dataclasses import replace
 
-    trip = worst_round_trip(topology, group, 0.5)
+    round_trip_s = worst_round_trip(topology, group, 0.5)
     guide = advised(topology, group)
-    pairs = {(h, e) for h in HEARTBEATS for e in ELECTIONS if e >= 5 * h and _sensible(h, e, trip)}
+    pairs = {
+        (h, e) for h in HEARTBEATS for e in ELECTIONS if e >= 5 * h and _is_plausible(h, e, round_trip_s)
+    }
     pairs |= {guide, (group.heartbeat, group.election)}
-    found = sorted(
-        (_choice(topology, group, h, e, trip, samples, seed) for h, e in sorted(pairs)),
+    candidates = sorted(
+        (_simulate_choice(topology, group, h, e, round_trip_s, samples, seed) for h, e in sorted(pairs)),
         key=lambda c: (c.slowest, c.heartbeat),
     )
-    good = [c for c in found if not c.against]
-    near = [c for c in good if c.slowest <= 1.1 * good[0].slowest]
+    acceptable = [c for c in candidates if not c.against]
+    fastest = [c for c in acceptable if c.slowest <= 1.1 * acceptable[0].slowest]
     best = (
-        max(near, key=lambda c: c.heartbeat)
-        if near
-        else next(c for c in found if (c.heartbeat, c.election) == guide)
+        max(fastest, key=lambda c: c.heartbeat)
+        if fastest
+        else next(c for c in candidates if (c.heartbeat, c.election) == guide)
     )
-    return tuple(replace(c, chosen=c is best) for c in found)
+    return tuple(replace(c, chosen=c is best) for c in candidates)
 
 
-def _sensible(heartbeat: float, election: float, trip: float) -> bool:
-    """Leaves out what nobody would try: a heartbeat of more than two trips and the default, elections beyond that."""
-    return heartbeat <= max(0.1, 2 * trip) and election <= max(2.0, 25 * trip)
+def _is_plausible(heartbeat: float, election: float, round_trip_s: float) -> bool:
+    """Return whether a pair is worth simulating: near the defaults, or in proportion to the round trip."""
+    return heartbeat <= max(0.1, 2 * round_trip_s) and election <= max(2.0, 25 * round_trip_s)
 
 
-def _choice(
+def _simulate_choice(
     topology: Topology,
     group: RaftGroup,
     heartbeat: float,
     election: float,
-    trip: float,
+    round_trip_s: float,
     samples: int,
     seed: int,
 ) -> Choice:
@@ -103,15 +105,15 @@ def _choice(
         delays=delays,
         fsyncs={i: topology.machine(name).fsync for i, name in enumerate(voters)},
     )
-    played = sample_failovers(settings, n=samples, seed=seed)
-    served = np.isfinite(played.serving)
+    failovers = sample_failovers(settings, n=samples, seed=seed)
+    served = np.isfinite(failovers.serving)
     method = f"{samples} simulated leader failures, seed {seed}"
-    against = _against(heartbeat, election, trip, float(served.mean()))
-    false = timers(topology, group, heartbeat, election).false_elections
-    if not against and false > MOST_FALSE:
-        against = f"up to {false:.2g} spurious elections per day"
-    elected = played.elected[served]
-    serving = played.serving[served]
+    against = _find_objection(heartbeat, election, round_trip_s, float(served.mean()))
+    spurious_per_day = timers(topology, group, heartbeat, election).false_elections
+    if not against and spurious_per_day > MAX_SPURIOUS_PER_DAY:
+        against = f"up to {spurious_per_day:.2g} spurious elections per day"
+    elected = failovers.elected[served]
+    serving = failovers.serving[served]
     if not served.any():
         elected = serving = np.full(1, np.inf)
     return Choice(
@@ -120,23 +122,22 @@ def _choice(
         Estimate.from_samples(elected, method=method),
         Estimate.from_samples(serving, method=method),
         float(np.quantile(serving, 0.99, method="lower")),
-        played.split_share,
-        false,
+        failovers.split_share,
+        spurious_per_day,
         against,
     )
 
 
-def _against(heartbeat: float, election: float, trip: float, served: float) -> str:
+def _find_objection(heartbeat: float, election: float, round_trip_s: float, served: float) -> str:
+    distance = f"the {round_trip_s * 1000.0:.0f} ms round-trip time between voters"
     if served < 1:
         return f"no leader within a minute in {1 - served:.1%} of the failovers"
-    if heartbeat < 0.5 * trip:
-        return f"heartbeat interval is below half the {trip * 1000.0:.0f} ms round-trip time between voters"
-    if heartbeat > max(0.1, 1.5 * trip):
-        return (
-            f"heartbeat interval is above 1.5 times the {trip * 1000.0:.0f} ms round-trip time between voters"
-        )
-    if election < 10 * trip:
-        return f"election timeout is below 10 times the {trip * 1000.0:.0f} ms round-trip time between voters"
+    if heartbeat < 0.5 * round_trip_s:
+        return f"heartbeat interval is below half {distance}"
+    if heartbeat > max(0.1, 1.5 * round_trip_s):
+        return f"heartbeat interval is above 1.5 times {distance}"
+    if election < 10 * round_trip_s:
+        return f"election timeout is below 10 times {distance}"
     if election < 5 * heartbeat:
         return "election timeout is below 5 heartbeat intervals"
     return ""
