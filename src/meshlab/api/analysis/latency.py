@@ -35,6 +35,9 @@ if TYPE_CHECKING:
 Payload = str | tuple[str, str]
 """The size of each message, such as ``"64KiB"``, or the sizes of the request and of the response."""
 MAX_PAYLOAD_BYTES = 1e12
+_STEADY_STATE_NOTE = (
+    "This is the steady state, after elections and rescheduling. A scenario shows the transition."
+)
 _MATERIAL_DIFFERENCE = 0.1
 """The relative difference from which the latency on the actual paths is worth a note."""
 
@@ -199,11 +202,12 @@ class Latencies(Result):
         return (
             *(f"{format_name_list(names, 8)}: {cause}." for cause, names in requests_by_cause.items()),
             *(
-                f"{latency.request} saturates at {latency.most:,.4g} requests per second."
+                f"{latency.request} saturates at {latency.most:,.1f} requests per second."
                 for latency in self.requests
                 if latency.saturated
             ),
             *(self._observed.notes if self._observed else ()),
+            *([_STEADY_STATE_NOTE] if self._has_failures else ()),
             *dict.fromkeys(note for latency in self.requests for note in latency.notes),
             *_list_general_notes(self._topology, self._options),
             UNUSED_FIELDS,

@@ -56,6 +56,7 @@ class Connection:
     request: Direction
     response: Direction
     links: tuple[Link, ...] = ()
+    between_pods: bool = False
     is_local: bool = False
 
 
@@ -110,6 +111,7 @@ class Network:
             build_direction(request_delay_s, request_loss, response_loss),
             build_direction(response_delay_s, response_loss, request_loss),
             tuple(links),
+            between_pods,
         )
 
     def _combine_quality(self, legs: list[tuple[str, str]]) -> tuple[float, float]:

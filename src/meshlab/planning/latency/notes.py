@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.units import humanize_duration
 from meshlab.planning.latency.all_pairs import NEIGHBOUR
-from meshlab.review.network import VXLAN_OVERHEAD_BYTES
 from meshlab.simulate.layers.overlay import describe_black_hole
 
 if TYPE_CHECKING:
@@ -17,28 +17,39 @@ if TYPE_CHECKING:
     from meshlab.planning.latency.network import Connection
 
 UNUSED_FIELDS = (
-    "Not modelled: Raft heartbeat, lease and elections caused by loss; disk iops and throughput; "
-    "database-size; memory; the CPU use of other pods; sysctls; and other traffic on the links."
+    "Not modelled: Raft `heartbeat` and `lease`, and elections caused by loss; disk `iops` and `throughput`; "
+    "`database-size`; `memory`; `sysctls`; other pods' CPU use and traffic."
 )
 
 
+def describe_black_holes(topology: Topology) -> list[str]:
+    """Name the links whose MTU is too small for the tunnel."""
+    descriptions = filter(None, (describe_black_hole(topology, link) for link in topology.links))
+    return [f"{text[0].upper()}{text[1:]}." for text in islice(descriptions, 3)]
+
+
 def describe_connections(topology: Topology, connections: Iterable[Connection]) -> list[str]:
-    """Name the black holes on some connections, and the values that the spec does not state for them."""
+    """Name the values that had to be assumed for some connections."""
     notes = []
+    pod_mtu = topology.networks.pod_mtu
     for connection in connections:
         if connection.is_local:
             continue
-        black_holes = filter(None, (describe_black_hole(topology, link) for link in connection.links))
-        notes += [f"{text[0].upper()}{text[1:]}." for text in black_holes]
+        path = connection.request.tcp
         if not connection.links:
+            delay = humanize_duration(NEIGHBOUR.a)
             notes.append(
-                "Machines of one site that no link joins are assumed to be "
-                f"{humanize_duration(NEIGHBOUR.a)} apart, without loss."
+                f"Machines of one site that no link joins are assumed to be {delay} apart, without loss."
             )
-        if math.isinf(connection.request.tcp.rate_bps):
+        if math.isinf(path.rate_bps):
+            notes.append("Paths with neither a `bandwidth` nor a `network-rate` are assumed to be unlimited.")
+        if connection.between_pods and pod_mtu > path.mtu:
             notes.append(
-                "Some paths have neither a bandwidth nor a network-rate, and are assumed to be unlimited."
+                f"`pod-mtu` {pod_mtu} does not fit the path, so large messages between pods may hang. "
+                f"The estimate assumes {path.mtu}."
             )
+        elif connection.between_pods and not pod_mtu and topology.overlay:
+            notes.append(f"`pod-mtu` is not stated, and is assumed to be {path.mtu}, which fits the tunnel.")
     return notes
 
 
@@ -48,20 +59,5 @@ def describe_unknown_cores(topology: Topology, machines: Iterable[str]) -> list[
     if not names:
         return []
     return [
-        f"The cores of {join_truncated(names, 3)} are unknown, so the maximum request rate is a lower bound."
-    ]
-
-
-def describe_pod_mtu(topology: Topology) -> list[str]:
-    """Warn if the packets of pods may not fit the tunnel. Like `fail`, the estimate counts that as no outage."""
-    overlay = topology.overlay
-    pod_mtu = topology.networks.pod_mtu
-    if overlay is None or 0 < pod_mtu <= overlay.mtu - VXLAN_OVERHEAD_BYTES:
-        return []
-    max_mtu = overlay.mtu - VXLAN_OVERHEAD_BYTES
-    if not pod_mtu:
-        return [f"pod-mtu is not stated, and is assumed to be {max_mtu}, which fits the tunnel."]
-    return [
-        f"pod-mtu {pod_mtu} does not fit the tunnel, so large messages between pods may hang. "
-        f"The estimate assumes {max_mtu}."
+        f"The `cores` of {join_truncated(names, 3)} are unknown, so the maximum request rate is a lower bound."
     ]

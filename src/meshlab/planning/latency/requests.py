@@ -154,11 +154,9 @@ def walk(
     return trace_builtin_request(request, SettledState(topology, down), options)
 
 
-def read_from_api(trace: RequestTrace, api: Service, clients: Selection, between_pods: bool = False) -> None:
+def read_from_api(trace: RequestTrace, api: Service, clients: Selection) -> None:
     """Add the hops of a read from an API server."""
-    trace.call(
-        "to an API server and back", clients, trace.state.list_replicas(api), between_pods=between_pods
-    )
+    trace.call("to an API server and back", clients, trace.state.list_replicas(api))
     trace.process("kube-apiserver", "api-read-work", _count_api_cores(trace, api))
 
 

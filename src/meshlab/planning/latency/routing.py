@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cache
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.planning.latency.state import ClusterState, Replica
@@ -20,6 +22,9 @@ if TYPE_CHECKING:
     from meshlab.planning.latency.draws import CommonDraws
 
     Indices = NDArray[np.intp]
+
+MAX_ORDERED_PREFERENCES = 7
+"""After this many replicas, a request takes any usable one. This bounds the work for a large service."""
 
 
 class Pick(NamedTuple):
@@ -92,12 +97,24 @@ def select_replicas(
             if replica.service == replicas[first].service:
                 yield replica
 
+    def is_usable(client_machine: str, replica: Replica) -> bool:
+        return bool(replica.current) and (
+            not client_machine or state.connected(client_machine, replica.current)
+        )
+
+    @cache
+    def list_usable(client_machine: str, service: str) -> list[Replica]:
+        return [r for r in replicas if r.service == service and is_usable(client_machine, r)]
+
     def search(client_machine: str, first: int, step: int) -> Pick:
         considered = []
-        for replica in iter_preferences(first, step):
+        for replica in islice(iter_preferences(first, step), MAX_ORDERED_PREFERENCES):
             considered.append(replica)
-            if replica.current and (not client_machine or state.connected(client_machine, replica.current)):
+            if is_usable(client_machine, replica):
                 return Pick(tuple(considered), replica.current)
+        if usable := list_usable(client_machine, replicas[first].service):
+            replica = usable[first % len(usable)]
+            return Pick((*considered, replica), replica.current)
         return Pick(tuple(considered), "")
 
     positions: dict[Pick, int] = {}

@@ -15,7 +15,7 @@ from meshlab.planning.latency.commit import find_followers, sample_replication
 from meshlab.planning.latency.draws import CommonDraws
 from meshlab.planning.latency.hops import Hop, Kind, Latency, latency_of
 from meshlab.planning.latency.network import Connection, Network
-from meshlab.planning.latency.notes import describe_connections
+from meshlab.planning.latency.notes import describe_black_holes, describe_connections
 from meshlab.planning.latency.queueing import Queue
 from meshlab.planning.latency.routing import Selection, list_machine_pairs, select_clients, select_replicas
 from meshlab.planning.latency.traffic import HopTraffic
@@ -99,7 +99,10 @@ class RequestTrace:
 
     def list_notes(self) -> tuple[str, ...]:
         """Return what the hops so far assume or leave out."""
-        return tuple(dict.fromkeys((*self.notes, *describe_connections(self.topology, self.connections))))
+        black_holes = describe_black_holes(self.topology) if self.causes else []
+        return tuple(
+            dict.fromkeys((*black_holes, *self.notes, *describe_connections(self.topology, self.connections)))
+        )
 
     def sum_hops(self, first: int = 0) -> Samples:
         """Return each sample's total seconds, from the hop with index `first` onwards."""
@@ -209,6 +212,10 @@ class RequestTrace:
         import numpy as np
 
         servers = self.select_replicas(replicas, clients, preferred)
+        draws = self._begin_stage()
+        if self._failed.all():
+            self.add_hop(name, "network", np.zeros(self.options.samples))
+            return servers
         routes, route_index = clients.pair_with(servers)
         fractions = (np.bincount(route_index) / len(route_index)).tolist()
         routes_by_connection: dict[Connection, set[int]] = defaultdict(set)
@@ -218,7 +225,6 @@ class RequestTrace:
                 if connection := self._network.find_connection(*machines, between_pods):
                     routes_by_connection[connection].add(route)
                     traffic.add(route, fractions[route], machines, connection)
-        draws = self._begin_stage()
         request_draws, response_draws = draws.branch("request"), draws.branch("response")
         request_bytes, response_bytes = self.payload_bytes
         seconds = np.zeros(self.options.samples)

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from meshlab.model import Component, Machine, RaftGroup, Service, Topology, Workload
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.serving import kubernetes_api
-from meshlab.planning.latency.notes import describe_pod_mtu
 from meshlab.planning.latency.requests import NoSuchRequest, read_from_api, read_from_vault
 from meshlab.planning.latency.trace import RequestOptions, RequestTrace
 
@@ -145,7 +144,6 @@ def _trace_calls(trace: RequestTrace, calls: list[Call]) -> None:
             f"Not included, because it is unknown: the service time of {join_truncated(unknown_work, 6)}"
             " (processing, disks and replication)."
         )
-    trace.notes += describe_pod_mtu(topology)
 
 
 def _prefer_primary(
