@@ -93,7 +93,8 @@ def measure_tcp(cases: Sequence[TcpCase], experiment: TcpExperiment) -> dict[Tcp
 
 def _measure_in_namespaces(cases: Sequence[TcpCase], experiment: TcpExperiment) -> dict[TcpCase, list[float]]:
     with suppress(PermissionError):
-        os.nice(-10)  # this thread only; waiting for a processor would be measured as network latency
+        # Waiting for a processor would be measured as network latency. This applies to the calling thread only.
+        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     with ExitStack() as stack:
         testbed = _Testbed(stack, experiment)
         connections = [

@@ -150,6 +150,7 @@ class Latencies(Result):
         self._topology = topology
         self._observed = observed
         steady_state = SteadyState(topology, failed_names, observed)
+        self._steady_state = steady_state
         self.down = steady_state.down
         leaders = observed.leaders if observed else None
         self._state = SettledState(topology, self.down, steady_state.stopped, leaders, relayed=relayed)
@@ -199,8 +200,12 @@ class Latencies(Result):
         for latency in self.requests:
             for cause in latency.causes:
                 requests_by_cause.setdefault(cause, []).append(latency.request)
+        details = self._explain_unavailable_workloads() if requests_by_cause else {}
         return (
-            *(f"{format_name_list(names, 8)}: {cause}." for cause, names in requests_by_cause.items()),
+            *(
+                f"{format_name_list(names, 8)}: {cause}{details.get(cause, '')}."
+                for cause, names in requests_by_cause.items()
+            ),
             *(
                 f"{latency.request} saturates at {latency.most:,.1f} requests per second."
                 for latency in self.requests
@@ -212,6 +217,11 @@ class Latencies(Result):
             *_list_general_notes(self._topology, self._options),
             UNUSED_FIELDS,
         )
+
+    def _explain_unavailable_workloads(self) -> dict[str, str]:
+        """Return the explanation that `fail` gives for each workload, by the cause that a request would state."""
+        details = self._steady_state.workloads()["detail"]
+        return {f"{name} is unavailable": f" ({detail})" for name, detail in details.items() if detail}
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``p50_ms``, ``p95_ms``, ``p99_ms`` and ``failed_fraction`` by request.
