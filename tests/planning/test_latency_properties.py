@@ -112,7 +112,7 @@ def test_requests_fail_when_their_service_is_down(seed: int, tmp_path: Path) -> 
             assert f"{service} is unavailable" not in answer.causes
 
 
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", range(30))
 def test_further_failure_never_improves_an_answer(seed: int, tmp_path: Path) -> None:
     rng = random.Random(seed)
     cluster = create_cluster(rng, tmp_path)

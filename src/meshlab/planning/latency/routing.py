@@ -129,7 +129,7 @@ def select_replicas(
             pick = Pick((replica._replace(usual=pick.machine or replica.usual),), pick.machine)
         else:
             # Under fewer failures, the request would have come from a client that it has now passed over.
-            for skipped_client in client.considered[:-1]:
+            for skipped_client in client.considered[:-1] if client.machine else client.considered:
                 considered = search(skipped_client.usual, first, step).considered
                 pick = Pick(max(pick.considered, considered, key=len), pick.machine)
         position_by_code.append(positions.setdefault(pick, len(positions)))
