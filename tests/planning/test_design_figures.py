@@ -91,4 +91,5 @@ def test_failed_requests_are_shown_and_miss_a_latency_limit() -> None:
     result = cluster.explore(disk=["gp3"], max_latency={"api-write": "1s"}, samples=SAMPLES).exploration
     assert result.to_dict()["designs"][0]["latency_p99_s"]["api-write"]["failing"] == 1
     assert "100 % fail" in format_design_row(result.today, result)
+    assert "100 % of api-write" in format_scope_notes(result)[0]
     assert "max-latency api-write" in {miss.constraint for miss in result.today.missed_limits}

@@ -9,6 +9,7 @@ import pytest
 from report_page import find_numbers, parse_page
 
 import meshlab
+from meshlab.planning.capacity import fits
 from meshlab.planning.report import Report, Table, answers, capacity_plan, html, markdown
 from meshlab.planning.report.captions import find_table
 from meshlab.planning.report.chapters import tables
@@ -92,6 +93,20 @@ def test_risks_are_ranked_by_consequence_and_not_by_rule_name() -> None:
     ranks = [risk.consequence.rank for risk in risks]
     assert ranks == sorted(ranks) and len(set(ranks)) > 3
     assert risks[0].consequence is Consequence.BROKEN and "master-1" in to_plain_text(risks[0].problem)
+
+
+def test_a_cluster_without_a_quorum_is_not_available() -> None:
+    cluster = meshlab.reference().update("master-1", not_ready=True).update("master-2", not_ready=True)
+    verdicts = cluster.report(samples=SAMPLES).to_frame()["verdict"]
+    assert set(verdicts[["Is it available?", "Is a quorum safe?", "Is it fast enough?"]]) == {"✖ no"}
+
+
+def test_a_pending_placeholder_is_no_shortfall() -> None:
+    def has_shortfall(priority: int) -> bool:
+        cluster = make_lab(2).add_workload("spare", replicas=9, cores=1, memory="6GiB", priority=priority)
+        return not all(fit.fits for fit in fits(cluster))
+
+    assert has_shortfall(0) and not has_shortfall(-10)
 
 
 def test_ranked_rules_exist() -> None:

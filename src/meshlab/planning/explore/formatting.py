@@ -119,8 +119,18 @@ def describe_summed_services(services: Sequence[str]) -> str:
 
 
 def format_scope_notes(exploration: Exploration) -> list[str]:
-    """Return the definition of the downtime figure, and what the search left out."""
-    lines = [f"downtime is {describe_summed_services(exploration.services)}"]
+    """Return the requests that fail today, the definition of the downtime figure, and what the search left out."""
+    lines = []
+    failures = [
+        f"{format_failure_share(latency.failing)} of {kind}"
+        for kind, latency in exploration.today.measures.latency.items()
+        if latency.failing and not latency.saturated
+    ]
+    if failures:
+        lines.append(
+            f"requests fail in the current design: {', '.join(failures)}; `meshlab latency` says why"
+        )
+    lines.append(f"downtime is {describe_summed_services(exploration.services)}")
     if omitted := exploration.omitted_dimensions:
         lines.append(
             f"not varied, to keep the search of this large cluster short: {', '.join(omitted)}; "

@@ -70,6 +70,11 @@ class Answers:
         return [name for name, service in self.services.items() if service.unavailability == 1]
 
     @property
+    def groups_without_quorum(self) -> list[str]:
+        """The Raft groups that have too few voters on Ready nodes."""
+        return [advice.group for advice in self.advice if advice.now.margin < 0]
+
+    @property
     def has_chain_nodes(self) -> bool:
         """Whether the design runs a blockchain node."""
         return any(not workload.group for workload in self.topology.workloads)

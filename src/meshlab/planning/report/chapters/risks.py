@@ -24,11 +24,11 @@ def rank_risks(results: Answers, sources: Sources) -> tuple[Risk, ...]:
     """Return the risks, worst consequence first. The end of N+1 capacity is the plan's answer, and is not repeated."""
     risks = (
         *_list_review_risks(results, sources, "error"),
-        *_list_outages(results, sources),
         *_list_shortfalls(results, sources),
         *_list_single_loss_risks(results, sources),
         *_list_exhaustion_risks(results, sources),
         *_list_review_risks(results, sources, "warning"),
+        *_list_outages(results, sources),
         *_list_site_and_link_risks(results, sources),
     )
     return tuple(sorted(risks, key=lambda risk: risk.consequence.rank))
@@ -124,7 +124,7 @@ def _list_single_loss_risks(results: Answers, sources: Sources) -> Iterator[Risk
     is_reviewed = any(
         f.rule in _QUORUM_RULES and "etcd" in f.message and not f.lacks_input for f in results.findings
     )
-    if headroom.quorum_lost and not is_reviewed:
+    if headroom.quorum_lost and not is_reviewed and not results.groups_without_quorum:
         problem = (
             f"etcd loses quorum if any one of these is lost: {formatting.join_names(headroom.quorum_lost)}"
         )

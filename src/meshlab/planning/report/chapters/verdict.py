@@ -181,6 +181,8 @@ def _assess_availability(results: Answers, sources: Sources) -> Assessment | Non
     services = list(results.services.values())
     if not services:
         return None
+    if groups := results.groups_without_quorum:
+        return BAD, (f"Down now, for lack of a quorum: {', '.join(groups)}",)
     if names := [formatting.service(name) for name in results.services_down]:
         text = f"Unavailable without any further failure: {formatting.join_names(names)}"
         return BAD, numbered(text, sources.get_count_basis())
@@ -197,6 +199,8 @@ def _assess_availability(results: Answers, sources: Sources) -> Assessment | Non
         answer += numbered(cause, availability.get_service_basis(worst, sources))
     if len(services) > 1:
         answer += (". All services together have ", *availability.format_total_downtime(results, sources))
+    if results.topology.not_ready:
+        answer += (", once the NotReady nodes are repaired",)
     if any(len(cut_set.events) == 1 for service in services for cut_set in service.cut_sets[:1]):
         return AT_RISK, (*answer, ". A single failure can take a service down")
     if any(service.unrated for service in services):
