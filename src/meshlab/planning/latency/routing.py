@@ -129,8 +129,10 @@ def select_replicas(
             pick = Pick((replica._replace(usual=pick.machine or replica.usual),), pick.machine)
         else:
             # Under fewer failures, the request would have come from a client that it has now passed over.
-            for skipped_client in client.considered[:-1] if client.machine else client.considered:
-                considered = search(skipped_client.usual, first, step).considered
+            for machine in (
+                replica.usual for replica in client.considered if replica.usual != client.machine
+            ):
+                considered = search(machine, first, step).considered
                 pick = Pick(max(pick.considered, considered, key=len), pick.machine)
         position_by_code.append(positions.setdefault(pick, len(positions)))
     return Selection(list(positions), np.array(position_by_code, dtype=np.intp)[index])
