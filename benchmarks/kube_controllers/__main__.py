@@ -18,7 +18,7 @@ from kube_controllers.comparison import PROGRAMS, Comparison, Fate, compare
 def print_report(comparisons: list[Comparison]) -> bool:
     """Print each difference and the totals. Return whether everything agrees."""
     agreeing_cases = 0
-    for comparison in comparisons:
+    for comparison in sorted(comparisons, key=lambda comparison: comparison.case.seed):
         real_drains, simulated_drains = len(comparison.real.drains), len(comparison.simulated.drains)
         differences = [
             f"{group}: real {real}, simulated {simulated}"

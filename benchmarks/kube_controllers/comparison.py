@@ -113,11 +113,12 @@ class Comparison:
         return Fate(stopped, moved, len(starts) - moved, stopped - len(starts))
 
 
-def compare(cases: Sequence[Case], stagger_s: float = 2.0, patience_s: float = 0.0) -> list[Comparison]:
-    """Run the cases on a fresh control plane, starting `stagger_s` apart.
+def compare(cases: Sequence[Case], stagger_s: float = 12.0, patience_s: float = 0.0) -> list[Comparison]:
+    """Run the cases on a fresh control plane, starting `stagger_s` apart, the longest first.
 
     On a busy machine, `patience_s` extends each case until as many pods have started as the simulator predicts.
     """
+    cases = sorted(cases, key=lambda case: -case.horizon_s)
     flags = (
         f"--controllers={_CONTROLLERS}",
         f"--node-monitor-grace-period={NODE_GRACE_S}s",
