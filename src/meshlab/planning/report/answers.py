@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 TWO_YEARS = 730 * 86_400.0
 STEPS = 56
 """How many times `answers` calls ``tick`` for each design."""
+MAX_DRAWN_MACHINES = 100
+"""The figures of a larger cluster could show only a few of its machines and workloads, so its plan has none."""
 _ANALYSIS_COUNT = 9
 """The number of progress steps for one design, besides one per request type."""
 
@@ -73,6 +75,11 @@ class Answers:
     def groups_without_quorum(self) -> list[str]:
         """The Raft groups that have too few voters on Ready nodes."""
         return [advice.group for advice in self.advice if advice.now.margin < 0]
+
+    @property
+    def has_figures(self) -> bool:
+        """Whether the cluster is small enough for the plan to draw figures."""
+        return len(self.topology.machines) <= MAX_DRAWN_MACHINES
 
     @property
     def has_chain_nodes(self) -> bool:
