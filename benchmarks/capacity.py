@@ -294,6 +294,8 @@ def main() -> None:
     parser.add_argument("--runs", type=int, default=2, help="runs of each command, of which the best counts")
     parser.add_argument("--write", type=Path, metavar="FOLDER", help="only write the spec and its usage")
     args = parse_options(parser)
+    # The spec of 5,000 workers exceeds the default limits of the parser.
+    os.environ.setdefault("MESHLAB_LIMITS", "size=200MB,values=5000000,time=30min")
     workers = args.workers or (6 if args.small else 600)
     if args.write:
         write_cluster(args.write, workers)

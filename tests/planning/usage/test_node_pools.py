@@ -222,3 +222,8 @@ def test_nothing_is_said_to_fit_beside_a_lack_of_n_plus_one():
     result = analyse_capacity(running_shop("6GiB"))
     assert result.fits
     assert "fits" not in result.title + result.to_dict()["verdict"]
+
+
+def test_a_measured_control_plane_says_nothing_about_the_workers():
+    usage = make_frame(measure_nodes(3, nodes=["cp-1"]))
+    assert analyse_capacity(shop(applications=[]), usage=usage).headroom.status == "unknown"

@@ -121,7 +121,15 @@ class _HeadroomBuilder:
             return self._scope.missing[0]
         if unknown_inputs := tuple(dict.fromkeys(text for loss in self._losses for text in loss.unknown)):
             return f"the spec lacks {first_few(unknown_inputs)}"
-        if not (any(w.cores or w.memory for w in self._topology.all_workloads) or any(self._growth)):
+        topology = self._topology
+        measured_nodes = [topology.machine(name) for use in self._growth.node_use for name in use.measured]
+        has_demand = (
+            any(w.cores or w.memory for w in topology.all_workloads)
+            or self._growth.requests
+            or self._growth.pod_use
+            or any(node.role == "worker" or topology.settings.allow_scheduling for node in measured_nodes)
+        )
+        if not has_demand:
             return "the spec lacks workloads with CPU or memory requests"
         return ""
 

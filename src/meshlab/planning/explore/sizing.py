@@ -98,6 +98,10 @@ class Sizing:
     def goal(self) -> str:
         """A description of the requirement that the options meet."""
         loss = f"N+1 capacity for the loss of any one {' or '.join(self.domains)}"
+        if self.options and (
+            names := [p.headroom.name for p in self.pools if not (p.domains or p.is_optional)]
+        ):
+            loss += f" outside pool {first_few(names)}"
         if self.headroom.coverage and self.headroom.coverage.missing:
             loss += ", for the imported workloads only,"
         if not self.headroom.basis:
