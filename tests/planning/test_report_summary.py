@@ -11,6 +11,7 @@ from report_page import find_numbers, parse_page
 import meshlab
 from meshlab.planning.capacity import fits
 from meshlab.planning.report import Report, Table, answers, capacity_plan, html, markdown
+from meshlab.planning.report.answers import MAX_DRAWN_MACHINES
 from meshlab.planning.report.captions import find_table
 from meshlab.planning.report.chapters import tables
 from meshlab.planning.report.chapters.findings import MISSING_INPUT_TITLE
@@ -20,7 +21,7 @@ from meshlab.planning.report.consequences import RULES_BY_CONSEQUENCE, Consequen
 from meshlab.planning.report.document import to_plain_text
 from meshlab.planning.report.text import format_summary
 from meshlab.review.table import RULES, rule_id
-from meshlab.views.plots.plan_figures import latency_figure
+from meshlab.views.plots.plan_figures import get_figure_factories, latency_figure
 
 SAMPLES = 200
 GROWTH = [{"workload": "shop", "quantity": "memory-growth", "value": "50 %/year"}]
@@ -147,6 +148,14 @@ def test_long_tables_say_what_they_leave_out_and_cells_stay_short() -> None:
     assert len(table.rows) == tables.MAX_ROWS and "30 of 4" in to_plain_text(table.caption)
     plan_tables = (block for section in plan.sections for block in section.blocks if isinstance(block, Table))
     assert max(len(to_plain_text(cell)) for table in plan_tables for row in table.rows for cell in row) < 400
+
+
+def test_the_plan_of_a_large_cluster_says_that_it_has_no_figures() -> None:
+    small = answers(make_lab(2), samples=SAMPLES)
+    large = replace(small, topology=make_lab(2, workers=MAX_DRAWN_MACHINES))
+    assert get_figure_factories(small) and not get_figure_factories(large)
+    subtitles = [to_plain_text(capacity_plan(results).subtitle) for results in (small, large)]
+    assert ["plot()" in subtitle for subtitle in subtitles] == [False, True]
 
 
 def test_the_report_and_the_search_agree_on_the_downtime() -> None:

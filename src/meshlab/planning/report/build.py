@@ -24,9 +24,6 @@ from meshlab.planning.report.chapters.signed import Signed, format_unsigned_head
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Figure, Line, Number, Report, Section, Sentence, numbered
 
-MAX_DRAWN_MACHINES = 100
-"""The diagram of a larger cluster would show only a small part of it."""
-
 
 def capacity_plan(
     a: Answers,
@@ -94,6 +91,9 @@ def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
         changes = numbered(
             f", changed: {note}", sources.basis("asked", sources.cite_setting("changes", note))
         )
+    omission = (
+        " Figures are left out for a cluster of this size; in Python, each result's `plot()` draws its own."
+    )
     return (
         sources.design,
         *changes,
@@ -103,6 +103,7 @@ def _describe_settings(results: Answers, sources: Sources, note: str) -> Line:
             f", {results.samples:,} Monte Carlo samples (seed {results.seed}).",
             sources.basis("asked", sampling),
         ),
+        "" if results.has_figures else omission,
     )
 
 
@@ -114,10 +115,5 @@ def _build_design_section(results: Answers, sources: Sources) -> Section:
         f"in {formatting.join_names([site.name for site in topology.sites])}, "
         f"running {formatting.counted(len(topology.all_workloads), 'workload')}."
     )
-    basis = sources.get_count_basis()
-    if len(topology.machines) > MAX_DRAWN_MACHINES:
-        text += " The diagram is left out for a cluster of this size; `meshlab show --format png` draws it."
-        return Section("Cluster design", (Sentence(numbered(text, basis)),))
-    return Section(
-        "Cluster design", (Sentence(numbered(text, basis)), Figure("design", ("Machines and network links",)))
-    )
+    description = Sentence(numbered(text, sources.get_count_basis()))
+    return Section("Cluster design", (description, Figure("design", ("Machines and network links",))))

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, cast
 from meshlab.model.sanitize import join_truncated
 from meshlab.planning.explore.formatting import format_failure_share
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.build import MAX_DRAWN_MACHINES
 from meshlab.planning.report.formatting import (
     DAYS,
     MOST_YEARS,
@@ -67,11 +66,10 @@ def get_figure_factories(answers: Answers) -> dict[str, Callable[[], Figure]]:
     """Return a drawing function for each figure that has data, by name."""
     from meshlab.views.topology.plot import plot_topology
 
+    if not answers.has_figures:
+        return {}
     candidates: dict[str, tuple[bool, Callable[[], Figure]]] = {
-        "design": (
-            len(answers.topology.machines) <= MAX_DRAWN_MACHINES,
-            lambda: plot_topology(answers.topology),
-        ),
+        "design": (True, lambda: plot_topology(answers.topology)),
         "availability": (bool(answers.services), lambda: availability_figure(answers)),
         "latency": (bool(answers.requests), lambda: latency_figure(answers)),
         "runout": (bool(answers.runouts), lambda: runout_figure(answers)),
