@@ -27,7 +27,7 @@ _FIRST_DEVICE = 4
 
 @dataclass(frozen=True)
 class ExceptionRules:
-    """Which workloads are exceptions.
+    """The workloads that are exceptions to N+1.
 
     Attributes
     ----------

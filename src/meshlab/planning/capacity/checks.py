@@ -33,7 +33,7 @@ class Growth(NamedTuple):
 
     @property
     def bases(self) -> tuple[str, ...]:
-        """What there is to check: the requests, and the measured use if there is any."""
+        """The measures to check: the requests, and the measured use if there is any."""
         return (REQUESTS, MEASURED_USE) if self.pod_use or self.node_use else (REQUESTS,)
 
 

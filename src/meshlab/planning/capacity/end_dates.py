@@ -104,7 +104,7 @@ def describe_no_loss(topology: Topology) -> str:
 
 
 def describe_shortfall(shortfall: Shortfall, topology: Topology) -> str:
-    """Return what does not fit, and after which loss."""
+    """Describe a shortfall and the loss that causes it."""
     condition = (
         f"if {shortfall.domain} {shortfall.name} is lost" if shortfall.domain else describe_no_loss(topology)
     )

@@ -1,4 +1,4 @@
-"""Divide the measured use of the nodes into what moves after a loss and what ends with its node.
+"""Divide the measured use of the nodes into a part that moves after a loss and a part that ends with its node.
 
 Measured pods explain part of a node's use. The other pods and Talos' system pods explain up to their requests. The
 rest is unexplained, and is assumed to move with the node's pods.
@@ -22,7 +22,7 @@ from meshlab.planning.capacity.demand import RESOURCES, Demand
 from meshlab.planning.usage.sampling import evaluate_trend, quantile_to_score
 
 _DEFAULT_REQUESTS = {"cores": 0.1, "memory": 200 * 2.0**20}
-"""What a pod without a request weighs when use is shared out; kube-scheduler scores such pods with these amounts."""
+"""The weight of a pod without a request when use is divided; kube-scheduler scores such pods with these amounts."""
 
 
 class Load(NamedTuple):

@@ -41,7 +41,7 @@ class Shortfall:
     pods, homes
         The number of Pending pods by workload, and the machines that they ran on. Empty for the use of nodes.
     missing
-        How many cores and bytes of memory find no room.
+        How many cores and bytes of memory cannot be placed.
     pod_size
         The cores and bytes of memory of one pod of the first Pending workload.
     usable_machines
@@ -252,10 +252,10 @@ class UseCheck:
         resource = self._use.resource
         fixed = self._fixed[:, 0] + self._fixed[:, 1].clip(min=0.0) * days
         # The cap keeps the sums finite on nodes of unknown size.
-        room = self._masks * (self._allocatable - fixed).clip(0.0, _UNLIMITED)
+        spare = self._masks * (self._allocatable - fixed).clip(0.0, _UNLIMITED)
         loads = np.array([load.after(days) for load in self._loads])
         needed = self._contains @ (loads[:, None] * self._has_nodes_left)
-        missing = needed - (room.sum(axis=1, keepdims=True) - self._losses.sum_lost(room))
+        missing = needed - (spare.sum(axis=1, keepdims=True) - self._losses.sum_lost(spare))
         is_short = self._has_nodes_left & (missing > 1e-9 * needed) & (needed > 0)
         # A shortfall is reported for the narrowest destination that has it.
         narrower = self._contains & ~np.eye(len(loads), dtype=bool)
