@@ -68,7 +68,9 @@ def commit_latency(
     leaders = [leader.current for leader in network.state.list_leaders(raft) if leader.current]
     if not leaders:
         never = Estimate(math.inf, math.inf, math.inf, method=method)
-        return tuple(CommitLatency(voter, *[math.inf] * 3, never, "network") for voter in raft.voters)
+        return tuple(
+            CommitLatency(voter, math.inf, math.inf, math.inf, never, "network") for voter in raft.voters
+        )
     latencies = []
     for leader in leaders:
         replication = sample_replication(network, raft, leader, CommonDraws(f"{seed}/{leader}", samples))

@@ -27,7 +27,7 @@ def plot_latency_history(history: LatencyHistory, title: str, ax: Axes | None = 
     figure, axes, strip = _create_axes(ax)
     periods = history.periods
     edges = [periods[0].start_s, *(period.end_s for period in periods)]
-    finite_ms = []
+    finite_ms: list[float] = []
     for label, (colour, line_style) in _LINE_STYLES.items():
         values_ms = [1000 * getattr(period, f"{label}_s") for period in periods]
         finite_ms += filter(math.isfinite, values_ms)
