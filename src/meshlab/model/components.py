@@ -415,6 +415,11 @@ class Workload(Component):
         return not types.isdisjoint(("zonal", "attached"))
 
     @property
+    def is_expendable(self) -> bool:
+        """Whether its priority is negative, as for placeholder pods that others are meant to preempt."""
+        return self.priority < 0
+
+    @property
     def evictable(self) -> bool:
         """Whether pods are evicted from an unreachable node, which happens after `eviction_delay`."""
         return not tolerates(self.tolerations, "node.kubernetes.io/unreachable:NoExecute")

@@ -58,6 +58,13 @@ def test_an_exception_changes_neither_the_table_nor_the_date_nor_the_fix(fields,
     assert "pods-pending-after-loss" not in cluster.review().to_frame().index
 
 
+def test_placeholder_pods_do_not_shorten_the_forecast_of_a_node():
+    plain = running_shop(growth=WEB_GROWTH)
+    padded = plain.add_workload("pause", machines=WORKERS, priority=-1, memory="8GiB")
+    forecasts = [cluster.capacity(on=DAY, samples=100).to_frame() for cluster in (plain, padded)]
+    assert forecasts[0].equals(forecasts[1])
+
+
 def test_pods_that_are_pending_because_the_cluster_is_full_are_no_exception():
     cluster = running_shop("6GiB").add_workload("late", memory="4GiB")
     result = size(cluster)

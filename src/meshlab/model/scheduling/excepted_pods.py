@@ -59,7 +59,7 @@ class ExceptionRules:
         for template in cluster.templates:
             if (mask := _find_tied_nodes(cluster, template)) is not None:
                 tied_nodes[template.workload.name] = frozenset(cluster.names[n] for n in np.flatnonzero(mask))
-        expendable = frozenset(workload.name for workload in cluster.workloads if workload.priority < 0)
+        expendable = frozenset(workload.name for workload in cluster.workloads if workload.is_expendable)
         return cls(stuck, expendable, tied_nodes, frozenset(topology.not_ready))
 
     def get_kind(self, workload: str, failed_machines: Collection[str]) -> str:

@@ -146,6 +146,7 @@ def sample_consumption(
         senders = [workload for workload in consumers if sampler.has_rows(workload.selector, "traffic")]
         if senders and machine.network_rate:
             yield _sample_traffic(machine.name, "network", machine.network_rate, senders, sampler)
+        needed_pods = [workload for workload in pods if not workload.is_expendable]
         for resource in ("cores", "memory"):
             if not any(
                 measurement.trend.fitted
@@ -153,7 +154,7 @@ def sample_consumption(
             ):
                 unmeasured_pods = [
                     workload
-                    for workload in pods
+                    for workload in needed_pods
                     if not any(
                         measurement.trend.fitted
                         for measurement in measurements_by_resource.get((workload.name, resource), ())
@@ -162,7 +163,7 @@ def sample_consumption(
                 yield from _sample_requests(
                     machine,
                     resource,
-                    pods,
+                    needed_pods,
                     {workload.name: consumers_by_name[workload.name] for workload in unmeasured_pods},
                     sampler,
                     calculator,

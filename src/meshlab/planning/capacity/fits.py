@@ -173,7 +173,7 @@ def _check_pending_pods(topology: Topology, placement: Placement) -> Iterator[Fi
         if pending.pinned or scope.reasons(NODES):
             continue
         workload = topology.workload(pending.workload)
-        if workload.priority < 0:
+        if workload.is_expendable:
             continue  # a placeholder is meant to stay Pending when its room is needed
         desired_pods = len(placement.nodes[workload.name])
         running_pods = placement.running(workload.name)
