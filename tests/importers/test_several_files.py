@@ -108,7 +108,7 @@ def test_conflict_cites_both_documents() -> None:
     )
     result = merge([first, second])
 
-    assert result.parts[0].gaps == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
+    assert result.components[0].gaps == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
     assert result.gaps == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
 
 
@@ -121,7 +121,7 @@ def test_explicit_value_overrides_guess() -> None:
         ]
     )
 
-    assert (result.parts[0].get("role"), result.parts[0].gaps) == ("control-plane", ())
+    assert (result.components[0].get("role"), result.components[0].gaps) == ("control-plane", ())
 
 
 def test_machines_of_one_file_are_not_merged() -> None:
@@ -131,7 +131,7 @@ def test_machines_of_one_file_are_not_merged() -> None:
         part.name
         for part in merge(
             [two, PartialSpec((PartialComponent(c.Machine, "c", {"address": "10.0.0.1"}),))]
-        ).parts
+        ).components
     ] == ["a", "b"]
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from fakes.amber import TEMPLATE
-from meshlab.importers import import_design, notation_of
+from meshlab.importers import detect_format, import_design
 from meshlab.model import InputError
 
 
@@ -43,4 +43,4 @@ def test_format_is_detected_from_content(tmp_path: Path) -> None:
         ("meshlab: v1\nmachine:\n", ""),
     ):
         (tmp_path / "file").write_text(text)
-        assert notation_of(tmp_path / "file") == name
+        assert detect_format(tmp_path / "file") == name

@@ -46,7 +46,10 @@ def list_sized_components(config: Talosconfig, target: Target) -> set[str]:
     except (InputError, TalosError):
         return set()
     parts = (
-        part for partial_spec in discovered.partial_specs for part in partial_spec.parts if part.get("cores")
+        part
+        for partial_spec in discovered.partial_specs
+        for part in partial_spec.components
+        if part.get("cores")
     )
     return {part.name for part in parts if part.get("controller") not in ("static", "daemonset")}
 

@@ -48,9 +48,9 @@ def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     try:
         return load(spec.load(path))
     except InputError:
-        from meshlab.importers import notation_of
+        from meshlab.importers import detect_format
 
-        if Path(path).is_file() and (notation := notation_of(Path(path))):
+        if Path(path).is_file() and (notation := detect_format(Path(path))):
             hint = f"use meshlab.import_design({str(file)!r})"
             raise InputError.single(file, f"this is {notation}, not a meshlab spec", hint, 1) from None
         raise
@@ -135,7 +135,7 @@ def reference() -> Cluster:
 def import_design(
     *files: str | Path,
     element_kinds: Mapping[str, str] | None = None,
-    beside: Sequence[PartialSpec] = (),
+    extra_specs: Sequence[PartialSpec] = (),
     path: str | Path | None = None,
 ) -> Cluster:
     """Build a cluster from existing definitions. Values that they leave open are assumed and listed in ``gaps``.
@@ -147,7 +147,7 @@ def import_design(
         or PlantUML diagrams. Where two disagree, the first one wins.
     element_kinds
         The kinds of diagram elements that are not recognised: ``{"lb": "load-balancer"}``.
-    beside
+    extra_specs
         Facts from another source, such as a running cluster. They take precedence over the files.
     path
         One more file, read first.
@@ -169,9 +169,11 @@ def import_design(
     from meshlab import importers
 
     files = files if path is None else (path, *files)
-    if not files and not beside:
+    if not files and not extra_specs:
         raise InputError.single("import_design", "pass at least one file")
-    imported = importers.import_design(*map(_expand_home, files), element_kinds=element_kinds, beside=beside)
+    imported = importers.import_design(
+        *map(_expand_home, files), element_kinds=element_kinds, extra_specs=extra_specs
+    )
     return Cluster(**get_topology_fields(imported.topology), questions=imported.questions)
 
 
@@ -212,7 +214,7 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
         for role in counts
         for number in range(1, counts[role] + 1)
     )
-    document = edits.to_spec(complete(PartialSpec(parts=machines), name, ""))
+    document = edits.to_spec(complete(PartialSpec(components=machines), name, ""))
     for machine in document["machines"]:
         edits.set_fields(machine, edits.to_yaml_value(fields))
     return load(edits.validate_spec(document, f"new_cluster({name!r})"))

@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from meshlab.importers import import_design, notation_of
+from meshlab.importers import detect_format, import_design
 from meshlab.importers.condensed import assumed_fields, dump_condensed_spec
 from meshlab.importers.format_hints import is_spec
 from meshlab.model.data_files import bundled_path
@@ -136,7 +136,7 @@ def _choose_spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str,
         if existing_text not in (None, text):
             raise _file_exists_error(destination)
         return text, topology
-    if existing_text is not None and (notation := notation_of(destination)):
+    if existing_text is not None and (notation := detect_format(destination)):
         hint = f"import it into a new folder: meshlab init DIR --from {destination}"
         raise InputError.single(destination, f"is {notation}, not a meshlab spec", hint)
     text = read_text(data_file("starter.yaml")) if existing_text is None else existing_text

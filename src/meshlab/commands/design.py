@@ -213,10 +213,10 @@ def import_(
     box_kinds = dict(_parse_box_kind(entry) for entry in said or ())
     live_cluster, live_target = _query_running_cluster(live, target) if live else (None, None)
     live_specs = live_cluster.partial_specs if live_cluster else ()
-    imported = import_design(*designs or (), element_kinds=box_kinds, beside=live_specs)
+    imported = import_design(*designs or (), element_kinds=box_kinds, extra_specs=live_specs)
     if interactive and imported.questions:
         box_kinds |= {question.id: _prompt_for_box_kind(question) for question in imported.questions}
-        imported = import_design(*designs or (), element_kinds=box_kinds, beside=live_specs)
+        imported = import_design(*designs or (), element_kinds=box_kinds, extra_specs=live_specs)
     if live_cluster and live_target:
         from meshlab.provision.adopt import store_credentials
 

@@ -201,9 +201,9 @@ def load_topology(spec: Path) -> Topology:
     try:
         return load(spec)
     except InputError:
-        from meshlab.importers import notation_of
+        from meshlab.importers import detect_format
 
-        notation = notation_of(spec) if spec.is_file() else ""
+        notation = detect_format(spec) if spec.is_file() else ""
         if not notation:
             raise
         hint = f"convert it: `meshlab import {spec} -o cluster.yaml`"

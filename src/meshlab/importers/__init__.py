@@ -14,15 +14,15 @@ from meshlab.importers.node_link import to_node_link
 from meshlab.importers.to_mermaid import to_mermaid
 
 if TYPE_CHECKING:
-    from meshlab.importers.table import EXPORTERS, IMPORTERS, import_design, notation_of
+    from meshlab.importers.table import EXPORTERS, IMPORTERS, detect_format, import_design
 
 __all__ = [
     "EXPORTERS",
     "IMPORTERS",
     "Gap",
     "Imported",
+    "detect_format",
     "import_design",
-    "notation_of",
     "to_graphml",
     "to_mermaid",
     "to_node_link",

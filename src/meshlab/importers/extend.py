@@ -59,7 +59,7 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
     for partial_component, node in pairs:
         components[partial_component.name] = _update_machine(base.machine(partial_component.name), node)
     notes = [
-        f"{node.where}: {node.name} is not a machine of the spec"
+        f"{node.location}: {node.name} is not a machine of the spec"
         for node in partial_spec.find_all(Machine)
         if node.name not in names
     ]
@@ -69,7 +69,7 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
         partial_component = map_nodes_to_machines(partial_component, names)
         if existing_workload := next(_find_existing_workloads(base, partial_component), None):
             notes.append(
-                f"{partial_component.where}: already in the spec as {existing_workload.name}, which was kept"
+                f"{partial_component.location}: already in the spec as {existing_workload.name}, which was kept"
             )
             continue
         application = _build_application(partial_component, components, updated_names)

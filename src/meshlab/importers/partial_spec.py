@@ -30,28 +30,27 @@ A machine with its gaps takes a similar fraction of the file size limit.
 class PartialComponent:
     """The specified fields of one component.
 
-    `fields` maps field names of the component class to values in model units. `where` is the source location,
-    such as "design.md:5". `gaps` describes the guessed values, each as "field: text"; they become the
+    `fields` maps field names of the component class to values in model units. `location` is its place in the
+    source, such as "design.md:5". `gaps` describes the guessed values, each as "field: text"; they become the
     component's gaps.
 
     `ids` holds other identifiers of a machine, for matching across documents: ``{"uuid": …, "instance": "i-…",
-    "hostname": …}``. `named` is false if the name was generated. `field_locations` has the source location of
-    each field
-    that came from another document.
+    "hostname": …}``. `has_explicit_name` is false if the name was generated. `field_locations` has the source
+    location of each field that came from another document.
     """
 
     kind: type[Component]
     name: str
     fields: Mapping[str, Any] = field(default_factory=dict)
-    where: str = ""
+    location: str = ""
     gaps: tuple[str, ...] = ()
     ids: Mapping[str, str] = field(default_factory=dict)
-    named: bool = True
+    has_explicit_name: bool = True
     field_locations: Mapping[str, str] = field(default_factory=dict)
 
     def locate(self, name: str) -> str:
         """Return the source location of a field."""
-        return self.field_locations.get(name, self.where)
+        return self.field_locations.get(name, self.location)
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return a field's value, or the default if it is unspecified."""
@@ -81,7 +80,7 @@ class PartialSpec:
     interfaces.
     """
 
-    parts: tuple[PartialComponent, ...] = ()
+    components: tuple[PartialComponent, ...] = ()
     versions: Mapping[str, Any] = field(default_factory=dict)
     networks: Mapping[str, Any] = field(default_factory=dict)
     settings: Mapping[str, Any] = field(default_factory=dict)
@@ -96,7 +95,7 @@ class PartialSpec:
     ranges: tuple[str, ...] = ()
     classes: tuple[PartialComponent, ...] = ()
     """Machine fields that hold for every member of the group of the same name."""
-    sketch: bool = False
+    is_sketch: bool = False
     """Whether a source is a diagram or prose rather than a configuration."""
     machine_configs: bool = False
     """Whether a source has Talos machine configs, so that an omitted setting has its Talos default."""
@@ -109,9 +108,10 @@ class PartialSpec:
 
     @cached_property
     def _by_kind(self) -> dict[type[Component], tuple[PartialComponent, ...]]:
-        kinds = dict.fromkeys(component.kind for component in self.parts)
+        kinds = dict.fromkeys(component.kind for component in self.components)
         return {
-            kind: tuple(component for component in self.parts if component.kind is kind) for kind in kinds
+            kind: tuple(component for component in self.components if component.kind is kind)
+            for kind in kinds
         }
 
     def find_first(self, kind: type[Component]) -> PartialComponent | None:
@@ -142,7 +142,7 @@ def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
             _mark_inferred_sites(document, [(second, first) for first, second in pairs]), new_renames
         )
         merged = PartialSpec(
-            merge_duplicates((*previous.parts, *document.parts)),
+            merge_duplicates((*previous.components, *document.components)),
             {**document.versions, **previous.versions},
             {**document.networks, **previous.networks},
             {**document.settings, **previous.settings},
@@ -157,11 +157,11 @@ def merge(documents: Iterable[PartialSpec]) -> PartialSpec:
             previous.name or document.name,
             tuple(dict.fromkeys((*previous.ranges, *document.ranges))),
             (*previous.classes, *document.classes),
-            previous.sketch or document.sketch,
+            previous.is_sketch or document.is_sketch,
             previous.machine_configs or document.machine_configs,
             previous.running or document.running,
         )
-    present_kinds = {component.kind for component in merged.parts}
+    present_kinds = {component.kind for component in merged.components}
     return replace(merged, absent=merged.absent - present_kinds)
 
 
@@ -191,16 +191,18 @@ def _mark_inferred_sites(
     site_sources = {
         machine.name
         for machine, other in pairs
-        if machine.get("site") and other.named and not (machine.named or other.get("site") or machine.ids)
+        if machine.get("site")
+        and other.has_explicit_name
+        and not (machine.has_explicit_name or other.get("site") or machine.ids)
         if not machine.get("address") or machine.get("address") != other.get("address")
     }
 
     def add_gap(component: PartialComponent) -> PartialComponent:
-        gap = f"site: {component.where} lists unnamed machines in this site; assuming this is one of them"
+        gap = f"site: {component.location} lists unnamed machines in this site; assuming this is one of them"
         return replace(component, gaps=(*component.gaps, gap))
 
-    parts = (add_gap(p) if p.kind is Machine and p.name in site_sources else p for p in document.parts)
-    return replace(document, parts=tuple(parts)) if site_sources else document
+    parts = (add_gap(p) if p.kind is Machine and p.name in site_sources else p for p in document.components)
+    return replace(document, components=tuple(parts)) if site_sources else document
 
 
 def _choose_names(
@@ -210,7 +212,7 @@ def _choose_names(
     first_renames: dict[str, str] = {}
     second_renames: dict[str, str] = {}
     for first, second in pairs:
-        name = second.name if second.named and not first.named else first.name
+        name = second.name if second.has_explicit_name and not first.has_explicit_name else first.name
         if first.name != name:
             first_renames[first.name] = name
         if second.name != name:
@@ -239,11 +241,11 @@ def match_machines(
                 unmatched.remove(component)
                 pairs.append((match, component))
     unpaired_machines = [component for component in known_machines if component.name not in matched_names]
-    unnamed_machines = [component for component in unpaired_machines if not component.named]
+    unnamed_machines = [component for component in unpaired_machines if not component.has_explicit_name]
     for component in unmatched:
         candidates = (
             other
-            for other in (unnamed_machines if component.named else unpaired_machines)
+            for other in (unnamed_machines if component.has_explicit_name else unpaired_machines)
             if are_compatible(other, component)
         )
         if match := next(candidates, None):
@@ -256,7 +258,7 @@ def match_machines(
 
 def _identity_keys(component: PartialComponent) -> Iterable[tuple[str, str]]:
     """Yield a machine's identifiers, most reliable first."""
-    if component.named:
+    if component.has_explicit_name:
         yield "hostname", component.name.lower()
     yield from ((kind, name.lower()) for kind, name in component.ids.items())
     yield from (
@@ -283,7 +285,7 @@ def _rename_machines(document: PartialSpec, names: Mapping[str, str]) -> Partial
         return document
     return replace(
         document,
-        parts=tuple(_apply_renames(component, names) for component in document.parts),
+        components=tuple(_apply_renames(component, names) for component in document.components),
         drawn=tuple(
             replace(
                 edge, source=names.get(edge.source, edge.source), target=names.get(edge.target, edge.target)
@@ -340,7 +342,7 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
         values.pop("zone", None)  # the zone belongs to the other site
     if values.get("address") in values.get("other_addresses", ()):
         values["other_addresses"] = tuple(a for a in values["other_addresses"] if a != values["address"])
-    has_explicit_name = first.named or second.named
+    has_explicit_name = first.has_explicit_name or second.has_explicit_name
     unresolved = [*_unresolved_gaps(first, certain_fields), *_unresolved_gaps(second, first.fields.keys())]
     gaps = [gap for gap in unresolved if not (has_explicit_name and gap.startswith("name:"))] + disagreements
     places = {
@@ -353,7 +355,7 @@ def _merge_components(first: PartialComponent, second: PartialComponent) -> Part
         fields=values,
         gaps=tuple(dict.fromkeys(gaps)),
         ids={**second.ids, **first.ids},
-        named=has_explicit_name,
+        has_explicit_name=has_explicit_name,
         field_locations={**first.field_locations, **places},
     )
 
@@ -419,7 +421,7 @@ def _find_cluster_conflicts(first: PartialSpec, second: PartialSpec) -> list[str
             if component := other_spec.find_first(kind):
                 location = disabling_spec.field_locations.get(kind.kind, "one document")
                 conflicts.append(
-                    f"{kind.kind}: disabled in {location} but present in {component.where or 'another'}; keeping it"
+                    f"{kind.kind}: disabled in {location} but present in {component.location or 'another'}; keeping it"
                 )
     return conflicts
 

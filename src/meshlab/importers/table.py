@@ -91,7 +91,7 @@ DIAGRAM_LIMITS = Limits(size=2.0**18)
 def import_design(
     *files: str | Path,
     element_kinds: Mapping[str, str] | None = None,
-    beside: Sequence[PartialSpec] = (),
+    extra_specs: Sequence[PartialSpec] = (),
     path: str | Path | None = None,
     base: Topology | None = None,
 ) -> Imported:
@@ -103,7 +103,7 @@ def import_design(
         The documents. On a conflict the earlier one wins, and a gap records it.
     element_kinds
         The kinds of ambiguous elements, by their names in the documents: ``{"lb": "load-balancer"}``.
-    beside
+    extra_specs
         Partial specs from other sources, such as a running cluster. They take precedence over the files.
     path
         The first file, for callers that pass it by keyword.
@@ -123,7 +123,7 @@ def import_design(
     for file, partial in specs_by_file.items():
         check_machine_limit([len(partial.find_all(Machine))], file)
     partial_spec = merge(
-        [*beside, *(partial for partial in specs_by_file.values() if partial != PartialSpec())]
+        [*extra_specs, *(partial for partial in specs_by_file.values() if partial != PartialSpec())]
     )
     if reader.base is not None:
         existing_gaps = Imported.from_topology(reader.base).gaps
@@ -167,7 +167,7 @@ def _require_single_cluster(specs_by_file: Mapping[str, PartialSpec]) -> None:
         )
 
 
-def notation_of(file: str | Path) -> str:
+def detect_format(file: str | Path) -> str:
     """Return the display name of a file's format, or an empty string if it is unknown."""
     if is_snapshot_source(file):
         return "an archive, such as a snapshot or a support bundle"

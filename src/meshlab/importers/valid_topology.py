@@ -53,7 +53,9 @@ def _drop_invalid_settings(partial_spec: PartialSpec, errors: Iterable[SpecViola
         elif error.path[:1] == ("raft-groups",):
             partial_spec = replace(
                 partial_spec,
-                parts=tuple(_drop_raft_settings(component, error) for component in partial_spec.parts),
+                components=tuple(
+                    _drop_raft_settings(component, error) for component in partial_spec.components
+                ),
             )
     return partial_spec
 
@@ -65,7 +67,7 @@ def _drop_raft_settings(component: PartialComponent, error: SpecViolation) -> Pa
     return replace(
         component,
         fields=remaining_values,
-        gaps=(*component.gaps, f"election: {component.where}: {error.message}"),
+        gaps=(*component.gaps, f"election: {component.location}: {error.message}"),
     )
 
 

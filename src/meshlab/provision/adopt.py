@@ -148,7 +148,7 @@ def _parse_member(spec: Any, configurations: Sequence[PartialSpec] = ()) -> Part
 
 def _select_node_address(addresses: Sequence[str], configurations: Sequence[PartialSpec]) -> str:
     """Return a member's first address that is not a virtual IP. Talos lists a VIP with the node that holds it."""
-    components = [component for config in configurations for component in config.parts]
+    components = [component for config in configurations for component in config.components]
     vips = {component.get("address") for component in components if component.get("technology") == "vip"}
     first_address, *other_addresses = [address for address in addresses if address not in vips] or addresses
     # kube-vip's address is in the machine configuration only as the endpoint.

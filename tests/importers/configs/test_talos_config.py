@@ -76,14 +76,14 @@ def test_complete_config_disables_kubespan_by_default() -> None:
 def test_a_patch_for_all_machines_gives_no_machine() -> None:
     spec = read("machine:\n  network:\n    kubespan: {enabled: true, mtu: 1300}\n")
 
-    assert [(part.kind, part.fields) for part in spec.parts] == [(c.Overlay, {"mtu": 1300})]
+    assert [(part.kind, part.fields) for part in spec.components] == [(c.Overlay, {"mtu": 1300})]
 
 
 def test_missing_hostname_generates_name_and_gap() -> None:
     machine = read("version: v1alpha1\nmachine: {type: worker}\n").find_first(c.Machine)
 
     assert machine
-    assert (machine.name, machine.named) == ("worker-1", False)
+    assert (machine.name, machine.has_explicit_name) == ("worker-1", False)
     assert machine.gaps == (
         "machines: several nodes may share this file; assuming one",
         "name: the file sets no hostname",

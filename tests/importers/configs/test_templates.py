@@ -27,7 +27,7 @@ def talhelper(folder: Path, text: str = TALCONFIG) -> PartialSpec:
 def test_omni_machines_by_uuid_or_count() -> None:
     machines = omni(TEMPLATE).find_all(c.Machine)
 
-    assert [(m.name, m.get("role"), m.named) for m in machines] == [
+    assert [(m.name, m.get("role"), m.has_explicit_name) for m in machines] == [
         ("control-plane-1", "control-plane", False),
         ("control-plane-2", "control-plane", False),
         ("control-plane-3", "control-plane", False),

@@ -80,7 +80,7 @@ def test_state_file_matches_show_output() -> None:
 
     spec = read(text)
     expected = read(render_terraform_state(make_terraform_resources()))
-    assert sorted(spec.parts, key=str) == sorted(expected.parts, key=str)
+    assert sorted(spec.components, key=str) == sorted(expected.components, key=str)
 
 
 def test_plan_resolves_configuration_references() -> None:
@@ -106,7 +106,9 @@ def test_plan_resolves_configuration_references() -> None:
     )
     spec = read(text)
 
-    assert [(m.name, m.get("role"), m.get("zone"), m.named) for m in spec.find_all(c.Machine)] == [
+    assert [
+        (m.name, m.get("role"), m.get("zone"), m.has_explicit_name) for m in spec.find_all(c.Machine)
+    ] == [
         ("worker-0", "worker", "us-east-1a", True),
         ("worker-1", "worker", "us-east-1b", True),
         ("pool-1", None, "us-east-1a", False),

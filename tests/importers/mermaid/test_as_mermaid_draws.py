@@ -42,7 +42,7 @@ def parse_to_lists(text: str) -> dict[str, list[list[Any]]]:
     return {
         "nodes": sorted([n.id, n.label, n.parent] for n in chart.nodes),
         "subgraphs": sorted([s.id, s.label, s.parent] for s in chart.subgraphs),
-        "edges": [[e.source, e.target, e.label, e.both, e.dotted] for e in chart.edges],
+        "edges": [[e.source, e.target, e.label, e.bidirectional, e.dotted] for e in chart.edges],
     }
 
 

@@ -226,7 +226,7 @@ class _InventoryReader:
                     )
                 )
             yield PartialComponent(
-                Machine, machine_name, fields | location, where, gaps, named=is_single_machine
+                Machine, machine_name, fields | location, where, gaps, has_explicit_name=is_single_machine
             )
 
     def _parse_machine_fields(self, row: TableRow) -> dict[str, Any]:

@@ -51,7 +51,7 @@ class Kubectl:
         """Import one file; see `import_snapshot`."""
         snapshot = snapshot_from_exports([parse_intact_export(text, file)])
         partial_spec = import_snapshot(snapshot)
-        if not partial_spec.parts and (releases := find_unrendered(snapshot)):
+        if not partial_spec.components and (releases := find_unrendered(snapshot)):
             raise unrendered_error(releases)
         return partial_spec
 
@@ -104,7 +104,7 @@ def import_snapshot(snapshot: Snapshot, *, running: bool = False) -> PartialSpec
         gaps.append(f"{ASSUMED}: {describe_unrendered(declared)}, so only their running pods are counted")
     return replace(
         nodes,
-        parts=(*nodes.parts, *workloads),
+        components=(*nodes.components, *workloads),
         versions={**nodes.versions, **({"cni": cni} if (cni := detect_cni(index)) else {})},
         networks=detect_cidrs(index),
         left_out=tuple(notes),

@@ -121,11 +121,11 @@ class TerraformSource:
             for key, version in evaluation.versions.items()
             if key not in spec.versions
         )
-        components = tuple(_mark_unknown_count(component, evaluation) for component in spec.parts)
+        components = tuple(_mark_unknown_count(component, evaluation) for component in spec.components)
         return replace(
             spec,
             versions={**evaluation.versions, **spec.versions},
-            parts=components,
+            components=components,
             left_out=(*spec.left_out, *missing_notes),
             gaps=gaps,
         )
@@ -227,7 +227,7 @@ def _describe_assumed_zones(evaluation: HclEvaluation) -> Iterable[str]:
 
 def _mark_unknown_count(component: PartialComponent, evaluation: HclEvaluation) -> PartialComponent:
     """Add a gap (a note about an assumed value) to a machine whose instance count could not be resolved."""
-    address = component.where.partition(": ")[2]
+    address = component.location.partition(": ")[2]
     reason = next(
         (
             reason

@@ -83,7 +83,7 @@ def complete(partial_spec: PartialSpec, name: str, origin: str) -> Topology:
 
 def _with_schedulable_nodes(partial_spec: PartialSpec) -> PartialSpec:
     """Assume that a cluster without workers runs pods on its control plane, unless a source could show otherwise."""
-    if "allow_scheduling" in partial_spec.settings or partial_spec.machine_configs or partial_spec.sketch:
+    if "allow_scheduling" in partial_spec.settings or partial_spec.machine_configs or partial_spec.is_sketch:
         return partial_spec
     if any(partial.get("role") != "control-plane" for partial in partial_spec.find_all(model.Machine)):
         return partial_spec
@@ -114,13 +114,14 @@ def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
     machine_names = {partial.name for partial in partial_spec.find_all(model.Machine)}
     partials = []
     left_out = list(partial_spec.left_out)
-    for partial in partial_spec.parts:
+    for partial in partial_spec.components:
         key = {model.LoadBalancer: "targets", model.RaftGroup: "voters"}.get(partial.kind, "machines")
         defined_machines = tuple(name for name in partial.get(key, ()) if name in machine_names)
         missing = sorted(set(partial.get(key, ())) - machine_names)
         if missing:
             left_out.append(
-                f"{partial.where}: {partial.name} on {', '.join(missing[:5])}: no imported file defines these machines"
+                f"{partial.location}: {partial.name} on {', '.join(missing[:5])}: "
+                "no imported file defines these machines"
             )
             if "controller" in partial.ids:  # A workload that was read from Kubernetes objects.
                 partials.append(map_nodes_to_machines(partial, {name: name for name in defined_machines}))
@@ -129,7 +130,7 @@ def _drop_undefined_machines(partial_spec: PartialSpec) -> PartialSpec:
                 continue
             partial = replace(partial, fields={**partial.fields, key: defined_machines})
         partials.append(partial)
-    return replace(partial_spec, parts=tuple(partials), left_out=tuple(left_out))
+    return replace(partial_spec, components=tuple(partials), left_out=tuple(left_out))
 
 
 def _build_plain_components(partial_spec: PartialSpec, used_names: set[str]) -> list[model.Component]:

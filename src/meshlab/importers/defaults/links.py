@@ -41,6 +41,6 @@ def _link(a: str, b: str, template: Link, specified_link: PartialComponent | Non
         Link,
         f"{a}--{b}",
         specified_link.fields if specified_link else {},
-        specified_link.where if specified_link else "",
+        specified_link.location if specified_link else "",
     )
     return build_component(template, part, defaults, (NO_RATES,), a=a, b=b)

@@ -28,18 +28,18 @@ def with_classes(partial_spec: PartialSpec) -> PartialSpec:
     """Apply the fields of each Omni machine class to its machines."""
     members = {group.name: group.get("machines", ()) for group in partial_spec.find_all(MachineGroup)}
     class_members = (
-        replace(machine_class, kind=Machine, name=name, named=False)
+        replace(machine_class, kind=Machine, name=name, has_explicit_name=False)
         for machine_class in partial_spec.classes
         for name in members.get(machine_class.name, ())
     )
     unused_class_notes = (
-        f"{machine_class.where}: no imported template uses machine class {machine_class.name}"
+        f"{machine_class.location}: no imported template uses machine class {machine_class.name}"
         for machine_class in partial_spec.classes
         if machine_class.name not in members and machine_class.fields
     )
     return replace(
         partial_spec,
-        parts=merge_duplicates((*partial_spec.parts, *class_members)),
+        components=merge_duplicates((*partial_spec.components, *class_members)),
         left_out=(*partial_spec.left_out, *unused_class_notes),
     )
 
@@ -51,17 +51,19 @@ def without_host_zones(partial_spec: PartialSpec) -> PartialSpec:
         partial.get("zone") != f"{partial.get('site')}-{partial.get('host')}" for partial in zoned_machines
     ):
         return partial_spec
-    remaining = (partial for partial in partial_spec.parts if partial.kind is not Zone)
+    remaining = (partial for partial in partial_spec.components if partial.kind is not Zone)
     return replace(
         partial_spec,
-        parts=tuple(replace(p, fields={k: v for k, v in p.fields.items() if k != "zone"}) for p in remaining),
+        components=tuple(
+            replace(p, fields={k: v for k, v in p.fields.items() if k != "zone"}) for p in remaining
+        ),
     )
 
 
 def build_machines(partial_spec: PartialSpec, places: SiteAssignments, reference: Topology) -> list[Machine]:
     """Return every machine with its location and size."""
     kinds = {site.name: site.place for site in places.sites}
-    used_names = {partial.name for partial in partial_spec.parts} | {
+    used_names = {partial.name for partial in partial_spec.components} | {
         component.name for component in (*places.components, *reference.services, *reference.raft_groups)
     }
     blockchain_workloads = (
@@ -82,7 +84,7 @@ def build_machines(partial_spec: PartialSpec, places: SiteAssignments, reference
                 gaps=(*partial.gaps, gap),
             )
         machine = drop_implied_labels(
-            _build_machine(partial, placement, kinds[placement.site], reference, partial_spec.sketch)
+            _build_machine(partial, placement, kinds[placement.site], reference, partial_spec.is_sketch)
         )
         machines.append(
             replace(machine, host=f"{machine.host[:58]}-host") if machine.host in used_names else machine

@@ -88,7 +88,7 @@ class _SiteAssigner:
         for partial in self.machines:
             name = partial.get("site", "")
             if name and name not in sites:
-                sites[name] = PartialComponent(Site, name, where=partial.where)
+                sites[name] = PartialComponent(Site, name, location=partial.location)
         return sites or {DATACENTRE: _default_site(DATACENTRE)}
 
     def _sorted_sites(self) -> list[PartialComponent]:
@@ -132,9 +132,7 @@ class _SiteAssigner:
         for partial in self.machines:
             address = partial.get("address", "")
             if address in owners:
-                text = (
-                    f"{partial.where}: address {address} of {partial.name}: already used by {owners[address]}"
-                )
+                text = f"{partial.location}: address {address} of {partial.name}: already used by {owners[address]}"
                 self.layout.left_out.append(text)
             elif address:
                 owners[address] = partial.name
@@ -289,7 +287,7 @@ class _SiteAssigner:
             if address and cidr and not _is_usable_address(site, cidr, address):
                 partial = next(partial for partial in self.machines if partial.name == name)
                 self.layout.left_out.append(
-                    f"{partial.where}: address {address} of {name}: not a usable host address in {cidr}"
+                    f"{partial.location}: address {address} of {name}: not a usable host address in {cidr}"
                 )
                 address = ""
             if not address and cidr:

@@ -39,9 +39,9 @@ def flag_possible_duplicates(drawings: Sequence[PartialSpec]) -> Iterator[Partia
                 flagged[machine.name] = _flag_duplicate(machine, other)
         parts = (
             flagged.get(machine.name, machine) if machine.kind is Machine else machine
-            for machine in drawing.parts
+            for machine in drawing.components
         )
-        yield replace(drawing, parts=tuple(parts))
+        yield replace(drawing, components=tuple(parts))
         earlier_machines |= {machine.name: machine for machine in new_machines}
 
 
@@ -57,7 +57,5 @@ def _namesakes(drawing: PartialSpec) -> dict[str, PartialComponent]:
 
 
 def _flag_duplicate(machine: PartialComponent, other: PartialComponent) -> PartialComponent:
-    gap = (
-        f"machines: possible duplicate of {other.where}; assuming a separate machine (exclude it with `--as`)"
-    )
+    gap = f"machines: possible duplicate of {other.location}; assuming a separate machine (exclude it with `--as`)"
     return replace(machine, gaps=(*machine.gaps, gap))

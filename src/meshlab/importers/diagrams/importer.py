@@ -47,7 +47,7 @@ class DiagramImporter:
         rows = parse_host_tables(document.prose, Path(file).name)
         kubectl_spec = parse_pasted_nodes(document.prose, Path(file).name)
         if not any(row.get("role") for row in rows):
-            rows = kubectl_spec.parts or (*rows, *parse_host_lists(document.prose, Path(file).name))
+            rows = kubectl_spec.components or (*rows, *parse_host_lists(document.prose, Path(file).name))
         if not document.diagrams and not any(row.get("role") for row in rows):
             raise InputError.single(
                 file,
@@ -60,25 +60,25 @@ class DiagramImporter:
         diagram_specs: list[PartialSpec] = []
         for diagram in document.diagrams:
             diagram_specs.append(self._import_diagram(diagram, prose, file, element_kinds))
-            if diagram_specs[-1].parts:
+            if diagram_specs[-1].components:
                 check_machine_limit((len(spec.find_all(Machine)) for spec in diagram_specs), file)
         diagram_specs = list(flag_possible_duplicates(_keep_single_cluster(diagram_specs)))
         machines = [machine for spec in diagram_specs for machine in spec.find_all(Machine)]
         tables = match_rows_to_diagram(rows, machines)
-        if not any(spec.parts for spec in (*diagram_specs, tables)):
+        if not any(spec.components for spec in (*diagram_specs, tables)):
             skipped = "; ".join(text for spec in diagram_specs for text in spec.left_out[:5])
             hint = "name machine boxes like cp-1 or worker-1"
             raise InputError.single(
                 file, f"no machines found in the diagram ({skipped})", hint, document.diagrams[0].line
             )
         has_external_vault = any(VAULT.search(row.name) and not row.get("role") for row in rows)
-        prose_spec = replace(prose.build_spec(vault=not has_external_vault), sketch=True)
+        prose_spec = replace(prose.build_spec(vault=not has_external_vault), is_sketch=True)
         return merge(
             [
                 *diagram_specs,
                 tables,
                 _instance_types_from_prose(machines, diagram_specs, prose),
-                replace(kubectl_spec, parts=()),
+                replace(kubectl_spec, components=()),
                 prose_spec,
             ]
         )
@@ -96,7 +96,7 @@ class DiagramImporter:
         partial_spec = interpret_diagram(chart, prose, name, element_kinds)
         syntax_notes = tuple(f"{name}:{problem.line}: {problem.message}" for problem in chart.unread)
         empty_notes = (
-            () if partial_spec.parts else (f"{name}:{diagram.line}: the diagram contains no machines",)
+            () if partial_spec.components else (f"{name}:{diagram.line}: the diagram contains no machines",)
         )
         return replace(partial_spec, left_out=(*partial_spec.left_out, *syntax_notes, *empty_notes))
 
@@ -108,7 +108,7 @@ def _keep_single_cluster(diagram_specs: list[PartialSpec]) -> list[PartialSpec]:
         return [
             machine
             for machine in diagram_spec.find_all(Machine)
-            if machine.get("role") == "control-plane" and machine.named
+            if machine.get("role") == "control-plane" and machine.has_explicit_name
         ]
 
     def detail_score(diagram_spec: PartialSpec) -> tuple[int, int]:
@@ -130,7 +130,7 @@ def _keep_single_cluster(diagram_specs: list[PartialSpec]) -> list[PartialSpec]:
             names = ", ".join(machine.name for machine in control_planes[:3])
             reason = "it shows a different cluster, or the imported cluster with different machine names"
             spec = PartialSpec(
-                left_out=(*spec.left_out, f"{control_planes[0].where}: the diagram with {names}: {reason}")
+                left_out=(*spec.left_out, f"{control_planes[0].location}: the diagram with {names}: {reason}")
             )
         selected.append(spec)
     return selected

@@ -192,7 +192,9 @@ class _DiagramInterpreter:
         where = self._locate(box)
         has_explicit_names = not machine_names.from_count and not machine_names.count_unknown
         self.components += [
-            PartialComponent(model.Machine, name, fields, where, tuple(gaps), named=has_explicit_names)
+            PartialComponent(
+                model.Machine, name, fields, where, tuple(gaps), has_explicit_name=has_explicit_names
+            )
             for name in machine_names.names
         ]
         self._add_known_workloads(text, machine_names.names, where)
@@ -431,7 +433,7 @@ class _DiagramInterpreter:
             )
         for source, target in pairs[:_MAX_PAIRS]:
             if source != target:
-                yield model.DrawnEdge(source, target, " ".join(edge.label.split()), edge.both)
+                yield model.DrawnEdge(source, target, " ".join(edge.label.split()), edge.bidirectional)
 
     def _edge_locations(self, edge: Edge) -> tuple[str, str] | None:
         """Return the sites or zones that an edge connects, if they differ."""

@@ -61,7 +61,7 @@ class _BlockParser:
                 break
             if arrow.shown:
                 line = self.source.line(self._skip_whitespace(arrow.begin))
-                self.edges.append(Edge(id_, target_id, arrow.label, arrow.both, arrow.dotted, line))
+                self.edges.append(Edge(id_, target_id, arrow.label, arrow.bidirectional, arrow.dotted, line))
             id_ = target_id
             offset = end
         return offset

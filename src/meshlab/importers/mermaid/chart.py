@@ -30,12 +30,12 @@ class Subgraph:
 
 @dataclass(frozen=True)
 class Edge:
-    """An arrow between two nodes or subgraphs; `both` has a head at either end."""
+    """An arrow between two nodes or subgraphs. A `bidirectional` one has a head at each end."""
 
     source: str
     target: str
     label: str = ""
-    both: bool = False
+    bidirectional: bool = False
     dotted: bool = False
     line: int = field(default=0, compare=False)
 

@@ -247,5 +247,6 @@ class _FlowchartParser:
         self.edge_ids |= {arrow.id, *(f"L_{source}_{target}_0" for source, target in pairs)}
         if arrow.shown:
             self.edges += [
-                Edge(source, target, arrow.label, arrow.both, arrow.dotted, line) for source, target in pairs
+                Edge(source, target, arrow.label, arrow.bidirectional, arrow.dotted, line)
+                for source, target in pairs
             ]

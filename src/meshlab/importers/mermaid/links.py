@@ -16,7 +16,7 @@ class MermaidArrow:
     begin: int
     end: int
     label: str
-    both: bool
+    bidirectional: bool
     dotted: bool
     shown: bool
     id: str
@@ -65,12 +65,12 @@ def parse_arrow(text: str, offset: int) -> MermaidArrow | None:
         )
     else:
         return None
-    both = bool(tail) and stroke[-1] == _HEADS[tail]
+    bidirectional = bool(tail) and stroke[-1] == _HEADS[tail]
     return MermaidArrow(
         begin,
         _skip_whitespace(text, end),
         render_label(label),
-        both,
+        bidirectional,
         "." in stroke,
         bool(stroke),
         id_match[1] if id_match else "",

@@ -21,9 +21,9 @@ def write(chart: Flowchart) -> str:
     write_children("", 1)
     for edge in chart.edges:
         if edge.dotted:
-            arrow = "<-.->" if edge.both else "-.-"
+            arrow = "<-.->" if edge.bidirectional else "-.-"
         else:
-            arrow = "<-->" if edge.both else "-->"
+            arrow = "<-->" if edge.bidirectional else "-->"
         label = f"|{_quote(edge.label)}|" if edge.label else ""
         lines.append(f"    {edge.source} {arrow}{label} {edge.target}")
     return "\n".join(lines) + "\n"

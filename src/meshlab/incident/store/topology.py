@@ -80,20 +80,23 @@ def derive_topology(
     }
     partial_spec = _add_talos_resources(ingested, _infer_from_snapshot(snapshot, voters.get("etcd", ())))
     files = sorted(
-        {re.sub(r"(?::\d+)?: Node .*", "", component.where) for component in partial_spec.find_all(Machine)}
+        {
+            re.sub(r"(?::\d+)?: Node .*", "", component.location)
+            for component in partial_spec.find_all(Machine)
+        }
     )
     basis = f"nodes are taken from {', '.join(files[:2])}, as they were at capture"
-    if not _get_control_plane_names(partial_spec.parts):
+    if not _get_control_plane_names(partial_spec.components):
         partial_spec = merge([partial_spec, _infer_from_logs(ingested, voters.get("etcd", ()))])
         basis = "the evidence has no complete node list; nodes that the logs do not mention are missing"
-    if not _get_control_plane_names(partial_spec.parts):
+    if not _get_control_plane_names(partial_spec.components):
         return provisional
-    components = (*partial_spec.parts, *_infer_raft_groups(partial_spec, voters))
+    components = (*partial_spec.components, *_infer_raft_groups(partial_spec, voters))
     plugins = {match[1] for source in ingested.sources if (match := _CNI_LOG.search(source.name))}
     versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **partial_spec.versions}
     partial_spec = replace(
         partial_spec,
-        parts=components,
+        components=components,
         versions=versions,
         gaps=(_INVENTORY_GAP_PREFIX + basis, *partial_spec.gaps),
     )
@@ -147,7 +150,7 @@ def _infer_from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> PartialSp
     # Tables and descriptions are often pasted only in part.
     is_from_text_output = all(node.detail != Detail.FULL for node in records)
     if is_from_text_output and (
-        len(records) == 1 or len(_get_control_plane_names(nodes.parts)) < len(voters)
+        len(records) == 1 or len(_get_control_plane_names(nodes.components)) < len(voters)
     ):
         nodes = PartialSpec()
     components = [
@@ -157,7 +160,7 @@ def _infer_from_snapshot(snapshot: Snapshot, voters: Sequence[str]) -> PartialSp
     ]
     # `wg show` also lists peers, of any WireGuard interface.
     peers = [peer for peer in snapshot.get_records("KubeSpanPeer") if "wireguard" not in peer.status]
-    components += [PartialComponent(Overlay, "kubespan", where=peer.file) for peer in peers[:1]]
+    components += [PartialComponent(Overlay, "kubespan", location=peer.file) for peer in peers[:1]]
     return merge([nodes, PartialSpec(tuple(components))])
 
 
@@ -268,7 +271,7 @@ def _infer_raft_groups(
 ) -> Iterator[PartialComponent]:
     etcd = voters.get("etcd", ())
     vault = voters.get("vault", ())
-    if etcd and _get_control_plane_names(partial_spec.parts).issuperset(etcd):
+    if etcd and _get_control_plane_names(partial_spec.components).issuperset(etcd):
         yield PartialComponent(RaftGroup, "etcd", {"voters": etcd})
     else:
         reason = (

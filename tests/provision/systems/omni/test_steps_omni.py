@@ -325,7 +325,9 @@ def test_omni_options_round_trip_through_template(tmp_path: Path, cluster: Topol
     assert list(desired["schematic-hybrid"].extensions) == ["siderolabs/nvme-cli"]
     assert desired["hybrid-workers"].upgrade_strategy_config.rolling.max_parallelism == 2
     assert not desired["hybrid-control-planes"].HasField("upgrade_strategy_config")
-    (imported,) = [part.fields for part in import_text(text, "t.yaml").parts if part.kind is Orchestrator]
+    (imported,) = [
+        part.fields for part in import_text(text, "t.yaml").components if part.kind is Orchestrator
+    ]
     assert imported == {"disk_encryption": False, **options}
 
 

@@ -215,7 +215,9 @@ def _import_scaling_group(
             fields["instance_type"] = kind
         if disks := template and (_template_disks(template) or tuple(_iter_disks(resources, template))):
             fields["disks"] = disks
-        members.append(PartialComponent(c.Machine, f"{name}-{i + 1}", fields, where, gaps, named=False))
+        members.append(
+            PartialComponent(c.Machine, f"{name}-{i + 1}", fields, where, gaps, has_explicit_name=False)
+        )
     machines.parts[resource.address] = members
     group = {"technology": "autoscaling-group", "machines": tuple(part.name for part in members)}
     yield PartialComponent(c.MachineGroup, name, group, where)
@@ -370,7 +372,7 @@ def _iter_sites_and_zones(
         } - {""}
         if place.kind is c.Zone and len(zone_cidrs) == 1:
             fields["subnet"] = zone_cidrs.pop()
-        yield PartialComponent(place.kind, place.name, fields, place.where, place.gaps)
+        yield PartialComponent(place.kind, place.name, fields, place.location, place.gaps)
 
 
 def _iter_disks(resources: Resources, resource: Resource) -> Iterator[c.Disk]:

@@ -204,7 +204,7 @@ def _build_vips(nodes: Sequence[ConfiguredNode]) -> list[PartialComponent]:
             targets = (*(components[name].get("targets") if name in components else ()), node.spec_name)
             fields = {"technology": "vip", "address": address, "targets": targets}
             components[name] = PartialComponent(
-                c.LoadBalancer, name, fields, components[name].where if name in components else where
+                c.LoadBalancer, name, fields, components[name].location if name in components else where
             )
     return list(components.values())
 

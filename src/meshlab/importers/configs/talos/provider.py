@@ -44,7 +44,7 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
     nodes = []
     matched = set()
     for component in machines.find_all(Machine):
-        keys = _machine_keys(component, by_address.get(component.where.partition(": ")[2]))
+        keys = _machine_keys(component, by_address.get(component.location.partition(": ")[2]))
         if exact_target := next((by_key[key][-1] for key in keys if key in by_key), None):
             matched.add(exact_target.resource.address)
             config: TalosSettings | None = exact_target.config
@@ -53,7 +53,7 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
                 [target for target in targets if target.config.role == component.get("role")]
             )
         if config:
-            nodes.append(ConfiguredNode(config, component.where, component.name))
+            nodes.append(ConfiguredNode(config, component.location, component.name))
     for target in targets:
         resource = target.resource
         if (
@@ -79,17 +79,26 @@ def with_talos(machines: PartialSpec, resources: Resources, file: str) -> Partia
         # The infrastructure resources already give the location; topology labels stay labels.
         components = (
             _without_placement(component, machines_by_name.get(component.name))
-            for component in talos.parts
+            for component in talos.components
             if component.kind not in (Site, Zone)
         )
-        talos = replace(talos, parts=tuple(components))
-        return merge([replace(machines, parts=(*machines.parts, *talos.parts)), replace(talos, parts=())])
+        talos = replace(talos, components=tuple(components))
+        return merge(
+            [
+                replace(machines, components=(*machines.components, *talos.components)),
+                replace(talos, components=()),
+            ]
+        )
     return merge([machines, talos])
 
 
 def _without_placement(component: PartialComponent, existing: PartialComponent | None) -> PartialComponent:
     fields = {key: value for key, value in component.fields.items() if key not in ("site", "zone")}
-    return replace(component, fields=fields, named=existing.named if existing else component.named)
+    return replace(
+        component,
+        fields=fields,
+        has_explicit_name=existing.has_explicit_name if existing else component.has_explicit_name,
+    )
 
 
 def _machine_keys(component: PartialComponent, resource: Resource | None) -> list[str]:

@@ -45,13 +45,17 @@ _NON_CLUSTER_HEADING = re.compile(
 def parse_host_lists(prose: str, file: str) -> tuple[PartialComponent, ...]:
     """Return the machines of all lists. Unnamed ones are kept only for roles without a named machine."""
     machines = assume_worker_roles(list(_scan_lists(prose, file)))
-    named_roles = {machine.get("role") for machine in machines if machine.named and machine.get("role")}
-    unnamed = [machine for machine in machines if not machine.named]
+    named_roles = {
+        machine.get("role") for machine in machines if machine.has_explicit_name and machine.get("role")
+    }
+    unnamed = [machine for machine in machines if not machine.has_explicit_name]
     if named_roles:
         unnamed = [machine for machine in unnamed if machine.get("role") not in named_roles]
     elif all(re.search(r"[a-z]$", machine.name) for machine in unnamed):
         unnamed = []  # "Master node: it runs the API server" explains Kubernetes, and lists no machine
-    return merge_duplicates(machine for machine in machines if machine.named or machine in unnamed)
+    return merge_duplicates(
+        machine for machine in machines if machine.has_explicit_name or machine in unnamed
+    )
 
 
 def _scan_lists(prose: str, file: str) -> Iterator[PartialComponent]:
@@ -84,7 +88,7 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
             (_parse_subject(clause.strip(), has_address=False) for clause in _CLAUSE_SEPARATOR.split(text)),
         ):
             yield from (
-                PartialComponent(Machine, name, {"role": entry.role}, where, named=False)
+                PartialComponent(Machine, name, {"role": entry.role}, where, has_explicit_name=False)
                 for name in entry.names
             )
     nearest_context = next((entry for entry in context if entry), "")
@@ -101,7 +105,7 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
         stem = machine_names.names[0].removesuffix("s")
         for i, address in enumerate(addresses, 1):
             fields = {"address": address, **({"role": role} if role else {})}
-            yield PartialComponent(Machine, f"{stem}-{i}", fields, where, named=False)
+            yield PartialComponent(Machine, f"{stem}-{i}", fields, where, has_explicit_name=False)
         return
     if len(machine_names.names) > 1 or len(addresses) > 1:
         machine_fields.pop("address", None)
@@ -111,7 +115,7 @@ def _parse_item(text: str, context: list[str], where: str) -> Iterator[PartialCo
             name,
             {**({"role": role} if role else {}), **machine_fields},
             where,
-            named=not machine_names.from_count,
+            has_explicit_name=not machine_names.from_count,
         )
 
 

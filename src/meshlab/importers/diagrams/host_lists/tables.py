@@ -68,12 +68,16 @@ def parse_host_tables(prose: str, file: str) -> tuple[PartialComponent, ...]:
             if "name" in columns and (role or columns.keys() & {"role", "address"}):
                 tables.append(assume_worker_roles(list(_parse_rows(lines, i + 1, columns, file, role))))
     named_tables = [
-        table for table in tables if any(component.named and component.get("role") for component in table)
+        table
+        for table in tables
+        if any(component.has_explicit_name and component.get("role") for component in table)
     ]
     selected = [
         table
         for table in tables
-        if table in named_tables or not named_tables or all(component.named for component in table)
+        if table in named_tables
+        or not named_tables
+        or all(component.has_explicit_name for component in table)
     ]
     components = [component for table in selected for component in table]
     return tuple(
@@ -91,8 +95,10 @@ def match_rows_to_diagram(
     """
     components = []
     left_out = []
-    rows = [row for row in rows if row.named or not diagram_machines]
-    unnamed_roles = {component.get("role") for component in diagram_machines if not component.named}
+    rows = [row for row in rows if row.has_explicit_name or not diagram_machines]
+    unnamed_roles = {
+        component.get("role") for component in diagram_machines if not component.has_explicit_name
+    }
     for row in rows:
         if row.kind is Site:
             components += [] if diagram_machines else [row]
@@ -102,21 +108,21 @@ def match_rows_to_diagram(
         )
         if matching_machine:
             values = {key: value for key, value in row.fields.items() if key != "site"}
-            components.append(PartialComponent(Machine, matching_machine.name, values, row.where))
+            components.append(PartialComponent(Machine, matching_machine.name, values, row.location))
         elif row.get("role") and not diagram_machines:
             components.append(row)
         elif row.get("role") in unnamed_roles:
             values = {key: value for key, value in row.fields.items() if key != "site"}
             components.append(replace(row, fields=values))
         elif row.get("role"):
-            left_out.append(f"{row.where}: {row.name} is in a table but not in any diagram")
+            left_out.append(f"{row.location}: {row.name} is in a table but not in any diagram")
         elif not diagram_machines:
-            left_out.append(f"{row.where}: {row.name} is in a table or list, but its role is unclear")
+            left_out.append(f"{row.location}: {row.name} is in a table or list, but its role is unclear")
     etcd = [row for row in rows if not row.get("role") and ETCD_HOST.fullmatch(row.name)]
     gaps = (
         ()
         if diagram_machines or not etcd
-        else (describe_external_etcd([row.name for row in etcd], etcd[0].where),)
+        else (describe_external_etcd([row.name for row in etcd], etcd[0].location),)
     )
     return PartialSpec(tuple(components), left_out=tuple(left_out), gaps=gaps)
 
@@ -127,7 +133,7 @@ def is_same_machine(diagram_machine: PartialComponent, row: PartialComponent) ->
         return bool(diagram_machine.get("address") == row.get("address"))
     shorter, longer = sorted((diagram_machine.name.lower(), row.name.lower()), key=len)
     normalized = re.sub(r"[^a-z0-9]", "", shorter)
-    return diagram_machine.named and (
+    return diagram_machine.has_explicit_name and (
         shorter == longer
         or longer.endswith(f"-{shorter}")
         or (re.sub(r"[^a-z0-9]", "", longer).endswith(normalized) and len(normalized) > _MAX_AMBIGUOUS_LENGTH)
@@ -249,7 +255,7 @@ def _parse_rows(
                 name,
                 fields,
                 f"{file}:{line_index + 1}",
-                named=not generated and not (machine_names and machine_names.from_count),
+                has_explicit_name=not generated and not (machine_names and machine_names.from_count),
             )
 
 
