@@ -206,3 +206,17 @@ def test_patience_is_the_old_name_and_the_file_key_of_timeouts(tmp_path: Path) -
     target.save(tmp_path / "target.json")
     assert json.loads((tmp_path / "target.json").read_text())["patience"]["poll"] == 7.0
     assert Target.load(tmp_path / "target.json") == target
+
+
+def test_rule_that_defines_look_is_still_called(monkeypatch: pytest.MonkeyPatch) -> None:
+    finding = resolve("meshlab.review.interface:Finding")("custom", "warning", (), "message", "", "", "")
+
+    class Standalone:
+        def look(self, topology: object) -> list[object]:
+            return [finding.on()]
+
+    class Derived(Standalone, resolve("meshlab.review.interface:Rule")):
+        pass
+
+    monkeypatch.setattr("meshlab.review.table.RULES", (Standalone(), Derived()))
+    assert resolve("meshlab.review.table:review")(reference()) == (finding, finding)

@@ -54,7 +54,7 @@ def with_firewall_rules(*entries: tuple[str, int, str]) -> Topology:
 
 def run_rule(rule: str, topology: Topology, *severities: str) -> list[Finding]:
     """Return a rule's findings, optionally filtered by severity."""
-    return [f for f in BY_ID[rule].look(topology) if not severities or f.severity in severities]
+    return [f for f in BY_ID[rule].check(topology) if not severities or f.severity in severities]
 
 
 def get_example_severity(rule: str) -> str:
@@ -228,16 +228,18 @@ def test_decorated_rule_offers_the_module_interface() -> None:
 
     (finding,) = check_even_voters.check(topology)
 
-    assert list(check_even_voters.look(topology)) == list(check_even_voters(topology)) == [finding]
+    assert list(check_even_voters(topology)) == [finding]
     assert check_even_voters.sources == check_even_voters.SOURCES
     assert check_even_voters.__name__ == "check_even_voters"
 
 
-def test_rule_written_as_a_module_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("function_name", ["check", "look"])
+def test_rule_written_as_a_module_runs(monkeypatch: pytest.MonkeyPatch, function_name: str) -> None:
     finding = Finding("one-switch", "warning", ("master-1",), "message", "reason", "evidence", "fix")
     module: Any = ModuleType("custom_rules.one_switch")
     module.SOURCES = ("https://example.org/switches",)
-    module.look = lambda topology: iter([finding])
+    module.check = lambda topology: iter([])  # must not hide `look`
+    setattr(module, function_name, lambda topology: iter([finding]))
     monkeypatch.setattr(table, "RULES", (*RULES, module))
 
     assert rule_id(module) == "one-switch"

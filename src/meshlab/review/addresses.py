@@ -76,7 +76,7 @@ def check_pod_network_size(topology: Topology) -> Iterator[Finding]:
             "Each node needs its own pod subnet. Without one, its CNI has no addresses and it stays NotReady.",
             f"networks: pods {pod_network}; {node_count} machines",
             "Use a larger pod CIDR; it cannot be changed after the cluster is created.",
-        ).on(*((service, "pods") for service in topology.services))
+        ).downgrade_if_assumed(*((service, "pods") for service in topology.services))
 
 
 @review_rule(

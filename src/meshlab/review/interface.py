@@ -25,7 +25,7 @@ _MAX_JOINED_NAMES = 10
 class Rule(Protocol):
     """What `review` requires of a rule. Create one with `review_rule`.
 
-    A module also qualifies if it defines `look`, which yields the findings, and `SOURCES`, the URLs of the public
+    A module also qualifies if it defines `check`, which yields the findings, and `SOURCES`, the URLs of the public
     documents behind the rule. Its name is then the rule's id.
     """
 
@@ -34,7 +34,7 @@ class Rule(Protocol):
     @property
     def SOURCES(self) -> tuple[str, ...]: ...
 
-    def look(self, topology: Topology, /) -> Iterator[Finding]: ...
+    def check(self, topology: Topology, /) -> Iterator[Finding]: ...
 
 
 @dataclass(frozen=True)
@@ -56,7 +56,7 @@ class Finding:
     fix: str
     lacks_input: bool = dataclass_field(default=False, kw_only=True)
 
-    def on(self, *grounds: FieldReference) -> Self:
+    def downgrade_if_assumed(self, *grounds: FieldReference) -> Self:
         """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
         assumed_fields = dict.fromkeys(
             f"{field} of {component.name}"
@@ -89,15 +89,11 @@ class ReviewRule:
     def __repr__(self) -> str:
         return f"<ReviewRule {self.id}>"
 
-    def check(self, topology: Topology, /) -> Iterator[Finding]:
+    def check(self, topology: Topology) -> Iterator[Finding]:
         """Yield the rule's findings for a design."""
         return self._function(topology)
 
     __call__ = check
-
-    def look(self, topology: Topology) -> Iterator[Finding]:
-        """Alias of `check` for the `Rule` protocol."""
-        return self.check(topology)
 
     @property
     def SOURCES(self) -> tuple[str, ...]:

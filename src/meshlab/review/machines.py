@@ -120,7 +120,7 @@ def check_machine_overcommitted(topology: Topology) -> Iterator[Finding]:
     placement = place(topology)
     for machine in topology.machines:
         workloads = list(placement.pods_on(machine.name))
-        # Clearing `gaps` makes assumed sizes count as limits. `Finding.on` then downgrades the finding to info.
+        # Clearing `gaps` makes assumed sizes count as limits. The finding is then downgraded to info.
         limits = placement.allocatable(machine.name) | allocatable(replace(machine, gaps=()))
         for resource, requested in placement.requested(machine.name).items():
             limit = limits[resource]
@@ -139,7 +139,7 @@ def check_machine_overcommitted(topology: Topology) -> Iterator[Finding]:
                 "A pod that does not fit stays Pending.",
                 f"machines {machine.name}: {resource}; workloads: {resource}, replicas",
                 "Use a larger machine, or move a workload to another node.",
-            ).on(
+            ).downgrade_if_assumed(
                 (machine, "disks" if resource == "ephemeral-storage" else resource),
                 *((topology[name], resource) for name in workloads),
             )
@@ -223,7 +223,7 @@ def check_host_overcommitted(topology: Topology) -> Iterator[Finding]:
                 "kube-scheduler counts on all of a node's memory. When pods use it, the host swaps or kills a machine.",
                 f"hosts {host.name}: memory; machines: memory",
                 "Reduce the machines' memory, or move one to another host.",
-            ).on((host, "memory"), *((machine, "memory") for machine in guests))
+            ).downgrade_if_assumed((host, "memory"), *((machine, "memory") for machine in guests))
 
 
 @review_rule("node-not-ready", sources=["https://kubernetes.io/docs/reference/node/node-status/"])

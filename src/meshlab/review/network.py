@@ -135,7 +135,7 @@ def check_pod_mtu(topology: Topology) -> Iterator[Finding]:
             evidence
             + ("" if configured_mtu or topology.versions.cni != "flannel" else f"; {known_issue_note}"),
             f"Set networks.pod-mtu and the CNI's MTU to {max_mtu} (flannel: net-conf Backend MTU).",
-        ).on((overlay, "overlay"))
+        ).downgrade_if_assumed((overlay, "overlay"))
     else:
         yield Finding(
             "mtu-pod-overlay",
@@ -355,4 +355,4 @@ def check_underlay_mtu_too_small(topology: Topology) -> Iterator[Finding]:
                     if link.mtu - WIREGUARD_OVERHEAD_BYTES < 1280
                     else "."
                 ),
-            ).on((link, "mtu"))
+            ).downgrade_if_assumed((link, "mtu"))

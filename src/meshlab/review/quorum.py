@@ -163,7 +163,7 @@ def check_etcd_voter_on_worker(topology: Topology) -> Iterator[Finding]:
                 "Talos runs etcd only on control-plane nodes, so these voters never start or help form a quorum.",
                 f"raft-groups {group.name}: voters; machines {join_names(workers)}: role worker",
                 "Make these machines control-plane nodes, or remove them from `voters`.",
-            ).on(*((topology.machine(name), "role") for name in workers))
+            ).downgrade_if_assumed(*((topology.machine(name), "role") for name in workers))
 
 
 @review_rule("even-voters", sources=["https://etcd.io/docs/v3.6/faq/#why-an-odd-number-of-cluster-members"])
@@ -218,7 +218,7 @@ def check_quorum_in_one_site(topology: Topology) -> Iterator[Finding]:
             f"raft-groups {group.name}: voters {join_names(group.voters)}, quorum {group.quorum}",
             "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
             "store snapshots in the other.",
-        ).on(
+        ).downgrade_if_assumed(
             *(
                 field
                 for machine in voters
@@ -248,7 +248,7 @@ def check_quorum_in_one_zone(topology: Topology) -> Iterator[Finding]:
                     "A power, cooling or network failure in this one location stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters in {place}, quorum {group.quorum}",
                     "Spread the voters across three zones or three nearby sites.",
-                ).on(
+                ).downgrade_if_assumed(
                     *(
                         field
                         for machine in voters
@@ -301,7 +301,7 @@ def check_single_voter(topology: Topology) -> Iterator[Finding]:
                 "Use three voters in three zones, and store snapshots on another machine.",
             )
             # An import marks "machines" as assumed if it had to guess the number of machines.
-            yield finding.on((machine, "machines")) if machine else finding
+            yield finding.downgrade_if_assumed((machine, "machines")) if machine else finding
 
 
 @review_rule("too-many-voters", sources=["https://etcd.io/docs/v3.6/faq/#what-is-maximum-cluster-size"])
@@ -337,4 +337,4 @@ def check_quorum_on_one_host(topology: Topology) -> Iterator[Finding]:
                     "One reboot or hardware failure stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters on {host}, quorum {group.quorum}",
                     "Run each voter on its own physical machine; for pods, use required anti-affinity.",
-                ).on((group, "voters"), *((machine, "host") for machine in voters))
+                ).downgrade_if_assumed((group, "voters"), *((machine, "host") for machine in voters))

@@ -72,7 +72,7 @@ def check_disk_too_small(topology: Topology) -> Iterator[Finding]:
                 "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
                 "Use a larger disk, or prune the data.",
-            ).on((machine, "disks"), *((workload, "storage") for workload in workloads))
+            ).downgrade_if_assumed((machine, "disks"), *((workload, "storage") for workload in workloads))
 
 
 @review_rule(
@@ -180,7 +180,7 @@ def check_etcd_disk_too_slow(topology: Topology) -> Iterator[Finding]:
                     "heartbeats and cause elections.",
                     f"machines {voter}: system disk fsync",
                     "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk.",
-                ).on((machine, "disks"))
+                ).downgrade_if_assumed((machine, "disks"))
 
 
 @review_rule(
@@ -319,4 +319,4 @@ def check_single_replica_local_disk(topology: Topology) -> Iterator[Finding]:
             f"workloads {workload.name}: replicas 1, volume local on {machine}",
             "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
             "and a spare machine on site, and document the recovery time.",
-        ).on(*([] if workload.is_managed else [(workload, "volume")]))
+        ).downgrade_if_assumed(*([] if workload.is_managed else [(workload, "volume")]))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import ModuleType
+
 from meshlab.model.topology import Topology
 from meshlab.review import (
     addresses,
@@ -17,7 +19,7 @@ from meshlab.review import (
     versions,
     workloads,
 )
-from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule
+from meshlab.review.interface import SEVERITY_ORDER, Finding, ReviewRule, Rule, RuleFunction
 
 RULES: tuple[Rule, ...] = (
     network.check_cilium_bypasses_kubespan,
@@ -118,5 +120,13 @@ def review(topology: Topology) -> tuple[Finding, ...]:
     >>> review(reference())[0].rule
     'asg-around-etcd'
     """
-    findings = [finding for rule in RULES for finding in rule.look(topology)]
+    findings = [finding for rule in RULES for finding in _get_rule_function(rule)(topology)]
     return tuple(sorted(findings, key=lambda f: (SEVERITY_ORDER.index(f.severity), f.rule, f.components)))
+
+
+def _get_rule_function(rule: object) -> RuleFunction:
+    """Return a rule's `check`, or `look`, its old name. The alias table covers only subclasses of the rule types."""
+    # In a module that defines `look`, a function named `check` is an unrelated helper.
+    uses_old_name = hasattr(rule, "look") if isinstance(rule, ModuleType) else not hasattr(rule, "check")
+    function: RuleFunction = getattr(rule, "look" if uses_old_name else "check")
+    return function

@@ -85,7 +85,7 @@ def check_placement_violates_constraints(topology: Topology) -> Iterator[Finding
             "kube-scheduler will not put a replacement pod there. A pod with a local volume then stays Pending.",
             f"workloads {workload}: machines, {cause}",
             "Correct `machines`, the constraint, or the node's labels and taints.",
-        ).on((topology[workload], "machines"))
+        ).downgrade_if_assumed((topology[workload], "machines"))
 
 
 @review_rule(
@@ -124,7 +124,9 @@ def check_pods_pending_after_loss(topology: Topology) -> Iterator[Finding]:
             if lacks_capacity
             else "Add a suitable node or relax the constraint. Topology spread counts a lost node's domain "
             "unless nodeTaintsPolicy is Honor.",
-        ).on(*((topology[entry.workload], resource) for entry in pending for resource in entry.insufficient))
+        ).downgrade_if_assumed(
+            *((topology[entry.workload], resource) for entry in pending for resource in entry.insufficient)
+        )
 
 
 @review_rule(
@@ -146,7 +148,7 @@ def check_pods_unschedulable(topology: Topology) -> Iterator[Finding]:
             "Add a node, or lower the requests."
             if pending.insufficient
             else "Add a suitable node, or relax the constraint.",
-        ).on(*((workload, resource) for resource in pending.insufficient))
+        ).downgrade_if_assumed(*((workload, resource) for resource in pending.insufficient))
 
 
 @review_rule(
@@ -178,7 +180,7 @@ def check_replicas_share_failure_domain(topology: Topology) -> Iterator[Finding]
                     f"Losing that {domain} stops the workload until its pods return or are replaced.",
                     f"workloads {workload.name}: machines, min-ready {group.min_ready}",
                     f"Spread the pods across {domain}s with a topology spread constraint or pod anti-affinity.",
-                ).on((workload, "machines"), *((machine, domain) for machine in machines))
+                ).downgrade_if_assumed((workload, "machines"), *((machine, domain) for machine in machines))
                 break
 
 
@@ -228,4 +230,4 @@ def check_webhook_blocks_recovery(topology: Topology) -> Iterator[Finding]:
                 "While it is down, no pod that it checks can be created, so the other pods of that node stay down too.",
                 f"workloads {server.name}: webhooks, machines",
                 "Run replicas on several nodes, and exclude the webhook's own namespace from its selector.",
-            ).on((server, "webhooks"))
+            ).downgrade_if_assumed((server, "webhooks"))

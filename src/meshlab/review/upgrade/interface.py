@@ -48,21 +48,23 @@ class VendorChange:
 class UpgradeStep:
     """An upgrade of one product. A two-part version stands for its latest patch.
 
-    `brings` holds the upgrades of bundled software, such as the etcd in Talos.
+    `bundled_upgrades` holds the upgrades of bundled software, such as the etcd in Talos.
     """
 
     software: str
     before: Version
     after: Version
-    brings: tuple[UpgradeStep, ...] = ()
+    bundled_upgrades: tuple[UpgradeStep, ...] = ()
 
-    def passes(self, version: Version) -> bool:
+    def crosses(self, version: Version) -> bool:
         """Return whether this step starts below `version` and reaches it."""
         return version[: len(self.before)] > self.before and version[: len(self.after)] <= self.after
 
     def __str__(self) -> str:
         """Format the step as ``talos 1.13.9 to 1.14, with etcd 3.7.1``."""
-        bundled = "".join(f", with {step.software} {format_version(step.after)}" for step in self.brings)
+        bundled = "".join(
+            f", with {step.software} {format_version(step.after)}" for step in self.bundled_upgrades
+        )
         return f"{self.software} {format_version(self.before)} to {format_version(self.after)}{bundled}"
 
 

@@ -33,7 +33,9 @@ class Rehearsal:
                     "software": step.software,
                     "from": format_version(step.before),
                     "to": format_version(step.after),
-                    "brings": {upgrade.software: format_version(upgrade.after) for upgrade in step.brings},
+                    "brings": {
+                        upgrade.software: format_version(upgrade.after) for upgrade in step.bundled_upgrades
+                    },
                 }
                 for step in self.steps
             ],
@@ -63,7 +65,7 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
         changes = [
             change
             for change in CHANGES
-            if any(upgrade.passes(change.since) for upgrade in _select_upgrades(step, change))
+            if any(upgrade.crosses(change.since) for upgrade in _select_upgrades(step, change))
         ]
         unchecked_changes += [change for change in changes if change.concerns is None]
         impacts = [(change, change.concerns(design)) for change in changes if change.concerns]
@@ -71,7 +73,7 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
         step_number = len(steps) + 1
         if prerequisites:
             # Split the step: first the required patch release, then the target.
-            steps.append(replace(step, after=max(prerequisites), brings=()))
+            steps.append(replace(step, after=max(prerequisites), bundled_upgrades=()))
             step = replace(step, before=max(prerequisites))
         steps.append(step)
         for change, impact in impacts:
@@ -88,7 +90,7 @@ def rehearse(topology: Topology, to: str) -> Rehearsal:
 
 def _select_upgrades(step: UpgradeStep, change: VendorChange) -> Iterator[UpgradeStep]:
     """Yield the step or its bundled upgrades, whichever upgrade the product that `change` belongs to."""
-    return (upgrade for upgrade in (step, *step.brings) if upgrade.software == change.software)
+    return (upgrade for upgrade in (step, *step.bundled_upgrades) if upgrade.software == change.software)
 
 
 def _build_finding(change: VendorChange, impact: ChangeImpact, step: int) -> UpgradeFinding:
@@ -102,7 +104,7 @@ def _build_finding(change: VendorChange, impact: ChangeImpact, step: int) -> Upg
         change.fix,
         change.source,
         step,
-    ).on(*impact.based_on)
+    ).downgrade_if_assumed(*impact.based_on)
 
 
 def _check_version_mismatch(design: Topology, step: int) -> Iterator[UpgradeFinding]:
@@ -136,7 +138,7 @@ def _report_unchecked(
     uncovered_releases = [
         f"{UPGRADE_POLICIES[upgrade.software].title} {upgrade.after[0]}.{minor}"
         for step in steps
-        for upgrade in (step, *step.brings)
+        for upgrade in (step, *step.bundled_upgrades)
         for minor in range(upgrade.before[1] + 1, upgrade.after[1] + 1)
         if (upgrade.after[0], minor) not in UPGRADE_POLICIES[upgrade.software].covered_minors
     ]

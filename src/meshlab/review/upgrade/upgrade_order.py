@@ -112,7 +112,7 @@ def plan_upgrade_steps(
             old_etcd = find_bundled_etcd(step.before)
             new_etcd = find_bundled_etcd(step.after)
             if old_etcd and new_etcd and old_etcd != new_etcd:
-                step = replace(step, brings=(UpgradeStep("etcd", old_etcd, new_etcd),))
+                step = replace(step, bundled_upgrades=(UpgradeStep("etcd", old_etcd, new_etcd),))
         yield step, topology
         versions[step.software] = step.after
         topology = apply_upgrade_step(topology, step)
