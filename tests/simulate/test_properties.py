@@ -56,7 +56,7 @@ faults = st.one_of(
         sample_kind_and_target(PROCESS_TARGETS), times, spans,
     ),
     st.builds(lambda process, at: Fault.restart(process[0], at, process[1]), st.sampled_from(PROCESSES), times),
-    st.builds(lambda at, back: Fault("rewind", at, ("ethereum",), 0.0, back=back), times, st.floats(0, 1e6)),
+    st.builds(lambda at, back: Fault("rewind", at, ("ethereum",), 0.0, rewind_s=back), times, st.floats(0, 1e6)),
     st.builds(
         lambda end, at, lasts: Fault("narrow", at, (), lasts, (("us-east-1",), (end,))),
         st.sampled_from(LOCATIONS), times, spans,

@@ -62,19 +62,19 @@ class Interval:
 
 @dataclass(frozen=True)
 class Event:
-    """An instant, such as a fault or an election, between `time - earlier` and `time + later` seconds."""
+    """An instant, such as a fault or an election, between `time - earlier_s` and `time + later_s` seconds."""
 
     time: float
     component: str
     text: str
     kind: str = "event"
     evidence: tuple[str, ...] = ()
-    earlier: float = 0.0
-    later: float = 0.0
+    earlier_s: float = 0.0
+    later_s: float = 0.0
 
     @property
     def span(self) -> Span:
-        return self.time - self.earlier, self.time + self.later
+        return self.time - self.earlier_s, self.time + self.later_s
 
 
 @dataclass(frozen=True)
@@ -277,7 +277,7 @@ class Timeline:
                     "text": event.text,
                     "kind": event.kind,
                     "evidence": list(event.evidence),
-                    **_omit_empty(earlier_s=event.earlier, later_s=event.later),
+                    **_omit_empty(earlier_s=event.earlier_s, later_s=event.later_s),
                 }
                 for event in self.events
             ],

@@ -122,19 +122,19 @@ def test_prioritising_critical_component_reduces_downtime() -> None:
 def test_large_chain_falls_back_to_sampling() -> None:
     parts = {name: Reliability(0.3 + i / 100, Distribution.exponential(1.0)) for i, name in enumerate(NAMES)}
     result = availability_with_crews(
-        make_k_down_circuit(3), parts, Crews(1), end=20.0, most_states=100, samples=256
+        make_k_down_circuit(3), parts, Crews(1), end=20.0, max_states=100, samples=256
     )
     assert result.method == "sampled" and "more than 100 states" in result.method_reason
     assert result.mission is not None and result.mission.unavailability.confidence == 0.95
     steady = availability_with_crews(
-        make_k_down_circuit(3), parts, Crews(1), most_states=100, samples=256
+        make_k_down_circuit(3), parts, Crews(1), max_states=100, samples=256
     ).unavailability
     assert steady is not None
     exact = solve_crew_chain(make_k_down_circuit(3), parts, Crews(1)).unavailability.value
     # Five standard errors: fails by chance with probability 6e-7.
     assert abs(steady.mid - exact) < 5 / 1.96 * (steady.high - steady.low) / 2
     with pytest.raises(TooManyStates):
-        solve_crew_chain(make_k_down_circuit(3), parts, Crews(1), most_states=100)
+        solve_crew_chain(make_k_down_circuit(3), parts, Crews(1), max_states=100)
 
 
 def test_service_without_failure_rates_is_never_down() -> None:

@@ -89,7 +89,7 @@ def availability_with_crews(
     crews: Crews,
     *,
     end: float | None = None,
-    most_states: int = MAX_STATES,
+    max_states: int = MAX_STATES,
     progress: Callable[[str], None] | None = None,
     **sampling: Any,
 ) -> CrewAvailability:
@@ -101,7 +101,7 @@ def availability_with_crews(
     ----------
     end
         Length in seconds of a mission that starts with all components up.
-    most_states
+    max_states
         Sample histories instead if the Markov chain needs more states than this.
     sampling
         Options for `sample_mission`: `samples`, `half_width`, `seed`, `workers` and `scheduler`.
@@ -109,7 +109,7 @@ def availability_with_crews(
     try:
         return _to_exact_result(
             crews,
-            solve_crew_chain(circuit, parts, crews, end=end, most_states=most_states, progress=progress),
+            solve_crew_chain(circuit, parts, crews, end=end, max_states=max_states, progress=progress),
             end,
         )
     except (TooManyStates, ConvergenceError) as error:

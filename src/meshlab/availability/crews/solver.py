@@ -68,7 +68,7 @@ def solve_crew_chain(
     crews: Crews,
     *,
     end: float | None = None,
-    most_states: int = MAX_STATES,
+    max_states: int = MAX_STATES,
     progress: Progress | None = None,
 ) -> ChainSolution:
     """Compute the unavailability of a service whose failed components wait for a repair crew.
@@ -85,7 +85,7 @@ def solve_crew_chain(
     Raises
     ------
     TooManyStates
-        The chain needs more than `most_states` states.
+        The chain needs more than `max_states` states.
     ConvergenceError
         The equations did not converge, because the crews are heavily overloaded.
     """
@@ -107,7 +107,7 @@ def solve_crew_chain(
         if progress:
             progress(f"up to {depth} components down at once")
         try:
-            chain = build_chain(lumped.groups, crews, depth, most_states)
+            chain = build_chain(lumped.groups, crews, depth, max_states)
         except TooManyStates:
             if solution is None or not solution.unavailability.is_within(_ACCEPTABLE_WIDTH):
                 raise

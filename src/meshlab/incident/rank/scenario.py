@@ -145,7 +145,7 @@ def _examples(word: str, scenario: tuple[str, ...]) -> tuple[Fault, ...]:
         raise NotPlayedError(f"the simulator has no scenario for the fault {word}")
     listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in scenario)
     faults = parse_scenario(f"horizon: 1h\nfaults: [{listed}]\n", reference()).faults
-    if any(one.latency or one.loss or one.back for one in faults):
+    if any(one.latency or one.loss or one.rewind_s for one in faults):
         raise NotPlayedError(
             "the scenario needs a latency, loss rate or block count that the logs do not give"
         )

@@ -124,7 +124,7 @@ def apply_faults(
     sorted_faults = sorted(scenario.faults, key=lambda f: f.at)
     fault_effects = collect_effects(sorted_faults, topology)
     for name, reboot_windows in (reboots or {}).items():
-        fault_effects.off.setdefault(name, []).extend(reboot_windows)
+        fault_effects.powered_off.setdefault(name, []).extend(reboot_windows)
         fault_effects.clean_stops.setdefault(name, set()).update(time for time, _, _ in reboot_windows)
     faults = FaultTracks(
         disk_losses=fault_effects.disks,
@@ -141,7 +141,7 @@ def apply_faults(
     )
     faults.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in sorted_faults]
     for tracks, windows in (
-        (faults.broken, fault_effects.broken),
+        (faults.broken, fault_effects.failed),
         (faults.frozen, fault_effects.frozen),
         (faults.halted, fault_effects.halted),
         (faults.disk_stalled, fault_effects.stalled),
@@ -162,11 +162,11 @@ def apply_faults(
         faults.broken.get(orchestrator.name) if orchestrator and orchestrator.disk_encryption else None
     )
     for machine in topology.machines:
-        if machine.name in fault_effects.off:
+        if machine.name in fault_effects.powered_off:
             boot = parameters.distribution(f"machine.{machine.name}.boot")
             rng = streams.get(f"{machine.name}/boot")
             faults.power[machine.name] = _build_power_track(
-                sorted(fault_effects.off[machine.name]),
+                sorted(fault_effects.powered_off[machine.name]),
                 lambda boot=boot, rng=rng: float(boot.sample(rng)),
                 disks_locked,
             )

@@ -195,7 +195,7 @@ def _list_changes(topology: Topology, scenario: Scenario, class_of: dict[str, in
                     mask[np.ix_(target_side, source_side)] = True
         start, end, cause = path.window
         changes.append((start, end, mask, path.latency, path.loss, cause))
-    for name in (name for name in fault_effects.broken if name in index):
-        for start, end, cause in merge_windows(fault_effects.broken[name]):
+    for name in (name for name in fault_effects.failed if name in index):
+        for start, end, cause in merge_windows(fault_effects.failed[name]):
             changes.append((start, end, np.array([index[name]]), 0.0, 1.0, cause))
     return changes

@@ -29,7 +29,7 @@ def _dump_fault(fault: Fault) -> dict[str, Any]:
         "direction": fault.direction != "both" and fault.direction,
         "latency": fault.latency and _format_seconds(fault.latency),
         "loss": fault.loss,
-        "by": fault.back and _format_seconds(fault.back),
+        "by": fault.rewind_s and _format_seconds(fault.rewind_s),
         "timeout": fault.timeout != FOREVER and _format_seconds(fault.timeout),
         "on-timeout": fault.on_timeout != "stop" and fault.on_timeout,
         "parallel": fault.parallel != 1 and fault.parallel,

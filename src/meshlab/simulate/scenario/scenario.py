@@ -36,7 +36,7 @@ class Fault:
         Delay added in each direction, in seconds, and the fraction of packets lost.
     machine
         Affect only the target's process on this machine; the machine stays up.
-    back
+    rewind_s
         For ``"rewind"``: how many seconds of blocks the blockchain node loses.
     timeout
         For a drain or a rolling operation: the seconds after which a drain gives up. By default it never does.
@@ -60,7 +60,7 @@ class Fault:
     latency: float = 0.0
     loss: float = 0.0
     machine: str = ""
-    back: float = 0.0
+    rewind_s: float = 0.0
     timeout: float = FOREVER
     on_timeout: Literal["stop", "reboot"] = "stop"
     parallel: int = 1

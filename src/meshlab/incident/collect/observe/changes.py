@@ -89,7 +89,7 @@ class SampleChangeDetector:
         if previous is None:
             return Event(0.0, component, text, kind, lines)
         time = min(sample.received_at, self._end)
-        return Event(time, component, text, kind, lines, earlier=max(0.0, time - previous.sent_at))
+        return Event(time, component, text, kind, lines, earlier_s=max(0.0, time - previous.sent_at))
 
     def _detect_transitions(
         self, component: str, conditions: Iterable[tuple[ProbeSample, bool]], labels: TransitionLabels

@@ -59,7 +59,7 @@ class Rewind(FaultKind):
             )
             return None
         fields = super().read(item)
-        return None if fields is None else {**fields, "lasts": 0.0, "back": item.duration("by")}
+        return None if fields is None else {**fields, "lasts": 0.0, "rewind_s": item.duration("by")}
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
         if isinstance(component, Workload) and component.is_blockchain:
@@ -72,9 +72,11 @@ class Rewind(FaultKind):
 
     def inject(self, fault: FaultArguments, topology: Topology, effects: Effects) -> None:
         workload = topology.workload(fault.targets[0])
-        effects.rewound.setdefault(workload.name, []).append((fault.at, fault.back))
+        effects.rewound.setdefault(workload.name, []).append((fault.at, fault.rewind_s))
         for machine in workload.machines[: workload.replicas]:
             effects.crashed.setdefault((workload.name, machine), []).append(self.window(fault, "was killed"))
 
     def describe(self, fault: FaultArguments) -> str:
-        return f"{fault.targets[0]} is killed and loses the last {humanize_duration(fault.back)} of blocks"
+        return (
+            f"{fault.targets[0]} is killed and loses the last {humanize_duration(fault.rewind_s)} of blocks"
+        )

@@ -25,7 +25,8 @@ class FaultArguments(Protocol):
     """The fields of `scenario.Fault` that a fault kind may read.
 
     `at`, `lasts` and `until` are its start, duration and end in seconds. `groups` are the sides of a network
-    fault. `back` is the seconds of blocks that a blockchain node loses. The last four fields apply to maintenance.
+    fault. `rewind_s` is the seconds of blocks that a blockchain node loses.
+    The last four fields apply to maintenance.
     """
 
     @property
@@ -47,7 +48,7 @@ class FaultArguments(Protocol):
     @property
     def loss(self) -> float: ...
     @property
-    def back(self) -> float: ...
+    def rewind_s(self) -> float: ...
     @property
     def timeout(self) -> float: ...
     @property
@@ -89,7 +90,7 @@ class Effects:
 
     By machine:
 
-    - ``off``, ``frozen``: it is powered off, or paused.
+    - ``powered_off``, ``frozen``: it is powered off, or paused.
     - ``clean_stops``: the times of graceful shutdowns.
     - ``stalled``: its disk writes block.
     - ``no_node``: its Node object is missing.
@@ -97,7 +98,7 @@ class Effects:
 
     By component:
 
-    - ``broken``: a component other than a machine has failed.
+    - ``failed``: a component other than a machine has failed.
     - ``halted``: a blockchain network produces no blocks.
     - ``rewound``: (time, seconds of blocks lost) for a chain node.
     - ``full``: etcd is over its quota and rejects writes.
@@ -113,8 +114,8 @@ class Effects:
     the windows in which the API rejects new pods.
     """
 
-    off: dict[str, list[Window]] = field(default_factory=dict)
-    broken: dict[str, list[Window]] = field(default_factory=dict)
+    powered_off: dict[str, list[Window]] = field(default_factory=dict)
+    failed: dict[str, list[Window]] = field(default_factory=dict)
     frozen: dict[str, list[Window]] = field(default_factory=dict)
     halted: dict[str, list[Window]] = field(default_factory=dict)
     full: dict[str, list[Window]] = field(default_factory=dict)

@@ -6,10 +6,10 @@ from meshlab.model.components import Component, Service
 from meshlab.model.topology import Topology
 from meshlab.model.units import humanize_duration
 from meshlab.simulate.scenario.kinds.interface import Effects, FaultArguments, FaultKind, FaultProblem
-from meshlab.simulate.scenario.kinds.machines import OfMachine
+from meshlab.simulate.scenario.kinds.machines import MachineFaultKind
 
 
-class DeleteNode(OfMachine):
+class DeleteNode(MachineFaultKind):
     """The Node object of a running machine is deleted. Its pods are deleted about a minute later.
 
     A kubelet registers only at startup (pkg/kubelet/kubelet_node_status.go), so pods with local volumes cannot

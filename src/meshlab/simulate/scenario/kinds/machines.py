@@ -35,7 +35,7 @@ from meshlab.simulate.scenario.kinds.interface import (
 from meshlab.simulate.scenario.kinds.processes import resolve_process
 
 
-class OfMachine(FaultKind):
+class MachineFaultKind(FaultKind):
     """Base class for faults that target a machine."""
 
     def check_target(self, component: Component, topology: Topology) -> FaultProblem | None:
@@ -86,19 +86,19 @@ class Fail(FaultKind):
         component = topology[fault.targets[0]]
         if isinstance(component, (Site, Zone, Host, Machine, MachineGroup)):
             for machine in topology.machines_in(component.name):
-                effects.off.setdefault(machine.name, []).append(window)
+                effects.powered_off.setdefault(machine.name, []).append(window)
         if not isinstance(component, Machine):
-            effects.broken.setdefault(component.name, []).append(window)
+            effects.failed.setdefault(component.name, []).append(window)
         if isinstance(component, Site):
             for zone in topology.zones:
                 if zone.site == component.name:
-                    effects.broken.setdefault(zone.name, []).append(window)
+                    effects.failed.setdefault(zone.name, []).append(window)
 
     def describe(self, fault: FaultArguments) -> str:
         return f"{format_target(fault)} fails"
 
 
-class Restart(OfMachine):
+class Restart(MachineFaultKind):
     """A machine reboots gracefully, or a single process restarts."""
 
     name = "restart"
@@ -115,14 +115,14 @@ class Restart(OfMachine):
         if fault.machine:
             effects.crashed.setdefault(resolve_process(name, fault.machine, topology), []).append(window)
             return
-        effects.off.setdefault(name, []).append(window)
+        effects.powered_off.setdefault(name, []).append(window)
         effects.clean_stops.setdefault(name, set()).add(fault.at)
 
     def describe(self, fault: FaultArguments) -> str:
         return f"{format_target(fault)} is restarted"
 
 
-class Pause(OfMachine):
+class Pause(MachineFaultKind):
     """A machine or process freezes, keeping its connections open."""
 
     name = "pause"
@@ -141,7 +141,7 @@ class Pause(OfMachine):
         return f"{format_target(fault)} is paused"
 
 
-class LoseDisk(OfMachine):
+class LoseDisk(MachineFaultKind):
     """A machine's data disk fails. If the replacement time is not given, it is drawn from the parameters."""
 
     name = "lose-disk"
@@ -153,7 +153,7 @@ class LoseDisk(OfMachine):
         return f"{fault.targets[0]} loses its data disk"
 
 
-class StallDisk(OfMachine):
+class StallDisk(MachineFaultKind):
     """Disk writes block on a machine that otherwise keeps running."""
 
     name = "stall-disk"
