@@ -18,7 +18,7 @@ from meshlab.live.target import Target
 from meshlab.model.spec.load import data_file, parse, reference
 from meshlab.parameters import Parameters
 from meshlab.planning import cost
-from meshlab.planning.report import STEPS, answers
+from meshlab.planning.report import STEPS, compute_answers
 from meshlab.simulate import Fault
 
 DATA = Path(__file__).parent / "data"
@@ -135,7 +135,7 @@ def test_answers_ticks_steps_times_per_design() -> None:
     )
     tick = Mock()
     progress = Mock()
-    answers(cluster, samples=100, changed={"same": cluster}, tick=tick, progress=progress)
+    compute_answers(cluster, samples=100, changed={"same": cluster}, tick=tick, progress=progress)
     assert tick.call_count == 2 * STEPS
     assert progress.called
 

@@ -14,7 +14,7 @@ from meshlab.model.reachability import can_never_connect
 from meshlab.model.spec import reference
 from meshlab.planning.explore import explore
 from meshlab.planning.latency import latency
-from meshlab.planning.report import answers, capacity_plan
+from meshlab.planning.report import capacity_plan, compute_answers
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.simulate import Scenario, compute_steady_state, simulate
@@ -81,7 +81,9 @@ def test_latency_without_route_is_infinite() -> None:
 
 def test_capacity_verdicts_fail_without_route() -> None:
     cluster = reference().without("kubespan", "discovery")
-    verdicts = {row[0]: row[1] for row in capacity_plan(answers(cluster, samples=100)).summary.list_rows()}
+    verdicts = {
+        row[0]: row[1] for row in capacity_plan(compute_answers(cluster, samples=100)).summary.list_rows()
+    }
     assert verdicts["Is it available?"] == verdicts["Is it fast enough?"] == "✖ no"
 
 

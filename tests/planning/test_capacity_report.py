@@ -19,8 +19,8 @@ from meshlab.planning.report import (
     Answers,
     Report,
     Table,
-    answers,
     capacity_plan,
+    compute_answers,
     html,
     markdown,
     numbered,
@@ -40,12 +40,12 @@ HORIZON_S = 2 * 31_557_600.0
 def analysis() -> Answers:
     cluster = reference()
     other = {"one more worker": apply_change(cluster, Change(workers=1))}
-    return answers(cluster, samples=SAMPLES, growth=1.5, load=50.0, horizon=HORIZON_S, changed=other)
+    return compute_answers(cluster, samples=SAMPLES, growth=1.5, load=50.0, horizon=HORIZON_S, changed=other)
 
 
 @pytest.fixture(scope="module")
 def report(analysis: Answers) -> Report:
-    exploration = explore(reference(), ["spare-workers=0,1"], asked=Limits(horizon=12), samples=SAMPLES)
+    exploration = explore(reference(), ["spare-workers=0,1"], limits=Limits(horizon=12), samples=SAMPLES)
     return capacity_plan(analysis, design="reference.yaml", exploration=exploration)
 
 
@@ -130,7 +130,7 @@ def test_page_is_deterministic_per_seed(report: Report, page: str) -> None:
     cluster = reference()
 
     def render(seed: int) -> str:
-        result = answers(
+        result = compute_answers(
             cluster,
             samples=SAMPLES,
             growth=1.5,
@@ -140,7 +140,7 @@ def test_page_is_deterministic_per_seed(report: Report, page: str) -> None:
             changed={"one more worker": apply_change(cluster, Change(workers=1))},
         )
         exploration = explore(
-            cluster, ["spare-workers=0,1"], asked=Limits(horizon=12), samples=SAMPLES, seed=seed
+            cluster, ["spare-workers=0,1"], limits=Limits(horizon=12), samples=SAMPLES, seed=seed
         )
         return html(capacity_plan(result, design="reference.yaml", exploration=exploration))
 
@@ -186,14 +186,14 @@ def test_report_dates_match_forecast(analysis: Answers) -> None:
 def test_summary_explains_capacity_shortfall() -> None:
     cluster = reference()
     tron = replace(cluster.workload("tron"), machines=("worker-2",))
-    plan = capacity_plan(answers(cluster.with_component(tron), samples=200))
+    plan = capacity_plan(compute_answers(cluster.with_component(tron), samples=200))
     answer = {row[0]: row for row in plan.summary.list_rows()}
     assert answer["Is it big enough?"][1] == "✖ no"
     assert extract_values(answer["Is it big enough?"][2]) == ["18.15", "worker-2", "16"]
 
 
 def test_summary_names_saturated_stage() -> None:
-    plan = capacity_plan(answers(reference(), load=600.0, samples=200))
+    plan = capacity_plan(compute_answers(reference(), load=600.0, samples=200))
     answer = {row[0]: row for row in plan.summary.list_rows()}
     assert "chain node saturates at 383 " in answer["Is it fast enough?"][2]
     assert parse_page(html(plan)).ids
@@ -202,7 +202,7 @@ def test_summary_names_saturated_stage() -> None:
 @pytest.mark.parametrize("without", ["dc-1", "us-east-1", "omni", "etcd"])
 def test_partial_topology_gets_valid_report(without: str) -> None:
     smaller = reference().without(without)
-    plan = capacity_plan(answers(smaller, samples=200))
+    plan = capacity_plan(compute_answers(smaller, samples=200))
     page = parse_page(html(plan))
     assert find_numbers(" ".join(page.unlinked_text)) == []
     assert {link.target[1:] for link in page.links if link.target.startswith("#")} <= set(page.ids)
@@ -227,7 +227,7 @@ def test_search_section_follows_comparison(report: Report) -> None:
 def test_report_lists_constraints_and_rejections(analysis: Answers) -> None:
     constraints = parse_limits(12, 2_300, ["etcd=0.99"], ["etcd-put=20ms"], ["etcd"])
     exploration = explore(
-        reference(), ["masters=3,5", "zones=3,regions"], asked=constraints, load=100.0, samples=SAMPLES
+        reference(), ["masters=3,5", "zones=3,regions"], limits=constraints, load=100.0, samples=SAMPLES
     )
     plan = capacity_plan(analysis, design="reference.yaml", exploration=exploration)
     limit = {
@@ -263,7 +263,7 @@ def test_comparison_shows_only_changed_metrics(report: Report) -> None:
 def test_progress_counts_every_step() -> None:
     updates: list[tuple[int, int, str]] = []
     other = {"far": apply_change(reference(), Change(distance=2.0))}
-    answers(reference(), samples=100, changed=other, progress=lambda *step: updates.append(step))
+    compute_answers(reference(), samples=100, changed=other, progress=lambda *step: updates.append(step))
     *steps, last = updates
     completed = [done for done, _, _ in steps]  # a long step repeats its number
     step_count = last[1]
@@ -337,5 +337,5 @@ def test_an_unknown_caption_lists_the_tables(report: Report) -> None:
 
 def test_report_does_not_modify_topology() -> None:
     cluster: Topology = reference()
-    answers(cluster, samples=100)
+    compute_answers(cluster, samples=100)
     assert cluster == reference()

@@ -26,7 +26,7 @@ def make_starter() -> Topology:
 
 def search(cluster: Topology, dimensions: dict[str, tuple[str, ...]]) -> tuple[EvaluatedDesign, ...]:
     varied = [f"{name}={','.join(values)}" for name, values in dimensions.items()]
-    return explore(cluster, varied, samples=SAMPLES, worlds=2 * SAMPLES).designs
+    return explore(cluster, varied, samples=SAMPLES, baseline_samples=2 * SAMPLES).designs
 
 
 def get_figures(design: EvaluatedDesign) -> list[float]:
@@ -77,7 +77,7 @@ def test_the_frame_sums_and_names_all_services() -> None:
 def test_a_large_cluster_keeps_the_fix_and_names_what_was_not_varied(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = make_starter()
     monkeypatch.setattr(default_search, "MAX_SEARCHED_PODS", 2 * default_search.count_pods(cluster))
-    result = explore(cluster, samples=SAMPLES, worlds=SAMPLES)
+    result = explore(cluster, samples=SAMPLES, baseline_samples=SAMPLES)
     today, fixed = result.designs
     assert fixed.design.topology == result.sizing.fix.apply(cluster)
     assert today.rejected and result.recommendation.design == fixed.design.name

@@ -37,7 +37,7 @@ UNCONSTRAINED = Limits(horizon=0.0)
 
 @pytest.fixture(scope="module")
 def exploration() -> Exploration:
-    return explore(reference(), SMALL_SEARCH, asked=UNCONSTRAINED, samples=400)
+    return explore(reference(), SMALL_SEARCH, limits=UNCONSTRAINED, samples=400)
 
 
 def with_only_machine_failures(topology: Topology, rate: float, repair: float) -> Topology:
@@ -55,7 +55,7 @@ def compute_unavailability(topology: Topology, service: str) -> float:
 
 
 def test_result_is_independent_of_option_order(exploration: Exploration) -> None:
-    reordered = explore(reference(), list(reversed(SMALL_SEARCH)), asked=UNCONSTRAINED, samples=400)
+    reordered = explore(reference(), list(reversed(SMALL_SEARCH)), limits=UNCONSTRAINED, samples=400)
     assert reordered.to_dict() == exploration.to_dict()
 
 
@@ -250,7 +250,7 @@ def test_rejections_name_limit_and_value() -> None:
             options.get("most", []),
             ("etcd", "kubernetes-api"),
         )
-        result = explore(reference(), ["zones=1,3,regions"], asked=constraints, samples=400)
+        result = explore(reference(), ["zones=1,3,regions"], limits=constraints, samples=400)
         return {
             candidate.design.name: candidate.rejected.reason
             for candidate in result.designs
@@ -276,17 +276,17 @@ def test_capacity_shortfall_rejects_design() -> None:
 def test_only_feasible_design_is_recommended() -> None:
     constraints = parse_limits(12, None, ["etcd=0.999999"], [], ("etcd",))
     advice = explore(
-        reference(), ["zones=3,regions", "masters=3,5"], asked=constraints, samples=400
+        reference(), ["zones=3,regions", "masters=3,5"], limits=constraints, samples=400
     ).recommendation
     assert advice.design == "zones=regions"
     assert "misses a requirement" in advice.why
-    assert advice.buys is not None
-    assert advice.buys.saved["etcd"].low > 0
-    assert advice.buys.quicker["etcd-put"].low > 0.1  # the slowdown is reported
+    assert advice.comparison is not None
+    assert advice.comparison.saved["etcd"].low > 0
+    assert advice.comparison.p99_change_s["etcd-put"].low > 0.1  # the slowdown is reported
 
 
 def test_unaccepted_regression_is_not_recommended() -> None:
-    advice = explore(reference(), ["zones=3,regions"], asked=YEAR_AHEAD, samples=400).recommendation
+    advice = explore(reference(), ["zones=3,regions"], limits=YEAR_AHEAD, samples=400).recommendation
     assert advice.design == "today"
     [multi_region] = advice.alternatives
     assert "--max-latency" in multi_region.why
@@ -294,13 +294,13 @@ def test_unaccepted_regression_is_not_recommended() -> None:
 
 def test_paired_sampling_narrows_difference() -> None:
     """With common random numbers, the difference is more certain than either design's value."""
-    result = explore(reference(), ["spare-workers=0,1"], asked=YEAR_AHEAD, samples=400)
-    comparison = result.recommendation.buys
+    result = explore(reference(), ["spare-workers=0,1"], limits=YEAR_AHEAD, samples=400)
+    comparison = result.recommendation.comparison
     assert comparison is not None
     costs = result["spare-workers=1"].measures.cost
     unpaired_bound = np.quantile(costs, 0.95) - np.quantile(result.today.measures.cost, 0.05)
     assert comparison.costs.high < unpaired_bound
-    assert comparison.sure == 1.0
+    assert comparison.improvement_probability == 1.0
 
 
 def test_invalid_arguments_suggest_corrections() -> None:
@@ -328,7 +328,7 @@ def test_tor_does_not_apply_to_spec_with_switches() -> None:
 
 def test_faster_uplink_allows_second_replicas() -> None:
     year = Limits(horizon=12)
-    result = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], asked=year, samples=1_000)
+    result = explore(reference(), ["chain-replicas=2", "uplink=1Gbps,10Gbps"], limits=year, samples=1_000)
     narrow = result["chain-replicas=2"]
     wide = result["chain-replicas=2, uplink=10Gbps"]
     assert narrow.rejected is not None
@@ -354,9 +354,9 @@ def test_more_memory_meets_horizon_at_extra_cost() -> None:
 @pytest.mark.long
 @pytest.mark.nightly
 def test_default_search_varies_exhausted_resource() -> None:
-    lasting = explore(reference(), (), asked=Limits(horizon=12), samples=300)
+    lasting = explore(reference(), (), limits=Limits(horizon=12), samples=300)
     assert not any("worker-memory" in candidate.design.choices for candidate in lasting.designs)
-    result = explore(reference(), (), asked=Limits(horizon=26), samples=1_000)
+    result = explore(reference(), (), limits=Limits(horizon=26), samples=1_000)
     assert any(candidate.design.choices.get("worker-memory") == "1.5x" for candidate in result.designs)
     # A single zone would be cheaper, but has more downtime.
     assert result.recommendation.design == "worker-memory=1.5x, tor=shared"
@@ -364,7 +364,7 @@ def test_default_search_varies_exhausted_resource() -> None:
 
 def test_negligible_gain_is_not_recommended() -> None:
     """Dedicated switches reliably save 1e-5 minutes of mesh downtime per year, for 200 USD per month."""
-    advice = explore(reference(), ["tor=shared,own"], asked=YEAR_AHEAD, samples=400).recommendation
+    advice = explore(reference(), ["tor=shared,own"], limits=YEAR_AHEAD, samples=400).recommendation
     assert advice.design == "today"
 
 

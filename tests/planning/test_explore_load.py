@@ -23,7 +23,7 @@ UNCONSTRAINED = Limits(horizon=0.0)
 @pytest.fixture(scope="module")
 def overloaded() -> Exploration:
     return explore(
-        reference(), ["vault=masters,workers"], asked=UNCONSTRAINED, load=OVERLOAD_RATE, samples=600
+        reference(), ["vault=masters,workers"], limits=UNCONSTRAINED, load=OVERLOAD_RATE, samples=600
     )
 
 
@@ -79,12 +79,12 @@ def test_overloaded_design_is_rejected(overloaded: Exploration) -> None:
 
 def test_overload_ranks_before_other_violations(overloaded: Exploration) -> None:
     constraints = parse_limits(12, 1.0, [], ["vault-write=1us"], [])
-    result = explore(reference(), ["vault=masters"], asked=constraints, load=OVERLOAD_RATE, samples=600)
+    result = explore(reference(), ["vault=masters"], limits=constraints, load=OVERLOAD_RATE, samples=600)
     assert [violation.constraint for violation in result.today.missed_limits] == [
         "load vault-write",
         "budget",
     ]
-    unsaturated = explore(reference(), ["vault=masters"], asked=constraints, load=100.0, samples=600).today
+    unsaturated = explore(reference(), ["vault=masters"], limits=constraints, load=100.0, samples=600).today
     assert [violation.constraint for violation in unsaturated.missed_limits] == [
         "max-latency vault-write",
         "budget",
@@ -105,16 +105,17 @@ def test_saturated_output_has_no_infinity(overloaded: Exploration) -> None:
 
 
 def test_saturated_request_has_no_p99_difference(overloaded: Exploration) -> None:
-    comparison = overloaded.recommendation.buys
+    comparison = overloaded.recommendation.comparison
     assert comparison is not None
-    assert set(comparison.quicker) == {"api-write", "etcd-put"}
+    assert set(comparison.p99_change_s) == {"api-write", "etcd-put"}
     assert all(
-        math.isfinite(change.low) and math.isfinite(change.high) for change in comparison.quicker.values()
+        math.isfinite(change.low) and math.isfinite(change.high)
+        for change in comparison.p99_change_s.values()
     )
 
 
 def test_no_recommendation_if_all_are_overloaded() -> None:
-    result = explore(reference(), ["masters=3,5"], asked=UNCONSTRAINED, load=1e6, samples=200)
+    result = explore(reference(), ["masters=3,5"], limits=UNCONSTRAINED, load=1e6, samples=200)
     assert result.recommendation.design is None
     assert {entry.rejected.constraint for entry in result.designs if entry.rejected} == {"load vault-write"}
     assert {entry.constraint: entry.verdict for entry in summarise_constraints(result)} == {
@@ -134,4 +135,4 @@ def test_invalid_load_is_rejected(load: float) -> None:
 def test_limit_on_unserved_request_is_rejected() -> None:
     constraints = parse_limits(24, None, [], ["vault-write=50ms"], [])
     with pytest.raises(InputError, match=r"vault-write: .*does not serve"):
-        explore(reference().without("vault"), ["masters=3"], asked=constraints, samples=200)
+        explore(reference().without("vault"), ["masters=3"], limits=constraints, samples=200)

@@ -15,10 +15,10 @@ from meshlab.model.spec import reference
 from meshlab.planning.latency import (
     REQUESTS,
     NoSuchRequest,
-    advised,
     choices,
     latency,
-    stretched,
+    recommend_timers,
+    stretch_topology,
     timers,
     tunnel_cost,
 )
@@ -208,9 +208,9 @@ def test_unknown_request_type_lists_valid_ones() -> None:
 
 def test_recommended_timers_grow_with_round_trip() -> None:
     cluster = reference()
-    assert advised(cluster, cluster.raft_group("etcd")) == (0.1, 1.0)
+    assert recommend_timers(cluster, cluster.raft_group("etcd")) == (0.1, 1.0)
     far = with_links(Distribution.constant(0.045))
-    heartbeat, election = advised(far, far.raft_group("etcd"))
+    heartbeat, election = recommend_timers(far, far.raft_group("etcd"))
     assert heartbeat == pytest.approx(0.15)  # 1.5 round trips of 90 ms, rounded up to 50 ms
     assert election == pytest.approx(1.5)
 
@@ -287,7 +287,7 @@ def test_simulated_failover_adds_two_vote_rounds() -> None:
 
     The median of 1,000 leader failures has a standard error of about 1 %, so 6 % exceeds five standard errors.
     """
-    far = stretched(reference(), masters=0.09)
+    far = stretch_topology(reference(), masters=0.09)
     group = far.raft_group("etcd")
     result = {(c.heartbeat, c.election): c for c in choices(far, group, samples=1_000)}
     default = result[0.1, 1.0]
@@ -297,7 +297,7 @@ def test_simulated_failover_adds_two_vote_rounds() -> None:
 
 
 def test_chosen_timers_are_fast_and_follow_etcd_guide() -> None:
-    far = stretched(reference(), masters=0.09)
+    far = stretch_topology(reference(), masters=0.09)
     tried = choices(far, far.raft_group("etcd"), samples=300)
     [best] = [choice for choice in tried if choice.chosen]
     assert 0.045 <= best.heartbeat <= 0.135
@@ -309,7 +309,7 @@ def test_chosen_timers_are_fast_and_follow_etcd_guide() -> None:
 
 def test_stretch_changes_only_requested_links() -> None:
     cluster = reference()
-    far = stretched(cluster, masters=0.09, workers=0.02)
+    far = stretch_topology(cluster, masters=0.09, workers=0.02)
     between = far.link_between("master-1", "master-2")
     uplink = far.link_between("worker-1", "master-3")
     assert between is not None and uplink is not None

@@ -7,7 +7,7 @@ import pytest
 from meshlab.model.spec import reference
 from meshlab.planning.explore import Exploration, explore, parse_limits
 from meshlab.planning.explore.formatting import count_rejections, format_recommendation, format_rejections
-from meshlab.planning.report import Answers, answers, capacity_plan
+from meshlab.planning.report import Answers, capacity_plan, compute_answers
 
 MAX_LINE_LENGTH = 200
 """Two terminal lines, or three in a narrow terminal."""
@@ -16,12 +16,12 @@ MAX_LINE_LENGTH = 200
 @pytest.fixture(scope="module")
 def infeasible() -> Exploration:
     constraints = parse_limits(24, 2_300, [], [], [])
-    return explore(reference(), ["masters=3,5", "spare-workers=0,1"], asked=constraints, samples=400)
+    return explore(reference(), ["masters=3,5", "spare-workers=0,1"], limits=constraints, samples=400)
 
 
 @pytest.fixture(scope="module")
 def analysis() -> Answers:
-    return answers(reference(), samples=200)
+    return compute_answers(reference(), samples=200)
 
 
 def test_closest_design_has_fewest_violations(infeasible: Exploration) -> None:
@@ -64,15 +64,15 @@ def test_summary_reports_no_feasible_design(infeasible: Exploration, analysis: A
 
 def test_summary_names_design_with_gain_and_cost(analysis: Answers) -> None:
     exploration = explore(
-        reference(), ["spare-workers=0,1"], asked=parse_limits(12, None, [], [], []), samples=400
+        reference(), ["spare-workers=0,1"], limits=parse_limits(12, None, [], [], []), samples=400
     )
-    comparison = exploration.recommendation.buys
+    comparison = exploration.recommendation.comparison
     assert comparison is not None
     mark, line = build_summary_table(analysis, exploration)["Which design?"]
     assert mark == "▲ another"
     assert line.startswith("One spare worker (spare-workers=1), out of 2 designs: 121 min (")
     assert f"solana, ethereum, tron, for {comparison.costs.mid:+,.0f} USD per month" in line
-    stay = explore(reference(), ["masters=3,5"], asked=parse_limits(12, None, [], [], []), samples=400)
+    stay = explore(reference(), ["masters=3,5"], limits=parse_limits(12, None, [], [], []), samples=400)
     assert build_summary_table(analysis, stay)["Which design?"][0] == "● as it is"
 
 

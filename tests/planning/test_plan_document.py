@@ -18,10 +18,10 @@ from meshlab.planning.report import (
     Answers,
     Report,
     Sentence,
-    Signed,
+    Signature,
     Table,
-    answers,
     capacity_plan,
+    compute_answers,
     html,
     markdown,
 )
@@ -36,18 +36,21 @@ from meshlab.views.plots.plan_files import write_plans
 
 @pytest.fixture(scope="module")
 def analysis() -> Answers:
-    return answers(reference(), samples=300)
+    return compute_answers(reference(), samples=300)
 
 
 @pytest.fixture(scope="module")
 def exploration() -> Exploration:
-    return explore(reference(), ["spare-workers=0,1"], asked=Limits(horizon=12), samples=300)
+    return explore(reference(), ["spare-workers=0,1"], limits=Limits(horizon=12), samples=300)
 
 
 @pytest.fixture(scope="module")
 def plan(analysis: Answers, exploration: Exploration) -> Report:
     return capacity_plan(
-        analysis, design="reference.yaml", exploration=exploration, signed=Signed(date(2026, 3, 5), "A. Ng")
+        analysis,
+        design="reference.yaml",
+        exploration=exploration,
+        signed=Signature(date(2026, 3, 5), "A. Ng"),
     )
 
 
@@ -55,7 +58,7 @@ def test_header_has_date_author_and_version(plan: Report, analysis: Answers) -> 
     line = "5 March 2026, prepared by A. Ng with meshlab "
     assert line in html(plan) and line.replace(".", "\\.").replace("\\.", ".") in markdown(plan)
     assert "Prepared with meshlab " in html(capacity_plan(analysis))
-    assert "<b>" not in html(capacity_plan(analysis, signed=Signed(date(2026, 3, 5), "<b>")))
+    assert "<b>" not in html(capacity_plan(analysis, signed=Signature(date(2026, 3, 5), "<b>")))
 
 
 def test_summary_leads_with_fix_gain_and_cost(
@@ -67,7 +70,7 @@ def test_summary_leads_with_fix_gain_and_cost(
     assert f"{analysis.sizing.fix.description} ({analysis.sizing.fix.price})" in to_plain_text(fix.line)
     [row] = [row for row in plan.sections[1].blocks[0].rows if "spare-workers=1" in to_plain_text(row[1])]
     assert "121 min" in to_plain_text(row[2])
-    assert to_plain_text(row[3]) == f"{exploration.recommendation.buys.costs.mid:+,.0f}"
+    assert to_plain_text(row[3]) == f"{exploration.recommendation.comparison.costs.mid:+,.0f}"
 
 
 def test_changes_list_fix_then_design_then_risks(plan: Report, analysis: Answers) -> None:
@@ -85,7 +88,7 @@ def test_changes_list_fix_then_design_then_risks(plan: Report, analysis: Answers
 
 def test_compared_design_becomes_priced_proposal(analysis: Answers) -> None:
     larger = replace(reference().machine("worker-1"), memory=768 * 2.0**30)
-    other = answers(reference().with_component(larger), samples=300)
+    other = compute_answers(reference().with_component(larger), samples=300)
     plan = capacity_plan(replace(analysis, changed={"more memory": other}))
     [table] = [block for block in plan.sections[1].blocks if isinstance(block, Table)]
     rows = {to_plain_text(row[1]): [to_plain_text(cell) for cell in row[2:]] for row in table.rows}

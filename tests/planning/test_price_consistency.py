@@ -62,7 +62,7 @@ def test_all_commands_report_same_price(tmp_path: Path) -> None:
 @pytest.fixture(scope="module")
 def with_switch() -> Exploration:
     return explore(
-        reference(), ["tor=shared,own", "spare-workers=0,1"], asked=Limits(horizon=12), samples=400
+        reference(), ["tor=shared,own", "spare-workers=0,1"], limits=Limits(horizon=12), samples=400
     )
 
 
@@ -81,7 +81,7 @@ def test_current_design_matches_standalone_models(with_switch: Exploration) -> N
 
 
 def test_difference_is_added_to_baseline_cost(with_switch: Exploration) -> None:
-    comparison = with_switch.recommendation.buys
+    comparison = with_switch.recommendation.comparison
     assert comparison is not None and with_switch.recommendation.design == "spare-workers=1, tor=shared"
     chosen = with_switch[with_switch.recommendation.design]
     base = with_switch.base
@@ -105,8 +105,8 @@ def test_refined_baseline_cost_is_explained(with_switch: Exploration) -> None:
 
 
 def test_refined_baseline_is_never_recommended(with_switch: Exploration) -> None:
-    assert with_switch.recommendation.against == "tor=shared"
+    assert with_switch.recommendation.baseline == "tor=shared"
     assert not any(alternative.design == "today" for alternative in with_switch.recommendation.alternatives)
-    stays = explore(reference(), ["tor=shared,own"], asked=Limits(horizon=12), samples=400)
+    stays = explore(reference(), ["tor=shared,own"], limits=Limits(horizon=12), samples=400)
     assert stays.recommendation.design == "today"
     assert [alternative.differs for alternative in stays.recommendation.alternatives] == ["tor=own"]

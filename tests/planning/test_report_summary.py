@@ -10,7 +10,7 @@ from report_page import find_numbers, parse_page
 
 import meshlab
 from meshlab.planning.capacity import fits
-from meshlab.planning.report import Report, Table, answers, capacity_plan, html, markdown
+from meshlab.planning.report import Report, Table, capacity_plan, compute_answers, html, markdown
 from meshlab.planning.report.answers import MAX_DRAWN_MACHINES
 from meshlab.planning.report.captions import find_table
 from meshlab.planning.report.chapters import tables
@@ -34,7 +34,7 @@ def make_lab(replicas: int, workers: int = 3) -> meshlab.Cluster:
 
 
 def build_plan(cluster: meshlab.Cluster) -> Report:
-    return capacity_plan(answers(cluster, samples=SAMPLES))
+    return capacity_plan(compute_answers(cluster, samples=SAMPLES))
 
 
 @pytest.fixture(scope="module")
@@ -90,7 +90,7 @@ def test_findings_about_missing_input_are_only_in_the_last_section(full_plan: Re
 
 def test_risks_are_ranked_by_consequence_and_not_by_rule_name() -> None:
     cluster = meshlab.reference().update("master-1", not_ready=True)
-    risks = rank_risks(answers(cluster, samples=SAMPLES), Sources(cluster, "reference"))
+    risks = rank_risks(compute_answers(cluster, samples=SAMPLES), Sources(cluster, "reference"))
     ranks = [risk.consequence.rank for risk in risks]
     assert ranks == sorted(ranks) and len(set(ranks)) > 3
     assert risks[0].consequence is Consequence.BROKEN and "master-1" in to_plain_text(risks[0].problem)
@@ -124,7 +124,7 @@ def test_pages_show_code_spans_and_no_blockchain_wording(full_plan: Report) -> N
 
 
 def test_text_in_backticks_stays_text() -> None:
-    plan = capacity_plan(answers(make_lab(2), samples=SAMPLES), design="`<img src=x>|`.yaml")
+    plan = capacity_plan(compute_answers(make_lab(2), samples=SAMPLES), design="`<img src=x>|`.yaml")
     assert "<img src=x>" not in html(plan) and "<img src=x>" not in markdown(plan)
 
 
@@ -151,7 +151,7 @@ def test_long_tables_say_what_they_leave_out_and_cells_stay_short() -> None:
 
 
 def test_the_plan_of_a_large_cluster_says_that_it_has_no_figures() -> None:
-    small = answers(make_lab(2), samples=SAMPLES)
+    small = compute_answers(make_lab(2), samples=SAMPLES)
     large = replace(small, topology=make_lab(2, workers=MAX_DRAWN_MACHINES))
     assert get_figure_factories(small) and not get_figure_factories(large)
     subtitles = [to_plain_text(capacity_plan(results).subtitle) for results in (small, large)]
@@ -161,12 +161,12 @@ def test_the_plan_of_a_large_cluster_says_that_it_has_no_figures() -> None:
 def test_the_report_and_the_search_agree_on_the_downtime() -> None:
     cluster = make_lab(4)
     today = cluster.explore(masters=[3, 5], samples=SAMPLES).exploration.today
-    assert answers(cluster, samples=SAMPLES).downtime_minutes == pytest.approx(today.downtime_minutes)
+    assert compute_answers(cluster, samples=SAMPLES).downtime_minutes == pytest.approx(today.downtime_minutes)
 
 
 def test_failed_requests_are_a_risk_and_a_failed_verdict() -> None:
     cluster = meshlab.reference().update("us-east-1--dc-1", loss="90%")
-    results = answers(cluster, samples=SAMPLES)
+    results = compute_answers(cluster, samples=SAMPLES)
     failing = {request.request for request in results.requests if request.failing >= 0.01}
     assert "kubelet-api" in failing and "etcd-put" not in failing
     plan = capacity_plan(results)

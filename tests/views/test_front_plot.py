@@ -12,7 +12,7 @@ from meshlab.views.plots.pareto_front import plot_pareto_front
 
 def test_designs_are_plotted_at_cost_and_downtime() -> None:
     exploration = explore(
-        reference(), ["spare-workers=0,1", "chain-replicas=1,2"], asked=Limits(horizon=12), samples=400
+        reference(), ["spare-workers=0,1", "chain-replicas=1,2"], limits=Limits(horizon=12), samples=400
     )
     (ax,) = plot_pareto_front(exploration).axes
     drawn = {tuple(np.round(point, 3)) for item in ax.collections for point in item.get_offsets()}

@@ -15,7 +15,7 @@ from meshlab.model.errors import InputError
 from meshlab.model.spec import reference
 from meshlab.planning.latency import latency
 from meshlab.planning.progress import Progress
-from meshlab.planning.report import Answers, answers
+from meshlab.planning.report import Answers, compute_answers
 from meshlab.planning.report.document import to_plain_text
 from meshlab.planning.report.formatting import money, years
 from meshlab.views.interval_bar import render_interval_bar
@@ -36,7 +36,7 @@ def cluster() -> Topology:
 
 @pytest.fixture(scope="module")
 def plan_results(cluster: Topology) -> Answers:
-    return answers(cluster, samples=300)
+    return compute_answers(cluster, samples=300)
 
 
 @pytest.fixture(autouse=True)

@@ -59,17 +59,17 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
     """Return a (status symbol, sentence) pair for each result."""
     capacity = summarise_capacity(result.fits, result.resources)
     statements = [(GOOD_SYMBOL, "All workloads fit today")]
-    if capacity.short:
-        statements = [(BAD_SYMBOL, f"Insufficient capacity: {_join_problems(capacity.short)}")]
+    if capacity.shortages:
+        statements = [(BAD_SYMBOL, f"Insufficient capacity: {_join_problems(capacity.shortages)}")]
     elif capacity.unknown:
         statements = []
     if headroom := result.headroom:
-        if headroom.status == "lost" and not capacity.short:
+        if headroom.status == "lost" and not capacity.shortages:
             statements = []  # that the pods fit without a loss would read as a contradiction
         symbol = {"lost": BAD_SYMBOL, "ends": BAD_SYMBOL, "unknown": WARNING_SYMBOL}.get(
             headroom.status, GOOD_SYMBOL
         )
-        statements.insert(bool(capacity.short), (symbol, headroom.answer))
+        statements.insert(bool(capacity.shortages), (symbol, headroom.answer))
     if result.first is not None:
         statements.append(_describe_exhaustion(result, result.first))
     saturated = [
@@ -96,7 +96,7 @@ def build_statements(result: WhatIfResult) -> list[tuple[str, str]]:
         statements.append((WARNING_SYMBOL, f"{price}. Excludes: {'; '.join(result.total.missing)}"))
     else:
         statements.append((GOOD_SYMBOL, price))
-    if capacity.unknown and not capacity.short:  # after the known problems of the same severity
+    if capacity.unknown and not capacity.shortages:  # after the known problems of the same severity
         statements.append((WARNING_SYMBOL, f"Not checked: {_join_problems(capacity.unknown)}"))
     return statements
 

@@ -71,7 +71,9 @@ def test_cost_command_names_unpriced_items(unpriced_cluster: Topology, tmp_path:
 
 
 def test_design_adding_unpriced_items_is_rejected(unpriced_cluster: Topology) -> None:
-    result = explore(unpriced_cluster, ["masters=3,5"], asked=Limits(budget=5_000), samples=200, worlds=200)
+    result = explore(
+        unpriced_cluster, ["masters=3,5"], limits=Limits(budget=5_000), samples=200, baseline_samples=200
+    )
     [larger] = [candidate for candidate in result.designs if candidate.design.name == "masters=5"]
     assert larger.rejected is not None and larger.rejected.constraint == "price"
     assert larger.rejected.value - larger.rejected.limit == 2 and MISSING in larger.rejected.reason
@@ -110,7 +112,7 @@ def test_unlisted_region_falls_back_with_note() -> None:
     mumbai = cluster.with_component(replace(cluster["us-east-1"], region="ap-south-1"))  # type: ignore[call-arg]
     note = "no ap-south-1 prices for gp3, m6i.xlarge; using us-east-1 list prices"
     assert describe_price_fallbacks(mumbai) == (note,)
-    assert note in format_price_notes(explore(mumbai, ["masters=3,5"], samples=200, worlds=200))
+    assert note in format_price_notes(explore(mumbai, ["masters=3,5"], samples=200, baseline_samples=200))
 
 
 def test_other_cloud_does_not_use_aws_prices() -> None:

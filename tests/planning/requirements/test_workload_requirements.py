@@ -108,7 +108,7 @@ def test_io2_iops_are_unknown_unless_specified() -> None:
     unspecified = cluster.with_component(replace(cluster.machine("master-1"), disks=disks))
     assert find_fit(unspecified, "master-1", "IOPS of xvda").unknown == "IOPS of xvda; set `iops` in the spec"
     summary = summarise_capacity(fits(unspecified, DAY), ())
-    assert not summary.short and "unknown" in summary.verdict
+    assert not summary.shortages and "unknown" in summary.verdict
 
 
 def test_everything_fits_requires_complete_inputs() -> None:
@@ -119,7 +119,7 @@ def test_everything_fits_requires_complete_inputs() -> None:
     )
     grafana = Application(name="grafana", machines=("worker-2",))
     summary = summarise_capacity(fits(cluster.with_component(grafana), DAY), ())
-    assert not summary.short and "unknown" in summary.verdict
+    assert not summary.shortages and "unknown" in summary.verdict
     assert summary.unknown == (
         "worker-2: cores used by grafana; set `cores` in the spec",
         "worker-2: memory used by grafana; set `memory` in the spec",

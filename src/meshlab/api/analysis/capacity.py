@@ -128,7 +128,7 @@ class Capacity(Result):
     @property
     def fits(self) -> bool | None:
         """Whether everything in the spec fits today; None if that depends on unknown or assumed sizes."""
-        if self._fit_summary.short:
+        if self._fit_summary.shortages:
             return False
         return None if self._fit_summary.unknown else True
 
@@ -155,7 +155,7 @@ class Capacity(Result):
             if runout.p50 < headroom.days or headroom.days == math.inf:
                 findings.append((runout.p50 if is_within_horizon else math.inf, sentence))
         sentences = [sentence for _, sentence in sorted(findings, key=lambda finding: finding[0])]
-        if not self._fit_summary.short and headroom.status != "lost":
+        if not self._fit_summary.shortages and headroom.status != "lost":
             reason = "the import is incomplete" if self.coverage.missing else "some sizes are not specified"
             sentences.append(
                 "Everything in the spec fits today" if self.fits else f"Fit is unknown: {reason}"
@@ -166,7 +166,7 @@ class Capacity(Result):
         """Return what does not fit today, without the Pending pods that are exceptions."""
         excepted = {pods.workload for pods in self.headroom.exceptions if pods.kind != PINNED}
         reasons = {fit.reason for fit in self._fits if fit.machine in excepted}
-        return [text for text in self._fit_summary.short if text not in reasons]
+        return [text for text in self._fit_summary.shortages if text not in reasons]
 
     def _find_first_runout(self) -> Runout | None:
         """Return the resource that runs out first. The measured CPU and memory of nodes are part of the N+1 date."""
@@ -194,7 +194,7 @@ class Capacity(Result):
 
     def _describe_verdict(self) -> str:
         """Return whether everything fits today. That is not claimed beside a lack of N+1 capacity."""
-        if self.headroom.status == "lost" and not self._fit_summary.short:
+        if self.headroom.status == "lost" and not self._fit_summary.shortages:
             return "no N+1 capacity today"
         return self._fit_summary.verdict
 
@@ -270,7 +270,7 @@ class Capacity(Result):
             "headroom": headroom,
             "verdict": self._describe_verdict(),
             "does_not_fit": [asdict(fit) for fit in self._fits if not fit.fits],
-            "shortages": list(self._fit_summary.short),
+            "shortages": list(self._fit_summary.shortages),
             "not_known": list(self._fit_summary.unknown),
             "to_look_at": [
                 *([self.headroom.summary] if at_risk else []),

@@ -63,12 +63,12 @@ def search_designs(
     exploration = explore(
         topology,
         dimension_values,
-        asked=constraints,
+        limits=constraints,
         load=load,
         service=service,
         samples=samples,
         seed=seed,
-        worlds=baseline_samples,
+        baseline_samples=baseline_samples,
         day=day,
         progress=progress,
     )

@@ -12,7 +12,7 @@ from meshlab.api.result import MAX_REPR_LENGTH, Result, Table, build_frame, shor
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress
-from meshlab.planning.report import Signed, answers, capacity_plan, document
+from meshlab.planning.report import Signature, capacity_plan, compute_answers, document
 from meshlab.planning.report.chapters import actions
 from meshlab.planning.report.text import format_summary
 from meshlab.reporting.html import render
@@ -52,7 +52,7 @@ class CapacityReport(Result):
         load: float = 0.0,
         day: date | None = None,
         spec_name: str = "",
-        signature: Signed | None = None,
+        signature: Signature | None = None,
         progress: Progress | None = None,
     ) -> None:
         samples, seed = arguments.check_sampling(samples, seed)
@@ -67,7 +67,7 @@ class CapacityReport(Result):
         self.pages: tuple[WrittenPlan, ...] = ()
         with NotebookProgressBar("Computing the capacity plan") as bar:
             progress = progress or bar.update
-            results = answers(
+            results = compute_answers(
                 topology,
                 horizon=horizon,
                 growth=growth,

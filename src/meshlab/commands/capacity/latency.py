@@ -75,7 +75,7 @@ def latency(
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
     from meshlab.api.analysis.latency import Latencies, ScenarioLatency, build_options, resolve_request
     from meshlab.api.analysis.simulation import build_scenario
-    from meshlab.planning.latency import REQUESTS, choices, stretched, tunnel_cost
+    from meshlab.planning.latency import REQUESTS, choices, stretch_topology, tunnel_cost
 
     _check_plot_file(plot)
     original_topology = load_topology(spec)
@@ -83,7 +83,7 @@ def latency(
         "masters": _parse_round_trip("--control-plane-rtt", stretch),
         "workers": _parse_round_trip("--worker-rtt", away),
     }
-    topology = stretched(original_topology, **round_trips_s)
+    topology = stretch_topology(original_topology, **round_trips_s)
     failed_names = _split_names(without)
     endpoints = _split_names(between)
     if between and (len(endpoints) != 2 or request):
@@ -201,10 +201,10 @@ def _parse_round_trip(option: str, text: str) -> float:
 
 
 def _evaluate_timers(topology: Topology, group: RaftGroup, candidates: tuple[Choice, ...]) -> dict[str, Any]:
-    from meshlab.planning.latency import advised, timers
+    from meshlab.planning.latency import recommend_timers, timers
 
     current = timers(topology, group, group.heartbeat, group.election)
-    recommended = timers(topology, group, *advised(topology, group))
+    recommended = timers(topology, group, *recommend_timers(topology, group))
     return {
         "group": group.name,
         "now": current.to_dict(),

@@ -64,7 +64,7 @@ def report(
     from meshlab.api import arguments
     from meshlab.api.analysis.report import CapacityReport
     from meshlab.planning.reference_date import parse_date_option
-    from meshlab.planning.report import Signed
+    from meshlab.planning.report import Signature
     from meshlab.planning.report.text import format_summary
     from meshlab.views.plots.plan_files import check_output
 
@@ -117,7 +117,7 @@ def report(
             load=load,
             day=parse_date_option("--on", on),
             spec_name=spec.name,
-            signature=Signed(date.today(), author),
+            signature=Signature(date.today(), author),
             progress=progress,
         )
     [written_plan] = result.pages

@@ -303,7 +303,11 @@ def find_responders(
     """Return the people to page. `groups` is the Raft group advice from `advise_on_condition`."""
     impaired = sorted({name for name, state in condition.all_states if state != "sealed"})
     return list_escalations(
-        topology, groups, down=condition.down, sealed=condition.get_components_in("sealed"), unwell=impaired
+        topology,
+        groups,
+        down=condition.down,
+        sealed=condition.get_components_in("sealed"),
+        unhealthy=impaired,
     )
 
 

@@ -33,7 +33,7 @@ def list_escalations(
     *,
     down: Collection[str] = (),
     sealed: Collection[str] = (),
-    unwell: Collection[str] = (),
+    unhealthy: Collection[str] = (),
 ) -> tuple[Escalation, ...]:
     """Return one escalation per responder that is needed.
 
@@ -41,12 +41,12 @@ def list_escalations(
     ----------
     sealed
         Machines whose Vault pod is sealed.
-    unwell
+    unhealthy
         Components that are running but unhealthy for another reason.
     """
     groups = tuple(groups)
     responders = [(_find_responsible_role(topology, name), f"{name} is down", [name]) for name in down]
-    responders += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
+    responders += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unhealthy]
     for advice in groups:
         responders += _list_group_responders(topology, advice, sealed)
     reasons_by_role: dict[str, dict[str, None]] = {}

@@ -16,19 +16,19 @@ _FIT_RESOURCE_NAMES = {"disk space": "storage"}
 class CapacitySummary:
     """The result of the capacity checks, as sentences for the user.
 
-    ``short`` describes resources that are insufficient. ``unknown`` describes missing inputs. ``scarce``
+    ``shortages`` describes resources that are insufficient. ``unknown`` describes missing inputs. ``scarce``
     describes resources that meet the minimum but not the recommended amount.
     """
 
-    short: tuple[str, ...]
+    shortages: tuple[str, ...]
     unknown: tuple[str, ...]
     scarce: tuple[str, ...]
 
     @property
     def verdict(self) -> str:
         """The overall result. It is "everything fits" only if no input is unknown."""
-        if self.short:
-            return f"does not fit: {'; '.join(self.short)}"
+        if self.shortages:
+            return f"does not fit: {'; '.join(self.shortages)}"
         return "no shortfall found, but some sizing inputs are unknown" if self.unknown else "everything fits"
 
 

@@ -148,14 +148,14 @@ class Exploration:
 
 def explore(
     topology: Topology,
-    varied: Iterable[str] = (),
+    dimension_values: Iterable[str] = (),
     *,
-    asked: Limits | None = None,
+    limits: Limits | None = None,
     load: float = 0.0,
     service: str = "",
     samples: int = 4_000,
     seed: int = 0,
-    worlds: int = DEFAULT_SAMPLE_COUNT,
+    baseline_samples: int = DEFAULT_SAMPLE_COUNT,
     day: date | None = None,
     progress: Progress | None = None,
 ) -> Exploration:
@@ -163,10 +163,10 @@ def explore(
 
     Parameters
     ----------
-    varied
+    dimension_values
         ``NAME=VALUE,VALUE`` arguments. By default, all applicable dimensions, the N+1 fix and one for a resource that
         runs out; fewer in a large cluster.
-    asked
+    limits
         Constraints that every design must meet; :class:`Limits` has the defaults.
     load
         Requests per second at which p99 latency is measured, one request type at a time; 0 means idle.
@@ -175,7 +175,7 @@ def explore(
         Compare only this service's downtime, instead of that of all services.
     samples, seed
         Sample count and seed for comparing latency, growth and prices.
-    worlds
+    baseline_samples
         Sample count for the current design's results, to which differences are added. The default matches the plan.
     day
         Date to which data sizes are projected (default: today).
@@ -198,7 +198,7 @@ def explore(
     >>> [candidate.design.name for candidate in exploration.designs]
     ['today', 'spare-workers=1']
     """
-    asked = asked or Limits()
+    limits = limits or Limits()
     if not 0 <= load < float("inf"):
         raise InputError.single(
             "--load",
@@ -212,19 +212,19 @@ def explore(
         message = f"cannot compare designs: {unreachable_machines[0]} cannot reach any control-plane node"
         raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
-    arguments = tuple(varied)
+    arguments = tuple(dimension_values)
     search = DefaultSearch(select_dimensions(topology, arguments), ()) if arguments else None
     preparation = report_as_preparation(progress)
     preparation(0, 1, "measuring the current design")
     measurer = DesignMeasurer(samples, seed, load, day, topology)
     coarse_metrics = measurer(topology)
-    precise_metrics = DesignMeasurer(worlds, seed, load, day, topology).measure_with_all_clients(
+    precise_metrics = DesignMeasurer(baseline_samples, seed, load, day, topology).measure_with_all_clients(
         topology, coarse_metrics.downtime
     )
-    _validate_latency_limits(precise_metrics, asked)
-    horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
+    _validate_latency_limits(precise_metrics, limits)
+    horizon = round(limits.horizon * DAYS_PER_MONTH * 86_400)
     sizing = size_workers(topology, horizon=horizon, day=day, seed=seed, progress=preparation)
-    search = search or plan_default_search(topology, precise_metrics, asked, sizing.options, measurer)
+    search = search or plan_default_search(topology, precise_metrics, limits, sizing.options, measurer)
     preparation(0, 1, "generating the designs")
     designs = generate_designs(topology, search.choices, explicit=bool(arguments), fixes=sizing.options)
     allowed_metrics = _allow_unpriced_fixes(topology, precise_metrics, sizing.options, measurer)
@@ -242,10 +242,10 @@ def explore(
             **count_unbilled_capacity(topology, design.topology, measurer.price_sampler),
         }
         design_metrics.append(replace(metrics, unpriced=unpriced))
-        _validate_latency_limits(design_metrics[-1], asked)
+        _validate_latency_limits(design_metrics[-1], limits)
         violations.append(
             (
-                *find_violations(design.topology, design_metrics[-1], asked, allowed_metrics, day),
+                *find_violations(design.topology, design_metrics[-1], limits, allowed_metrics, day),
                 *sizing.find_violations(design.topology),
             )
         )
@@ -268,15 +268,15 @@ def explore(
             designs, design_metrics, violations, front, dominated_by, strict=True
         )
     )
-    recommendation = recommend(designs, design_metrics, violations, front, services, asked)
+    recommendation = recommend(designs, design_metrics, violations, front, services, limits)
     method = (
         f"exact availability; {samples} samples of latency, growth and prices shared by all designs, seed {seed}; "
-        f"differences are added to the current design's results from {worlds} samples"
+        f"differences are added to the current design's results from {baseline_samples} samples"
     )
     if load:
         method += f"; p99 at {load:g} requests per second, one request type at a time"
     return Exploration(
-        evaluated_designs, services, asked, recommendation, method, load, sizing, search.omitted
+        evaluated_designs, services, limits, recommendation, method, load, sizing, search.omitted
     )
 
 

@@ -185,11 +185,11 @@ def format_n_plus_one(exploration: Exploration) -> list[str]:
 
 def format_recommendation(recommendation: Recommendation) -> list[str]:
     """Return lines with the recommended design, its benefits and cost, the alternatives and the selection rule."""
-    if recommendation.design is None or recommendation.buys is None:
+    if recommendation.design is None or recommendation.comparison is None:
         return [f"recommended: none, {recommendation.why}", *_format_closest(recommendation)]
     lines = [f"recommended: {recommendation.design}, because {recommendation.why}"]
     if recommendation.design != CURRENT_DESIGN_NAME:
-        lines += [f"  {line}" for line in _format_comparison(recommendation.buys)]
+        lines += [f"  {line}" for line in _format_comparison(recommendation.comparison)]
     lines += [
         f"  alternative {alternative.differs}: {alternative.why}"
         for alternative in recommendation.alternatives
@@ -206,15 +206,15 @@ def _format_comparison(comparison: DesignComparison) -> list[str]:
     ]
     if len(lines) > 8:
         lines = [
-            f"downtime per year, summed over {len(lines)} services: {_format_saved_minutes(comparison.saved_in_all)}"
+            f"downtime per year, summed over {len(lines)} services: {_format_saved_minutes(comparison.total_saved)}"
         ]
     lines += [
         f"{kind} p99: {change.mid * 1e3:+.1f} ms (95 %: {change.low * 1e3:+.1f} to {change.high * 1e3:+.1f})"
-        for kind, change in comparison.quicker.items()
+        for kind, change in comparison.p99_change_s.items()
         if change.low > 0 or change.high < 0
     ]
-    if abs(comparison.longer.mid) >= 0.5:
-        lines.append(f"time until a resource runs out: {comparison.longer.mid:+.0f} months")
+    if abs(comparison.months_gained.mid) >= 0.5:
+        lines.append(f"time until a resource runs out: {comparison.months_gained.mid:+.0f} months")
     costs = comparison.costs
     if comparison.fully_priced:
         lines.append(
@@ -226,13 +226,16 @@ def _format_comparison(comparison: DesignComparison) -> list[str]:
         )
     else:
         lines.append("the extra cost is unknown, because the change includes unpriced items")
-    if abs(comparison.saved_in_all.mid) < 0.05:
+    if abs(comparison.total_saved.mid) < 0.05:
         return [*lines, "same downtime as the current design"]
     if comparison.per_dollar is not None:
         lines.append(
             f"saves {comparison.per_dollar:.2g} minutes of downtime per year for each extra USD per month"
         )
-    return [*lines, f"less downtime than the current design in {comparison.sure:.0%} of samples"]
+    return [
+        *lines,
+        f"less downtime than the current design in {comparison.improvement_probability:.0%} of samples",
+    ]
 
 
 def _format_closest(recommendation: Recommendation) -> list[str]:

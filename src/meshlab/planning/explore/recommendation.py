@@ -34,13 +34,13 @@ class DesignComparison:
 
     Attributes
     ----------
-    saved, saved_in_all
+    saved, total_saved
         Downtime saved in minutes per year, by service and in total.
-    sure
+    improvement_probability
         The fraction of samples in which total downtime is lower.
-    quicker
+    p99_change_s
         The change in p99 latency in seconds, by request type. Positive values are slower.
-    longer
+    months_gained
         Additional months until the first resource runs out.
     costs
         Additional USD per month.
@@ -48,10 +48,10 @@ class DesignComparison:
 
     design: str
     saved: dict[str, Estimate]
-    saved_in_all: Estimate
-    sure: float
-    quicker: dict[str, Estimate]
-    longer: Estimate
+    total_saved: Estimate
+    improvement_probability: float
+    p99_change_s: dict[str, Estimate]
+    months_gained: Estimate
     costs: Estimate
     fully_priced: bool = True
     """Whether both designs have the same unpriced items, so that `costs` is the complete difference."""
@@ -61,7 +61,7 @@ class DesignComparison:
     @property
     def per_dollar(self) -> float | None:
         """Minutes of downtime saved per year for each extra USD per month; None without a known extra cost."""
-        return self.saved_in_all.mid / self.costs.mid if self.costs.mid > 0 and self.fully_priced else None
+        return self.total_saved.mid / self.costs.mid if self.costs.mid > 0 and self.fully_priced else None
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -69,10 +69,12 @@ class DesignComparison:
             "less_downtime_min_per_year": {
                 name: _estimate_to_dict(estimate) for name, estimate in self.saved.items()
             },
-            "less_downtime_of_all_min_per_year": _estimate_to_dict(self.saved_in_all),
-            "sure": self.sure,
-            "p99_change_s": {name: _estimate_to_dict(estimate) for name, estimate in self.quicker.items()},
-            "later_exhausted_months": _estimate_to_dict(self.longer),
+            "less_downtime_of_all_min_per_year": _estimate_to_dict(self.total_saved),
+            "sure": self.improvement_probability,
+            "p99_change_s": {
+                name: _estimate_to_dict(estimate) for name, estimate in self.p99_change_s.items()
+            },
+            "later_exhausted_months": _estimate_to_dict(self.months_gained),
             "costs_more_per_month": _estimate_to_dict(self.costs),
             "fully_priced": self.fully_priced,
             "cost_is_lower_bound": self.cost_is_lower_bound,
@@ -102,28 +104,28 @@ class ClosestDesign:
 class Recommendation:
     """The recommended design, the reason (`why`) and the alternatives.
 
-    ``buys`` compares the design with the baseline named in ``against``. If every design is rejected, ``design``
+    ``comparison`` compares the design with the one named in ``baseline``. If every design is rejected, ``design``
     is None and ``nearest`` is the design with the fewest and smallest violations.
     """
 
     design: str | None
     why: str
-    buys: DesignComparison | None
+    comparison: DesignComparison | None
     alternatives: tuple[Alternative, ...]
     rule: str
     """The selection rule, as text for the user."""
     nearest: ClosestDesign | None = None
-    against: str = CURRENT_DESIGN_NAME
+    baseline: str = CURRENT_DESIGN_NAME
 
     def to_dict(self) -> dict[str, Any]:
         return {
             "design": self.design,
             "why": self.why,
-            "buys": self.buys.to_dict() if self.buys else None,
+            "buys": self.comparison.to_dict() if self.comparison else None,
             "alternatives": [asdict(alternative) for alternative in self.alternatives],
             "rule": self.rule,
             "nearest": asdict(self.nearest) if self.nearest else None,
-            "against": self.against,
+            "against": self.baseline,
         }
 
 
@@ -256,7 +258,7 @@ def recommend(
             regression_free_indices or feasible_indices,
             key=lambda index: (
                 round(design_metrics[index].cost_mid),
-                -comparisons[index].saved_in_all.mid,
+                -comparisons[index].total_saved.mid,
                 index,
             ),
         )
@@ -275,14 +277,14 @@ def recommend(
             for index in feasible_indices
             if index != current_index
             and front[index]
-            and comparisons[index].sure >= MIN_IMPROVEMENT_PROBABILITY
-            and comparisons[index].saved_in_all.mid >= MIN_SAVED_MINUTES
+            and comparisons[index].improvement_probability >= MIN_IMPROVEMENT_PROBABILITY
+            and comparisons[index].total_saved.mid >= MIN_SAVED_MINUTES
             and not regressions[index]
         ]
         free_improvements = [index for index in improvements if comparisons[index].costs.mid <= 0]
         if free_improvements:
             chosen_index = max(
-                free_improvements, key=lambda index: (comparisons[index].saved_in_all.mid, -index)
+                free_improvements, key=lambda index: (comparisons[index].total_saved.mid, -index)
             )
             reason = "it reduces downtime at no extra cost and without regressions"
         elif improvements:
@@ -309,7 +311,7 @@ def recommend(
         comparisons[chosen_index],
         alternatives,
         rule,
-        against=designs[baseline_index].name,
+        baseline=designs[baseline_index].name,
     )
 
 
@@ -400,7 +402,7 @@ def _list_alternatives(
                 Alternative(design.name, differing_choices[0], f"rejected by {rejection.constraint}")
             )
             continue
-        minutes = comparisons[index].saved_in_all.mid - comparisons[chosen_index].saved_in_all.mid
+        minutes = comparisons[index].total_saved.mid - comparisons[chosen_index].total_saved.mid
         dollars = design_metrics[index].cost_mid - design_metrics[chosen_index].cost_mid
         reason = f"{_format_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
         if abs(minutes) < 1e-6:
@@ -416,9 +418,12 @@ def _list_alternatives(
         if regressions[index]:
             reason += f"; {regressions[index]}"
         elif (
-            comparisons[index].saved_in_all.mid > 0 and comparisons[index].sure < MIN_IMPROVEMENT_PROBABILITY
+            comparisons[index].total_saved.mid > 0
+            and comparisons[index].improvement_probability < MIN_IMPROVEMENT_PROBABILITY
         ):
-            reason += f"; reduces downtime in only {comparisons[index].sure:.0%} of samples"
+            reason += (
+                f"; reduces downtime in only {comparisons[index].improvement_probability:.0%} of samples"
+            )
         alternatives.append(Alternative(design.name, differing_choices[0], reason))
     return tuple(alternatives)
 

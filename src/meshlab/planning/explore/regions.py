@@ -9,7 +9,7 @@ from meshlab.model import Distribution, InputError, Link, Reliability, Site, Top
 from meshlab.model.parsing.table import TableRow, read_table
 from meshlab.model.spec import data_file
 from meshlab.planning.explore.control_plane import spread_over_zones
-from meshlab.planning.latency.timers import advised
+from meshlab.planning.latency.timers import recommend_timers
 
 YEAR_S = 31_557_600.0
 
@@ -91,7 +91,7 @@ def spread_over_regions(topology: Topology) -> Topology:
                 )
     for group in variant.raft_groups:
         if group.engine == "etcd":
-            heartbeat, election = advised(variant, group)
+            heartbeat, election = recommend_timers(variant, group)
             variant = variant.with_component(replace(group, heartbeat=heartbeat, election=election))
     return variant
 

@@ -18,8 +18,8 @@ from meshlab.planning.latency.hops import Hop, Latency, Quantile, Share
 from meshlab.planning.latency.questions import round_trip, trace_request
 from meshlab.planning.latency.requests import REQUESTS, NoSuchRequest
 from meshlab.planning.latency.state import SettledState
-from meshlab.planning.latency.stretch import stretched
-from meshlab.planning.latency.timers import Timers, advised, timers
+from meshlab.planning.latency.stretch import stretch_topology
+from meshlab.planning.latency.timers import Timers, recommend_timers, timers
 from meshlab.planning.latency.trace import RequestOptions
 from meshlab.planning.latency.tunnel import TunnelCost, tunnel_cost
 from meshlab.planning.sampling import DEFAULT_SAMPLE_COUNT
@@ -35,15 +35,15 @@ __all__ = [
     "Share",
     "Timers",
     "TunnelCost",
-    "advised",
     "all_pairs",
     "choices",
     "commit_latency",
     "latency",
+    "recommend_timers",
     "relays",
     "request_latencies",
     "round_trip",
-    "stretched",
+    "stretch_topology",
     "timers",
     "tunnel_cost",
 ]

@@ -96,7 +96,7 @@ def _load_kernels() -> tuple[Any, Any, Any]:
     return update_diagonal, update_cross, update_remaining
 
 
-def relays(direct: Matrix, quickest: Matrix, a: int, b: int) -> tuple[int, ...]:
+def relays(direct: Matrix, shortest: Matrix, a: int, b: int) -> tuple[int, ...]:
     """Return the relays on the shortest path from a to b; none if that is the direct path.
 
     Raises
@@ -106,15 +106,15 @@ def relays(direct: Matrix, quickest: Matrix, a: int, b: int) -> tuple[int, ...]:
     """
     import numpy as np
 
-    if not np.isfinite(quickest[a, b]):
+    if not np.isfinite(shortest[a, b]):
         raise ValueError(f"no network path from {a} to {b}")
     route: list[int] = []
     current = a
     while current != b and len(route) < direct.shape[0]:
         # The sum along the path may differ from the matrix in its last digits.
-        if direct[current, b] <= quickest[current, b] * (1 + 1e-12):
+        if direct[current, b] <= shortest[current, b] * (1 + 1e-12):
             break
-        legs = direct[current] + quickest[:, b]
+        legs = direct[current] + shortest[:, b]
         legs[[a, *route]] = np.inf  # prevents a cycle over links without delay
         current = int(legs.argmin())
         route.append(current)
@@ -128,10 +128,10 @@ def find_relay_routes(conditions: BooleanConditions) -> dict[tuple[str, str], tu
     names, direct = compute_direct_delays(conditions)
     if not names:
         return {}
-    quickest = all_pairs(direct)
-    relayed_pairs = np.argwhere(np.isinf(direct) & np.isfinite(quickest))
+    shortest = all_pairs(direct)
+    relayed_pairs = np.argwhere(np.isinf(direct) & np.isfinite(shortest))
     return {
-        (names[a], names[b]): tuple(names[k] for k in relays(direct, quickest, a, b))
+        (names[a], names[b]): tuple(names[k] for k in relays(direct, shortest, a, b))
         for a, b in relayed_pairs.tolist()
     }
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from meshlab.model import Estimate, RaftGroup, Topology
-from meshlab.planning.latency.timers import advised, timers, worst_round_trip
+from meshlab.planning.latency.timers import recommend_timers, timers, worst_round_trip
 
 HEARTBEATS = (0.05, 0.1, 0.15, 0.2, 0.3, 0.5)
 ELECTIONS = (0.5, 1.0, 1.5, 2.0, 3.0, 5.0)
@@ -52,7 +52,7 @@ def choices(
     from dataclasses import replace
 
     round_trip_s = worst_round_trip(topology, group, 0.5)
-    guide = advised(topology, group)
+    guide = recommend_timers(topology, group)
     pairs = {
         (h, e) for h in HEARTBEATS for e in ELECTIONS if e >= 5 * h and _is_plausible(h, e, round_trip_s)
     }

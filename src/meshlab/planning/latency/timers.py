@@ -42,7 +42,7 @@ def worst_round_trip(topology: Topology, group: RaftGroup, quantile: float = 0.9
     return worst
 
 
-def advised(topology: Topology, group: RaftGroup) -> tuple[float, float]:
+def recommend_timers(topology: Topology, group: RaftGroup) -> tuple[float, float]:
     """Return the heartbeat interval and the election timeout that etcd's tuning guide suggests.
 
     The guide asks for a heartbeat of 0.5 to 1.5 round trips, and an election timeout of at least ten round trips and

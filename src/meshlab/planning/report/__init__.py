@@ -1,13 +1,13 @@
 """The capacity plan: a report in which every number links to its method and sources.
 
-Start with `answers`, which runs the analyses, and `capacity_plan`, which builds the sections in `chapters/`.
+Start with `compute_answers`, which runs the analyses, and `capacity_plan`, which builds the sections in `chapters/`.
 """
 
 from __future__ import annotations
 
-from meshlab.planning.report.answers import STEPS, Answers, answers
+from meshlab.planning.report.answers import STEPS, Answers, compute_answers
 from meshlab.planning.report.build import capacity_plan
-from meshlab.planning.report.chapters.signed import Signed
+from meshlab.planning.report.chapters.signed import Signature
 from meshlab.planning.report.document import Figure, Report, Section, Sentence, Source, Table, numbered
 from meshlab.planning.report.pages import html, markdown
 
@@ -18,11 +18,11 @@ __all__ = [
     "Report",
     "Section",
     "Sentence",
-    "Signed",
+    "Signature",
     "Source",
     "Table",
-    "answers",
     "capacity_plan",
+    "compute_answers",
     "html",
     "markdown",
     "numbered",

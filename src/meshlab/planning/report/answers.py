@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 TWO_YEARS = 730 * 86_400.0
 STEPS = 56
-"""How many times `answers` calls ``tick`` for each design."""
+"""How many times `compute_answers` calls ``tick`` for each design."""
 MAX_DRAWN_MACHINES = 100
 """The figures of a larger cluster could show only a few of its machines and workloads, so its plan has none."""
 _ANALYSIS_COUNT = 9
@@ -87,7 +87,7 @@ class Answers:
         return any(not workload.group for workload in self.topology.workloads)
 
 
-def answers(
+def compute_answers(
     topology: Topology,
     *,
     horizon: float = TWO_YEARS,

@@ -20,25 +20,25 @@ from meshlab.planning.report.chapters import (
 )
 from meshlab.planning.report.chapters.methods import select_methods
 from meshlab.planning.report.chapters.risks import rank_risks
-from meshlab.planning.report.chapters.signed import Signed, format_unsigned_header
+from meshlab.planning.report.chapters.signed import Signature, format_unsigned_header
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Figure, Line, Number, Report, Section, Sentence, numbered
 
 
 def capacity_plan(
-    a: Answers,
+    results: Answers,
     *,
     design: str = "",
     note: str = "",
     exploration: Exploration | None = None,
-    signed: Signed | None = None,
+    signed: Signature | None = None,
 ) -> Report:
     """Return the capacity plan of a design.
 
     Parameters
     ----------
-    a
-        The results of the analyses, from `answers`.
+    results
+        The results of the analyses, from `compute_answers`.
     design
         The name under which the spec is cited, usually its file name. By default, the topology's name.
     note
@@ -48,7 +48,6 @@ def capacity_plan(
     signed
         The date and author for the header.
     """
-    results = a
     sources = Sources(results.topology, design or results.topology.name, results.day)
     risks = rank_risks(results, sources)
     opening = summary.summarise(results, sources, exploration, risks)

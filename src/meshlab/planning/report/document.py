@@ -59,13 +59,13 @@ _QUALITY_BY_TAG = {
 class Source:
     """One input of the plan: its location (a data table row or spec field), value and provenance.
 
-    ``text`` is the provenance as stored; ``told`` is the same with source codes resolved to documents.
+    ``text`` is the provenance as stored; ``resolved_text`` is the same with source codes resolved to documents.
     """
 
     place: str
     value: str
     text: str
-    told: tuple[str | SourceDocument, ...] = ()
+    resolved_text: tuple[str | SourceDocument, ...] = ()
 
     @property
     def tag(self) -> str:

@@ -80,6 +80,6 @@ def _build_document(report: Report) -> blocks.Document:
 def _format_source(number: int, source: Source) -> tuple[Text, ...]:
     origin = tuple(
         part if isinstance(part, str) else Link(", ".join(filter(None, (part.title, part.date))), part.url)
-        for part in source.told or (source.text,)
+        for part in source.resolved_text or (source.text,)
     )
     return (Link(f"S{number}", anchor=f"source{number}"),), source.place, source.value, source.tag, origin

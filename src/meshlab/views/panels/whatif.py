@@ -163,14 +163,14 @@ class WhatIfPanel(Panel):
         InputError
             The folder cannot be written to.
         """
-        from meshlab.planning.report import answers
+        from meshlab.planning.report import compute_answers
         from meshlab.views.plots.plan_files import write_plans
 
         self.folder.mkdir(parents=True, exist_ok=True)
         with self._lock:
             change = self.change
             horizon = self.horizon
-        results = answers(
+        results = compute_answers(
             apply_change(self.topology, change),
             horizon=horizon,
             growth=change.growth,

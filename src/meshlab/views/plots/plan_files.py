@@ -9,7 +9,7 @@ from pathlib import Path
 from meshlab.model.errors import InputError
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress, StepCounter
-from meshlab.planning.report import Answers, Report, Signed, capacity_plan, html, markdown
+from meshlab.planning.report import Answers, Report, Signature, capacity_plan, html, markdown
 from meshlab.reporting.blocks import Number
 
 _SUPPORTED_SUFFIXES = (".html", ".md")
@@ -48,7 +48,7 @@ def write_plan(
     design: str = "",
     note: str = "",
     exploration: Exploration | None = None,
-    signed: Signed | None = None,
+    signed: Signature | None = None,
     progress: Progress | None = None,
 ) -> WrittenPlan:
     """Write a capacity plan in the format given by the file suffix.
@@ -74,7 +74,7 @@ def write_plans(
     design: str = "",
     note: str = "",
     exploration: Exploration | None = None,
-    signed: Signed | None = None,
+    signed: Signature | None = None,
     progress: Progress | None = None,
 ) -> tuple[WrittenPlan, ...]:
     """Like `write_plan`, but write several files and draw the figures only once."""

@@ -98,10 +98,10 @@ def _build_rejections_table(exploration: Exploration, basis: Basis, sources: Sou
 
 def describe_saved_downtime(exploration: Exploration, sources: Sources) -> Line:
     """Say how the recommended design changes the downtime, and of which services."""
-    comparison = exploration.recommendation.buys
-    if comparison is None or abs(comparison.saved_in_all.mid) < 0.01:
+    comparison = exploration.recommendation.comparison
+    if comparison is None or abs(comparison.total_saved.mid) < 0.01:
         return ("no change in downtime",)
-    saved = comparison.saved_in_all
+    saved = comparison.total_saved
     low, high = sorted((abs(saved.low), abs(saved.high)))
     amount = (
         f"{formatting.minutes(abs(saved.mid))} min ({formatting.minutes(low)} to {formatting.minutes(high)})"
@@ -118,7 +118,7 @@ def describe_saved_downtime(exploration: Exploration, sources: Sources) -> Line:
 
 def format_extra_cost(exploration: Exploration) -> str:
     """Format the monthly cost of the recommended design in USD, relative to today; empty if it is unknown."""
-    comparison = exploration.recommendation.buys
+    comparison = exploration.recommendation.comparison
     if comparison is None or not (comparison.fully_priced or comparison.cost_is_lower_bound):
         return ""
     return formatting.format_cost_change(comparison.costs.mid, is_lower_bound=not comparison.fully_priced)

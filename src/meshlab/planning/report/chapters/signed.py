@@ -7,7 +7,7 @@ from datetime import date
 
 
 @dataclass(frozen=True)
-class Signed:
+class Signature:
     """The date of a plan and, optionally, its author."""
 
     day: date
