@@ -60,7 +60,7 @@ def time_sliders(small: bool) -> dict[str, list[tuple[float, float]]]:
         names = ("growth", "months", "load", "distance", "workers")
         for name, slider in zip(names, panel._sliders, strict=True):
             panel.reset()
-            panel.turn(**preset)
+            panel.set_sliders(**preset)
             step_count = round((slider.max - slider.min) / slider.step)
             for k in [step_count] if small else range(step_count + 1):
                 with record_time(timings.setdefault(name, [])):

@@ -646,10 +646,10 @@ def test_heal_reports_result(
 def test_link_partition_can_be_injected(
     cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    panel = BreakPanel(cluster, target, tmp_path / "incident", calm=1.0)
+    panel = BreakPanel(cluster, target, tmp_path / "incident", baseline_s=1.0)
     panel.widget()
     panel._choice.value = next(
-        option for option in panel.blows if option.button_label == "cut us-east-1 - dc-1"
+        option for option in panel.fault_options if option.button_label == "cut us-east-1 - dc-1"
     )
     assert panel._button.description == "Record and cut us-east-1 - dc-1"
     injected: list[dict[str, object]] = []
@@ -675,13 +675,13 @@ def test_fault_is_injected_after_baseline_period(
     monkeypatch.setattr(panel, "_post_fault", lambda body: injected.append(panel._elapsed_s))
 
     def watch(*_: object, baseline_s: float, progress: Any, **__: object) -> None:
-        assert baseline_s == panel.calm
+        assert baseline_s == panel.baseline_s
         for now in (*range(int(baseline_s)), *range(75)):
             progress(float(now), 75.0, "")
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     panel._run_recording(tmp_path, panel.fault)
-    assert injected == [panel.calm]
+    assert injected == [panel.baseline_s]
 
 
 def test_panels_have_static_html_fallback(

@@ -75,7 +75,7 @@ def test_status_symbol_matches_first_statement(cluster: Topology) -> None:
         ({"load": 600.0}, "✖", "Overloaded: chain-rpc saturates"),
     ):
         panel.reset()
-        panel.turn(**settings)
+        panel.set_sliders(**settings)
         assert (get_status_symbol(panel.answer), summarize_result(panel.answer)[: len(first)]) == (
             symbol,
             first,
@@ -91,7 +91,7 @@ def test_baseline_latency_matches_capacity_plan(cluster: Topology) -> None:
 def test_sliders_follow_programmatic_changes(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     panel.widget()
-    panel.turn(growth=8.0, load=400.0, distance=2.0, workers=1)
+    panel.set_sliders(growth=8.0, load=400.0, distance=2.0, workers=1)
     assert [slider.value for slider in panel._sliders] == [8.0, 24, 400.0, pytest.approx(8.0), 1]
     assert panel.change.growth == 8.0
     panel.reset()
@@ -173,7 +173,7 @@ def test_background_export_writes_current_design(
     panel.widget()
     gate = threading.Event()
     started = threading.Event()
-    panel.turn(workers=1)
+    panel.set_sliders(workers=1)
     export = panel.export
     written = []
 

@@ -421,7 +421,9 @@ class Capacity(Result):
 
         arguments.require_widgets()
         panel = WhatIfPanel(self._topology, folder, design=Path(self._topology.origin).name, seed=self._seed)
-        panel.turn(growth=self._growth_factor, months=max(1, round(self._horizon_s / SECONDS_PER_MONTH)))
+        panel.set_sliders(
+            growth=self._growth_factor, months=max(1, round(self._horizon_s / SECONDS_PER_MONTH))
+        )
         return panel
 
 

@@ -90,10 +90,10 @@ def drill(
         Path(folder).expanduser().absolute(),
         machine_name,
         seconds=duration_s,
-        calm=baseline_s,
+        baseline_s=baseline_s,
     )
-    # `blows` are the faults on offer. Reversed, so that the first of each kind wins.
-    faults = {str(option.body["fault"]): option for option in reversed(panel.blows)}
+    # Reversed, so that the first of each kind wins.
+    faults = {str(option.body["fault"]): option for option in reversed(panel.fault_options)}
     if fault not in faults:
         raise UnknownComponent(fault, sorted(faults), "fault")
     panel.fault = faults[fault]

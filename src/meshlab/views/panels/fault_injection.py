@@ -29,18 +29,18 @@ BASELINE_S, RECORDING_S = 10.0, 75.0
 class BreakPanel(Panel):
     """Inject a fault into the emulated cluster and record the incident.
 
-    Each recording gets its own directory and is never deleted. The panel shows the latest one. ``blows`` holds
+    Each recording gets its own directory and is never deleted. The panel shows the latest one. ``fault_options`` holds
     the selectable faults, and ``fault`` the selected one.
 
     Parameters
     ----------
-    victim
+    machine
         The machine to power off or restart. Real targets are refused.
     folder
         The directory for the first incident; the next one goes beside it (``incident-2``).
     seconds
         The total length of a recording.
-    calm
+    baseline_s
         Seconds of healthy baseline to record before the fault is injected.
     """
 
@@ -51,10 +51,10 @@ class BreakPanel(Panel):
         topology: Topology,
         target: Target,
         folder: Path,
-        victim: str = "master-1",
+        machine: str = "master-1",
         *,
         seconds: float = RECORDING_S,
-        calm: float = BASELINE_S,
+        baseline_s: float = BASELINE_S,
     ) -> None:
         if target.real:
             raise MeshlabError(
@@ -63,11 +63,11 @@ class BreakPanel(Panel):
         super().__init__()
         self.topology = topology
         self.target = target
-        self.victim = victim
-        self.blows: tuple[FaultOption, ...] = list_fault_options(topology, victim)
-        self.fault = self.blows[0]
+        self.machine = machine
+        self.fault_options: tuple[FaultOption, ...] = list_fault_options(topology, machine)
+        self.fault = self.fault_options[0]
         self.seconds = seconds
-        self.calm = calm
+        self.baseline_s = baseline_s
         self._first_folder = Path(folder)
         self._elapsed_s = 0.0
         self._injected = False
@@ -111,7 +111,7 @@ class BreakPanel(Panel):
 
     @synchronized
     def start(self) -> None:
-        """Start recording in the background and inject the selected fault after `calm` seconds."""
+        """Start recording in the background and inject the selected fault after `baseline_s` seconds."""
         if self.watching:
             return
         self._error = self._message = ""
@@ -151,16 +151,16 @@ class BreakPanel(Panel):
         """Remove all injected faults and power the machine back on."""
         self._error = ""
         self._message = f"● {self._post_fault({'fault': 'heal'})}"
-        if self._victim_needs_unseal:
+        if self._machine_needs_unseal:
             self._message += (
                 ". A Vault pod that lost power is now sealed and needs its unseal keys: "
                 "`meshlab drift` shows it, and `meshlab apply` unseals it."
             )
 
     @property
-    def _victim_needs_unseal(self) -> bool:
+    def _machine_needs_unseal(self) -> bool:
         vaults = [workload for workload in self.topology.workloads if workload.role == "vault"]
-        return any(workload.seal == "shamir" and self.victim in workload.machines for workload in vaults)
+        return any(workload.seal == "shamir" and self.machine in workload.machines for workload in vaults)
 
     def result(self) -> Path:
         """Return the recording's directory. With ``MESHLAB_APPROVE`` set, record the incident first.
@@ -196,7 +196,7 @@ class BreakPanel(Panel):
         def progress(now: float, end: float, unresponsive: str) -> None:
             self._elapsed_s = now
             self._unresponsive = unresponsive
-            if now >= self.calm and not self._injected:
+            if now >= self.baseline_s and not self._injected:
                 self._injected = True
                 self._post_fault(dict(fault.body))
             if report:
@@ -209,7 +209,7 @@ class BreakPanel(Panel):
                 self.target,
                 folder,
                 seconds=self.seconds,
-                baseline_s=self.calm,
+                baseline_s=self.baseline_s,
                 progress=progress,
             )
             self._elapsed_s = self.seconds
@@ -256,7 +256,7 @@ class BreakPanel(Panel):
 
         auto_width = widgets.Layout(width="auto")
         self._choice = widgets.Dropdown(
-            options=[(fault.title, fault) for fault in self.blows],
+            options=[(fault.title, fault) for fault in self.fault_options],
             value=self.fault,
             description="fault",
             layout=auto_width,
@@ -300,11 +300,11 @@ class BreakPanel(Panel):
         self._button.description = self._get_button_label()
         self._button.tooltip = (
             f"record the emulated cluster for {self.seconds:.0f} s;"
-            f" after {self.calm:.0f} s {self.fault.title}"
+            f" after {self.baseline_s:.0f} s {self.fault.title}"
         )
         self._bar.value = self.seconds if self.recorded else self._elapsed_s
         markup = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
         set_if_changed(self._status, render_status(markup, is_error=bool(self._error)))
 
     def __repr__(self) -> str:
-        return f"BreakPanel for {self.victim} of {self.topology.name}"
+        return f"BreakPanel for {self.machine} of {self.topology.name}"

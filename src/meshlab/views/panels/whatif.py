@@ -56,7 +56,7 @@ class WhatIfPanel(Panel):
     >>> from meshlab.model.spec import reference
     >>> panel = WhatIfPanel(reference())
     >>> before = panel.answer.first.days_left.mid
-    >>> panel.turn(growth=2.0)
+    >>> panel.set_sliders(growth=2.0)
     >>> round(before / panel.answer.first.days_left.mid, 6)
     2.0
     """
@@ -84,7 +84,7 @@ class WhatIfPanel(Panel):
         return self.months * SECONDS_PER_MONTH
 
     @synchronized
-    def turn(
+    def set_sliders(
         self,
         *,
         growth: float | None = None,
@@ -112,7 +112,7 @@ class WhatIfPanel(Panel):
 
     def reset(self) -> None:
         """Reset all sliders."""
-        self.turn(growth=1.0, months=24, load=0.0, distance=1.0, workers=0)
+        self.set_sliders(growth=1.0, months=24, load=0.0, distance=1.0, workers=0)
 
     def _sync_controls(self) -> None:
         """Move any slider that differs from the current settings."""
@@ -136,7 +136,7 @@ class WhatIfPanel(Panel):
     @synchronized
     def _on_slider_change(self, **settings: Any) -> None:
         if not self._syncing_controls:
-            self.turn(**settings)
+            self.set_sliders(**settings)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
