@@ -191,7 +191,16 @@ def test_findings_are_sorted_and_deterministic() -> None:
 def test_finding_json_fields() -> None:
     for finding in review(CLUSTER):
         document = json.loads(json.dumps(finding.as_json()))
-        assert set(document) == {"rule", "severity", "components", "message", "fix", "why", "evidence"}
+        assert set(document) == {
+            "rule",
+            "severity",
+            "components",
+            "message",
+            "fix",
+            "why",
+            "evidence",
+            "lacks_input",
+        }
         assert isinstance(document["components"], list)
 
 

@@ -220,9 +220,18 @@ def test_rehearsal_is_json_serializable() -> None:
     assert document["steps"] == [
         {"software": "talos", "from": "1.13.9", "to": "1.14", "brings": {"etcd": "3.7.1"}}
     ]
-    assert {"rule", "severity", "components", "message", "why", "evidence", "fix", "source", "step"} == set(
-        document["findings"][0]
-    )
+    assert {
+        "rule",
+        "severity",
+        "components",
+        "message",
+        "why",
+        "evidence",
+        "fix",
+        "source",
+        "step",
+        "lacks_input",
+    } == set(document["findings"][0])
 
 
 TEMPLATE = """\
