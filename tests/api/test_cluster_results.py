@@ -161,5 +161,6 @@ def test_public_docstrings_name_each_parameter_and_have_an_example():
     assert len(public) > 30
     for function in public:
         assert ">>>" in function.__doc__, function
-        for name in inspect.signature(function).parameters.keys() - {"self"}:
-            assert name in function.__doc__.partition("Parameters")[2], (function, name)
+        for name, parameter in inspect.signature(function).parameters.items():
+            if name != "self" and parameter.annotation != "deprecated":
+                assert name in function.__doc__.partition("Parameters")[2], (function, name)

@@ -20,6 +20,7 @@ from typer.testing import CliRunner
 import meshlab
 from fakes import fake_operations
 from fakes.fake_operations import FakeCloud, make_fast_target, make_plan, make_step
+from meshlab.api.live import managed_state
 from meshlab.api.provisioning.plans import ClusterPlan
 from meshlab.cli import app
 from meshlab.commands.bringup import plans as commands
@@ -324,7 +325,7 @@ def test_the_command_line_pauses_and_status_shows_the_next_step(
     command: str, plan_factory: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(PlanRequest, "plan", lambda *_, **__: plan_factory("a", "b", "c").plan)
-    monkeypatch.setattr(status, "_read_blockchain_lag", lambda *_: {})
+    monkeypatch.setattr(managed_state, "_read_chain_sync", lambda *_: {})
     for module in (commands, status):
         monkeypatch.setattr(module, "resolve_target", lambda *_: target)
 

@@ -360,7 +360,10 @@ def test_explore_and_report_run_the_same_search(
     from meshlab.api.analysis import designs
 
     calls: list[dict[str, object]] = []
-    ignored = ("progress", "worlds")  # `report --samples` sets the sample count of the current design
+    ignored = (
+        "progress",
+        "baseline_samples",
+    )  # `report --samples` sets the sample count of the current design
 
     def record_call(topology: object, varied: object, **kwargs: object) -> object:
         calls.append({"varied": varied, **{k: v for k, v in kwargs.items() if k not in ignored}})
