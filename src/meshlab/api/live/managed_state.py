@@ -97,17 +97,18 @@ def read_managed_state(
         remote_run=remote_run or "", node_health=node_health, chain_sync=chain_sync or {}, notes=tuple(notes)
     )
     try:
-        return _add_local_state(state, topology, target) if has_state else state
+        # A bring-up has a run before it has stored any credentials.
+        state = replace(state, run=read_run_status(target, topology.name))
+        return _add_expiry_dates(state, topology, target) if has_state else state
     except MeshlabError as error:
         return replace(
             state, notes=(f"The local state could not be read: {error}", *notes), local_error=error
         )
 
 
-def _add_local_state(state: ManagedState, topology: Topology, target: Target) -> ManagedState:
+def _add_expiry_dates(state: ManagedState, topology: Topology, target: Target) -> ManagedState:
     return replace(
         state,
-        run=read_run_status(target, topology.name),
         ca_expiry_dates=expiry.read_ca_expiry_dates(topology, target),
         vault_certificate_dates=expiry.read_vault_certificate_dates(topology, target),
         credential_dates=expiry.read_credential_dates(topology, target),
