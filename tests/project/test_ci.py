@@ -16,10 +16,10 @@ SSH_HOST = "openssh-server"
 @pytest.mark.parametrize(
     ("installed", "expected"),
     [
-        ((), [BROWSER, SSH_HOST]),
-        (("google-chrome",), [SSH_HOST]),
-        (("sshd",), [BROWSER]),
-        (("chromium", "sshd"), []),
+        ((), ["chromium fonts-dejavu-core", "nftables iproute2", "openssh-server"]),
+        (("google-chrome", "nft"), ["nftables iproute2", "openssh-server"]),
+        (("sshd", "nft", "ip"), ["chromium fonts-dejavu-core"]),
+        (("chromium", "sshd", "nft", "ip"), []),
     ],
     ids=str,
 )
