@@ -10,15 +10,16 @@ import pytest
 
 RUN = Path(__file__).parents[2] / ".ci" / "run"
 BROWSER = "chromium fonts-dejavu-core"
+NFTABLES = "nftables iproute2"
 SSH_HOST = "openssh-server"
 
 
 @pytest.mark.parametrize(
     ("installed", "expected"),
     [
-        ((), ["chromium fonts-dejavu-core", "nftables iproute2", "openssh-server"]),
-        (("google-chrome", "nft"), ["nftables iproute2", "openssh-server"]),
-        (("sshd", "nft", "ip"), ["chromium fonts-dejavu-core"]),
+        ((), [BROWSER, NFTABLES, SSH_HOST]),
+        (("google-chrome", "nft"), [NFTABLES, SSH_HOST]),
+        (("sshd", "nft", "ip"), [BROWSER]),
         (("chromium", "sshd", "nft", "ip"), []),
     ],
     ids=str,
