@@ -201,8 +201,8 @@ EXTREMES = [
         {
             "applications.0.replicas": 6,
             "applications.0.machines": [],
-            "applications.0.cores": 0.5,
-            "applications.0.extended-resources": {},
+            "applications.0.min-ready": 5,
+            "applications.0.node-affinity": ["kubernetes.io/hostname in (wk-2, wk-3)"],
         },
     ),
     ("applications.0.disruption-budget.max-unavailable", 0, "drain review"),
