@@ -280,7 +280,7 @@ def measure_commands(workers: int, commands: Sequence[str], runs: int) -> Docume
         note = f"{cpu_s / table_s:.1f} tables (target {TARGET_RATIOS[command]}), {peak_mib:.0f} MiB"
         rows.append(Row(f"{command} --usage, {workers} workers", cpu_s, None, "s", note=note))
     return {
-        "benchmark": f"planning-{workers}",
+        "benchmark": f"capacity-{workers}",
         "times_the_table": {command: round(cpu_s / table_s, 2) for command, (cpu_s, _) in results.items()},
         "peak_mib": {command: round(peak_mib) for command, (_, peak_mib) in results.items()},
         "rows": rows,
