@@ -125,7 +125,7 @@ def measure(workers: int) -> Document:
             "explore": run_command("explore", spec, "--growth", growth),
             "report": run_command("report", spec, "--growth-table", growth, "-o", page),
         }
-    rows = [Row(f"N+1 table, {workers} imported workers", table_s, None, "s")]
+    rows = [Row(f"N+1 table, {workers} imported workers", table_s, None, "s", note="the unit of the targets")]
     for command, (seconds, mebibytes) in results.items():
         note = (
             f"{seconds / table_s:.1f} times the N+1 table, {mebibytes:.0f} MiB; target at 600: 8 times, 1 GiB"

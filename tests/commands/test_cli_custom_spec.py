@@ -83,7 +83,7 @@ def test_default_search_skips_infeasible_designs(meshlab: Callable[..., CliResul
     names = [entry["name"] for entry in result.document["designs"]]
     varied = [set(name.split(", ")) for name in names]
     assert any("zones=1" in entry for entry in varied)
-    assert not any("zones=regions" in entry for entry in varied)
+    assert all({"zones=1", "zones=3"} & entry for entry in varied if "masters=3" in entry)
     explicit = meshlab("explore", str(SPEC), "--vary", "masters=3", "--vary", "zones=regions")
     assert explicit.returncode == 2
     assert "from eu-central-1 to two other regions" in explicit.stderr

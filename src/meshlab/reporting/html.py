@@ -17,7 +17,6 @@ from meshlab.reporting.blocks import CODE_SPAN_PATTERN, Document, Text, get_frag
 
 if TYPE_CHECKING:
     from jinja2 import Environment
-    from markupsafe import Markup
 
 _PACKAGE_DIR = Path(__file__).parents[1]
 _CSS_CLASS_BY_SYMBOL = {"●": "good", "▲": "look", "✖": "bad"}
@@ -74,11 +73,9 @@ def html_report(document: Document, figures: Mapping[str, bytes | str], kind: st
     )
 
 
-def render_message(text: str) -> Markup:
+def render_message(text: str) -> str:
     """Escape one of meshlab's messages, and show its text in backticks as code."""
-    from markupsafe import Markup
-
-    return Markup(CODE_SPAN_PATTERN.sub(r"<code>\1</code>", escape(sanitize.sanitize_text(text))))
+    return CODE_SPAN_PATTERN.sub(r"<code>\1</code>", escape(sanitize.sanitize_text(text)))
 
 
 def _choose_cell_class(cell: Text) -> str:

@@ -60,9 +60,9 @@ class Prose:
         bullets: list[tuple[str, list[str]]] = []
         for line in self.lines:
             if line.startswith(" ") and bullets:
-                bullets[-1][1].append(str(render_message(line.strip())))
+                bullets[-1][1].append(render_message(line.strip()))
             else:
-                bullets.append((str(render_message(line)), []))
+                bullets.append((render_message(line), []))
         items = "".join(f"<li>{text}{_render_sublist(subitems)}</li>" for text, subitems in bullets)
         return f'<ul style="max-width:60em">{items}</ul>'
 

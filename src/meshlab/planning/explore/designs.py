@@ -79,11 +79,10 @@ def generate_designs(
         designs_by_name[name] = Design(name, current_choices, _apply_choices(topology, refinements), note)
     for combination in product(*values_by_dimension.values()):
         choices = dict(zip(values_by_dimension, combination, strict=True))
-        changes = {
-            key: value
-            for key, value in choices.items()
-            if value != current_choices[key] or key in refinements
-        }
+        changed_keys = {key for key, value in choices.items() if value != current_choices[key]}
+        if _loses_zone_spread(topology, choices, changed_keys):
+            changed_keys.add("zones")
+        changes = {key: value for key, value in choices.items() if key in changed_keys or key in refinements}
         name = _format_name(changes)
         if choices == current_choices or name in designs_by_name:
             continue
@@ -93,6 +92,17 @@ def generate_designs(
             if explicit:
                 raise
     return tuple(designs_by_name.values())
+
+
+def _loses_zone_spread(topology: Topology, choices: Mapping[str, str], changed_keys: set[str]) -> bool:
+    """Return whether a new control-plane count alone would undo the chosen spread, which today's design has."""
+    if "masters" not in changed_keys or "zones" not in choices or "zones" in changed_keys:
+        return False
+    try:
+        resized = DIMENSIONS["masters"].change(topology, choices["masters"])
+    except InputError:
+        return False  # Building the design reports it.
+    return _get_current_value("zones", resized) != choices["zones"]
 
 
 def _get_current_value(name: str, topology: Topology) -> str:
