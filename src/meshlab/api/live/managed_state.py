@@ -30,7 +30,7 @@ ValueT = TypeVar("ValueT")
 
 @dataclass(frozen=True)
 class ManagedState:
-    """What the cluster's journal, secret store and machines report. Whatever was not read is absent."""
+    """Readings from the cluster's journal, secret store and machines. Unread values are absent."""
 
     run: RunStatus | None = None
     """The unfinished run in the local journal, or else the latest one."""

@@ -1,4 +1,4 @@
-"""What every analysis of a `Cluster` starts from: its design and its observed state."""
+"""The inputs of every `Cluster` analysis: the design and the observed state."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class AnalysedDesign(Design):
-    """A design that a bound cluster completes with what it observes."""
+    """A design to analyse. A bound cluster adds its live workloads and state."""
 
     def _prepare_design(self) -> Topology:
         """Return the design to analyse. A bound cluster adds its running workloads."""

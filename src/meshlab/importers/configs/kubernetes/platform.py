@@ -1,4 +1,4 @@
-"""Record what the platform profiles need to know about a workload: its primary, and whether it uses cluster DNS."""
+"""Record a workload's platform software, its primary, and whether it uses cluster DNS."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def apply_software(drafts: Sequence[WorkloadDraft], registry: ProfileRegistry) -
 
 
 def _uses_cluster_dns(draft: WorkloadDraft) -> bool:
-    """A pod on the host's network uses the node's resolver, unless its policy says otherwise."""
+    """A pod on the host's network uses the node's resolver, unless `dnsPolicy` overrides that."""
     policy = as_string(draft.spec.get("dnsPolicy")) or "ClusterFirst"
     return policy == "ClusterFirstWithHostNet" or (
         policy == "ClusterFirst" and not draft.spec.get("hostNetwork")

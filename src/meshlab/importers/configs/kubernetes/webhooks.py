@@ -127,7 +127,7 @@ def _get_labels(index: Index, namespace: str) -> dict[str, str]:
 def _find_servers(
     index: Index, reference: Mapping[str, Any], drafts: Sequence[WorkloadDraft]
 ) -> Iterator[WorkloadDraft]:
-    """Yield the workloads behind a Service. If it was not imported, the most similar name stands in for it."""
+    """Yield the workloads behind a Service. If it was not imported, yield the workload with the most similar name."""
     namespace = as_string(reference.get("namespace"))
     name = as_string(reference.get("name"))
     candidates = [d for d in drafts if d.group.namespace == namespace and d.group.controller != "job"]
