@@ -8,8 +8,8 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, Workload
+from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.platform_notes import list_platform_notes
-from meshlab.model.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.reachability import cannot_join_cluster
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import compute_scope

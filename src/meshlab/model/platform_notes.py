@@ -5,8 +5,8 @@ from __future__ import annotations
 from meshlab.model.components import Workload
 from meshlab.model.constraints import Volume
 from meshlab.model.platform.platform import Platform, ServingGroup
+from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.platform.profiles import NO_SOFTWARE, UNKNOWN_STATEFUL
-from meshlab.model.pod_replacement import find_failover_blocker
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.scope import ADMISSION, compute_scope
 from meshlab.model.topology import Topology

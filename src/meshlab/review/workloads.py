@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from meshlab.model.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.topology import Topology
 from meshlab.review.interface import Finding, join_names, review_rule
 

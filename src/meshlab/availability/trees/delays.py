@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from typing import TYPE_CHECKING
 
-from meshlab.model.pod_replacement import find_failover_blocker
+from meshlab.model.platform.pod_replacement import find_failover_blocker
 
 if TYPE_CHECKING:
     from meshlab.model import Distribution, Topology, Workload

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from meshlab.emulate.kubernetes.node.kubelet import NodeFacts
 from meshlab.emulate.talos.node_apply import CONTROL_PLANE_ROLE_KEY, NodeSpec
 from meshlab.live.talos.settings import KUBERNETES_VERSION
-from meshlab.model.reserved_resources import get_system_overhead
+from meshlab.model.scheduling.reserved_resources import get_system_overhead
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.environment import MachineProtocol

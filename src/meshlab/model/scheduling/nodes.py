@@ -6,7 +6,7 @@ import math
 
 from meshlab.model.components import Machine, is_specified
 from meshlab.model.constraints import TOPOLOGY_KEYS
-from meshlab.model.reserved_resources import MIB, NETWORK_PODS, RESERVED, STATIC_PODS
+from meshlab.model.scheduling.reserved_resources import MIB, NETWORK_PODS, RESERVED, STATIC_PODS
 from meshlab.model.topology import Topology
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
 from meshlab.model.failover import Failover
-from meshlab.model.pod_replacement import REASONS, find_failover_blocker
+from meshlab.model.platform.pod_replacement import REASONS, find_failover_blocker
 from meshlab.model.scope import NODE_STATES, NODES, compute_scope
 from meshlab.model.serving import (
     BooleanConditions,
@@ -50,7 +50,7 @@ class WorkloadState:
 
     `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
     workload serves again only after the eviction delay or the promotion of a replica. `cause` is a key of
-    `model.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
+    `model.platform.pod_replacement.REASONS`, ``pending``, ``dependency``, ``storage``, ``no-leader``, ``other-pods``,
     ``not-ready``, ``failed`` or empty; `detail` describes it. The state is that of the workload's `ServingGroup`.
     """
 

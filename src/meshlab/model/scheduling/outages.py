@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from meshlab.model.components import Component
 from meshlab.model.platform.platform import ReplicatedStorage, ServingGroup
-from meshlab.model.pod_replacement import find_failover_blocker
+from meshlab.model.platform.pod_replacement import find_failover_blocker
 from meshlab.model.serving import BooleanConditions, storage_available
 from meshlab.model.topology import Topology
 
