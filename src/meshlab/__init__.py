@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from meshlab.api.incidents.loading import load_incident
     from meshlab.api.loading import connect, import_design, load, new_cluster, reference
     from meshlab.api.result import Result
+    from meshlab.api.saving import to_csv
     from meshlab.api.snapshots import Snapshot, load_snapshot
     from meshlab.live.target import Target
     from meshlab.model import InputError, LiveError, MeshlabError, State, Timeline, Topology, UnknownComponent
@@ -41,6 +42,7 @@ _EXPORTS = {
     "api.incidents.loading": ("load_incident",),
     "api.loading": ("connect", "import_design", "load", "new_cluster", "reference"),
     "api.result": ("Result",),
+    "api.saving": ("to_csv",),
     "api.snapshots": ("Snapshot", "load_snapshot"),
     "live.target": ("Target",),
     "model": ("InputError", "LiveError", "MeshlabError", "State", "Timeline", "Topology", "UnknownComponent"),
@@ -82,6 +84,7 @@ __all__ = [
     "new_cluster",
     "reference",
     "review",
+    "to_csv",
 ]
 
 

@@ -2,23 +2,71 @@
 
 from __future__ import annotations
 
+import inspect
 import math
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import date, timedelta
+from functools import wraps
 from numbers import Integral, Real
 from pathlib import Path
-from typing import Any
+from typing import Any, ParamSpec, TypeVar
 
 from meshlab.model import Component, InputError, Topology
 from meshlab.model.extras import require_modules, to_missing_extra_error
+from meshlab.model.suggestions import suggest_names
 from meshlab.model.units import UnitError, parse_with_unit
 
 Duration = str | timedelta
 """A duration with its unit (``"20m"``, ``"1h30m"``, ``"24mo"``) or a `datetime.timedelta`."""
 Names = str | Component | Iterable[str | Component]
 """One component or several, by name or as objects."""
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class CallError(InputError, TypeError):
+    """A call has an unknown, missing or surplus argument."""
+
+
+def explain_call_errors(function: Callable[P, T]) -> Callable[P, T]:
+    """Make a function raise `CallError`, with its parameters, if the arguments do not match its signature."""
+
+    @wraps(function)
+    def call(*args: P.args, **kwargs: P.kwargs) -> T:
+        try:
+            return function(*args, **kwargs)
+        except TypeError as error:
+            if error.__traceback__ and error.__traceback__.tb_next:  # raised inside the function
+                raise
+            raise _build_call_error(function, error, kwargs) from None
+
+    return call
+
+
+def explain_method_call_errors(cls: type) -> None:
+    """Apply `explain_call_errors` to the public methods that a class defines."""
+    for name, member in list(vars(cls).items()):
+        if inspect.isfunction(member) and not (name.startswith("_") or inspect.iscoroutinefunction(member)):
+            setattr(cls, name, explain_call_errors(member))
+
+
+def _build_call_error(function: Callable[..., Any], error: TypeError, keywords: Iterable[str]) -> InputError:
+    parameters = inspect.signature(function).parameters
+    names = [name for name in parameters if name != "self"]
+    call = f"{function.__name__}()"
+    usage = f"the arguments are {', '.join(names)}" if names else "it takes no arguments"
+    takes_any_keyword = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+    for keyword in keywords:
+        if keyword not in parameters and not takes_any_keyword:
+            suggestions = suggest_names(keyword, names)
+            hint = f"did you mean {suggestions[0]!r}?" if suggestions else usage
+            return CallError.single(call, f"unknown argument {keyword!r}", hint)
+    if "positional arguments but" in str(error) or "positional argument but" in str(error):
+        return CallError.single(call, "too many positional arguments", f"pass them by name; {usage}")
+    return CallError.single(call, str(error).partition("() ")[2] or str(error), usage)
 
 
 def parse_duration(argument: str, value: Duration, *, allow_zero: bool = False, hint: str = "") -> float:
@@ -59,6 +107,8 @@ def check_path(argument: str, value: Any) -> Path:
     """Check a file name, and expand a leading ``~/``."""
     if not isinstance(value, (str, os.PathLike)):
         raise InputError.single(argument, f"must be a file name or a Path, got {type(value).__name__}")
+    if "\0" in str(value):
+        raise InputError.single(argument, "a file name cannot contain a NUL character")
     return Path(value).expanduser() if str(value).startswith("~/") else Path(value)
 
 

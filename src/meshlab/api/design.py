@@ -10,7 +10,7 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
-from meshlab.api import arguments, edits
+from meshlab.api import arguments, edits, saving
 from meshlab.api.result import build_frame, finish_plot, format_name_list, raise_missing_attribute, shorten
 from meshlab.model import Component, InputError, Topology, UnknownComponent
 
@@ -30,6 +30,10 @@ def get_topology_fields(topology: Topology) -> dict[str, Any]:
 
 class Design(Topology):
     """A topology with validated edits. Every edit returns a new object; see `Cluster`."""
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        arguments.explain_method_call_errors(cls)
 
     @cached_property
     def topology(self) -> Topology:
@@ -287,26 +291,12 @@ class Design(Topology):
         ...     meshlab.load(meshlab.reference().save(f"{folder}/cluster.yaml")).name
         'hybrid'
         """
-        import shutil
-        import tempfile
-
         from meshlab.model.spec import dump
 
         path = arguments.check_path("file", file)
         spec = edits.relocate_table_paths(self.to_dict(), self.origin, path.parent)
         text = dump(edits.validate_spec(spec, self.name, str(path)), compact=True)
-        resolved_path = path.resolve()
-        if resolved_path.exists() and not resolved_path.is_file():
-            raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")
-        try:
-            with tempfile.TemporaryDirectory(dir=resolved_path.parent, prefix=".meshlab-") as folder:
-                temporary_file = Path(folder, resolved_path.name)
-                temporary_file.write_text(text, encoding="utf-8")
-                if resolved_path.exists():
-                    shutil.copymode(resolved_path, temporary_file)
-                temporary_file.replace(resolved_path)
-        except OSError as error:
-            raise InputError.single(path, f"cannot be written: {error.strerror}") from None
+        saving.replace_file(path, text.encode())
         return path
 
     def to_dict(self) -> dict[str, Any]:
@@ -432,3 +422,6 @@ class Design(Topology):
 
         def __getattr__(self, name: str) -> Any:
             return raise_missing_attribute(self, name)
+
+
+arguments.explain_method_call_errors(Design)

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from meshlab.importers.partial_spec import PartialSpec
 
 
+@arguments.explain_call_errors
 def load(file: str | Path | Mapping[str, Any] | Topology | Snapshot) -> Cluster:
     """Load a cluster from a spec.
 
@@ -64,6 +65,7 @@ def _load_captured_cluster(snapshot: Snapshot) -> Cluster:
     return cluster.with_inputs(usage=read_usage(snapshot, None, prometheus=False))
 
 
+@arguments.explain_call_errors
 def connect(
     kubeconfig: Any = None,
     *,
@@ -132,6 +134,7 @@ def reference() -> Cluster:
     return load(spec.reference())
 
 
+@arguments.explain_call_errors
 def import_design(
     *files: str | Path,
     element_kinds: Mapping[str, str] | None = None,
@@ -177,6 +180,7 @@ def import_design(
     return Cluster(**get_topology_fields(imported.topology), questions=imported.questions)
 
 
+@arguments.explain_call_errors
 def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields: Any) -> Cluster:
     """Build a single-site cluster with etcd, the Kubernetes API and default failure rates.
 

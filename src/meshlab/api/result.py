@@ -5,11 +5,14 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, overload
 
+from meshlab.api import arguments, saving
 from meshlab.model.suggestions import suggest_names
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
@@ -21,9 +24,24 @@ MAX_HTML_ROWS = 40
 class Result(ABC):
     """The answer to one question. A notebook shows its title, its table and its notes."""
 
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        arguments.explain_method_call_errors(cls)
+
     @abstractmethod
     def to_frame(self) -> pd.DataFrame:
         """Return the result as a new DataFrame. Column names carry their units."""
+
+    @overload
+    def to_csv(self, file: None = None) -> str: ...
+
+    @overload
+    def to_csv(self, file: str | Path) -> Path: ...
+
+    @arguments.explain_call_errors
+    def to_csv(self, file: str | Path | None = None) -> str | Path:
+        """Write `to_frame` as CSV to `file`, or return the text. No text becomes a formula; see `meshlab.to_csv`."""
+        return saving.to_csv(self, file)
 
     @property
     def title(self) -> str:
