@@ -12,27 +12,32 @@ export PYTHONDONTWRITEBYTECODE :=
 .PHONY: demo docs compiled test test-all test-busy test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
 
 # --no-compile: most installed modules are never imported.
-PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
+PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps
+# uv does not read pip's settings, so pass on the package index that pip is configured to use.
+PIP_INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
+UV = UV_INDEX_URL="$${UV_INDEX_URL:-$(PIP_INDEX)}" $(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps
 LOCK_FILES := locks/installer.txt locks/dev.txt locks/counting.txt locks/compare.txt
 
-# The lock files require a matching hash for every package.
+# Install with uv, or with pip if uv fails. Both check the hashes. To use only pip: make UV=false.
+install = { $(UV) $(1) 2>$(VENV)/uv.log || { echo "using pip instead of uv; see $(VENV)/uv.log" >&2; $(PIP) $(1); }; }
+
+# Install a package that some platforms lack. A hash mismatch still fails the build.
+optional = $(call install,--no-build-isolation --require-hashes -r locks/$(1).txt) 2>$(VENV)/$(1).log || \
+	  { ! grep -q 'DO NOT MATCH THE HASHES' $(VENV)/$(1).log || { cat $(VENV)/$(1).log >&2; exit 1; }; false; }
+
 $(READY): pyproject.toml $(LOCK_FILES)
 	@test -n "$(PYTHON)" && $(PYTHON) $(CHECK_VERSION) || \
 	  { echo "meshlab needs Python 3.11 or later; set its path: make PYTHON=/path/to/python3.12"; exit 2; }
+	@echo "installing meshlab into $(VENV) (once)"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@echo "installing meshlab into $(VENV) (once; a few minutes)"
-	@$(PIP) --no-deps -r locks/installer.txt
-	@$(PIP) --no-deps -r locks/dev.txt
-	@$(PIP) --no-deps --no-build-isolation --editable .
+	@$(PIP) -r locks/installer.txt
+	@$(call install,--require-hashes -r locks/dev.txt)
+	@$(call install,--no-build-isolation --editable .)
 	@$(call optional,counting) || \
 	  echo "no model counter for this machine (optional; needed only for very large fault trees)"
 	@$(call optional,compare) || \
 	  echo "no CUDD for this machine (optional; needed only for one test and one benchmark)"
 	@touch $@
-
-# Install a package that some platforms lack. A hash mismatch still fails the build.
-optional = $(PIP) --no-deps --no-build-isolation -r locks/$(1).txt 2>$(VENV)/$(1).log || \
-	  { ! grep -q 'DO NOT MATCH THE HASHES' $(VENV)/$(1).log || { cat $(VENV)/$(1).log >&2; exit 1; }; false; }
 
 demo: $(READY)
 	@$(BIN)/meshlab demo
@@ -109,9 +114,9 @@ lint: $(READY)
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo
 
-# Needs uv and a package index. scripts/lock.py --upgrade selects newer versions.
-lock:
-	@$(PYTHON) scripts/lock.py
+# Needs a package index. scripts/lock.py --upgrade selects newer versions.
+lock: $(READY)
+	@$(BIN)/python scripts/lock.py
 
 # Install the built wheel alone and with each extra, in separate environments. Needs a package index.
 wheel-check: $(READY)

@@ -3,7 +3,7 @@
     python scripts/lock.py              # keep every version that pyproject.toml still allows
     python scripts/lock.py --upgrade    # use the newest versions
 
-Requires uv (``pip install uv``) and the package index. Each file covers all of ``[tool.uv] environments``, and
+Requires the package index, and uv, which ``make`` installs. Each file covers all of ``[tool.uv] environments``, and
 itself enforces hashes and wheels, so ``pip install -r locks/run.txt`` needs no options.
 """
 
@@ -41,8 +41,8 @@ class LockFile:
 
 FILES = (
     LockFile("dev", ("dask", "dev")),
-    # The pip bundled with Python 3.11 takes four times as long to install the other files.
-    LockFile("installer", (), base=False, tools=("pip",)),
+    # uv installs the other files. pip is the fallback; the one bundled with Python 3.11 is four times as slow.
+    LockFile("installer", (), base=False, tools=("pip", "uv")),
     LockFile("run", ("live", "emulate", "lab", "dask")),
     LockFile("counting", ("counting",), base=False, marker="python_version < '3.14'"),
     LockFile(

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+from uv import find_uv_bin
 
 from support import needs
 
@@ -78,7 +79,7 @@ def test_lock_requires_hashed_wheels_without_index(name: str) -> None:
 
 
 def test_no_two_files_lock_different_versions() -> None:
-    for name in ("run", "compare"):
+    for name in ("run", "compare", "installer"):
         for package, pinned in parse_versions(name).items():
             assert pinned == parse_versions("dev").get(package, pinned), package
     assert set(parse_versions("run")) <= set(parse_versions("dev"))
@@ -167,8 +168,9 @@ class SampleProject:
 
     def install(self) -> subprocess.CompletedProcess[str]:
         """Run the rule that every target of the Makefile needs first."""
-        environment = {key: value for key, value in os.environ.items() if not key.startswith("PIP_")}
+        environment = {key: value for key, value in os.environ.items() if not key.startswith(("PIP_", "UV_"))}
         environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.wheels), "PIP_NO_CACHE_DIR": "1"}
+        environment |= {"UV_OFFLINE": "1", "UV_FIND_LINKS": str(self.wheels), "UV_NO_CACHE": "1"}
         return subprocess.run(
             ["make", f"PYTHON={sys.executable}", ".venv/.ready"],
             cwd=self.folder,
@@ -182,6 +184,10 @@ class SampleProject:
         python = self.folder / ".venv/bin/python"
         code = f"import importlib.util as u, sys; sys.exit(u.find_spec({module!r}) is None)"
         return subprocess.run([python, "-c", code], cwd=self.folder.parent, check=False).returncode == 0
+
+    def read_installer(self, package: str) -> str:
+        [record] = self.folder.glob(f".venv/lib/*/site-packages/{package}-1.dist-info/INSTALLER")
+        return record.read_text().strip()
 
     @property
     def ready(self) -> bool:
@@ -203,22 +209,29 @@ def project(tmp_path: Path, empty_venv: Path) -> SampleProject:
     folder = tmp_path / "small"
     folder.mkdir()
     shutil.copytree(empty_venv, folder / ".venv", symlinks=True)
+    (folder / ".venv/bin/uv").symlink_to(find_uv_bin())
     return SampleProject(folder)
 
 
-def test_locked_packages_are_installed(project: SampleProject) -> None:
+@pytest.mark.parametrize("installer", ["uv", "pip"])
+def test_locked_packages_are_installed(project: SampleProject, installer: str) -> None:
+    if installer == "pip":
+        (project.folder / ".venv/bin/uv").unlink()
     result = project.install()
     assert result.returncode == 0, result.stdout + result.stderr
     assert project.ready
     assert project.has_module("backend")
     assert project.has_module("counter")
+    assert project.read_installer("backend") == installer
 
 
 def test_one_altered_hash_stops_the_install(project: SampleProject) -> None:
+    """uv rejects the wheel, and so does the fallback."""
     wrong = ("0" if project.hashes["backend"][0] != "0" else "1") + project.hashes["backend"][1:]
     project.lock("dev", "backend", backend=wrong)
     result = project.install()
     assert result.returncode != 0
+    assert "Hash mismatch" in (project.folder / ".venv/uv.log").read_text()
     assert "DO NOT MATCH THE HASHES" in result.stderr
     assert not project.ready
     assert not project.has_module("backend")
