@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -195,7 +196,7 @@ def test_assumed_versions_are_disclosed(tmp_path: Path) -> None:
     assert "assumed" in findings[-1].message
 
 
-def test_talos_unsupported_by_meshlab_is_reported() -> None:
+def test_talos_unsupported_by_meshlab_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     known = {f"v{major}.{minor}.0" for major, minor in MINORS}
     row = find_compatibility_range("meshlab", "talos")
     assert row
@@ -204,6 +205,9 @@ def test_talos_unsupported_by_meshlab_is_reported() -> None:
     } == known
 
     old = build_ready_design({"versions": {"talos": "v1.12.8", "kubernetes": "v1.35.4"}})
+    assert "meshlab-does-not-configure-it" not in {f.rule for f in rehearse(old, "talos=1.14").findings}
+    earlier_range = replace(row, highest=(1, 13))
+    monkeypatch.setattr("meshlab.review.upgrade.rehearsal.find_compatibility_range", lambda *_: earlier_range)
     findings = {f.rule: f.step for f in rehearse(old, "talos=1.14").findings}
     assert findings["meshlab-does-not-configure-it"] == 2
 

@@ -30,6 +30,7 @@ from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.network.sources import can_identify_users
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.omni.service import Omni
+from meshlab.emulate.omni.versions import select_omni_version
 from meshlab.emulate.pods.pods import LocalPodRuntime
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
@@ -143,6 +144,7 @@ class EmulatedCluster:
         self.cloud.faults.api_faults = self.api_faults
         self.account = ServiceAccount.generate("meshlab")
         self.omni = Omni(self.site, [self.account], folder=state)
+        self.omni.set_version(select_omni_version(topology.versions))
         self._omni_port = 0
 
     async def start(self, progress: Progress) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 
+from meshlab.live.talos.config_schema.minors import LEGACY_INSTALLER, get_nearest_minor
 from meshlab.review.compatibility import (
     find_compatibility_range,
     format_version,
@@ -18,7 +19,6 @@ from meshlab.review.compatibility import (
 )
 
 PUBLISHED_ENV_VAR = "MESHLAB_PUBLISHED"
-INSTALLER = "ghcr.io/siderolabs/installer"
 _REPOSITORY_PATTERNS = {
     "talos": re.compile(
         r"ghcr\.io/siderolabs/installer|factory\.talos\.dev/([a-z-]+-)?installer(-secureboot)?/[0-9a-f]{64}"
@@ -27,7 +27,7 @@ _REPOSITORY_PATTERNS = {
         r"ghcr\.io/siderolabs/kubelet|registry\.k8s\.io/kube-(apiserver|controller-manager|scheduler|proxy)"
     ),
 }
-"""The official repositories of each product. Every release is available in all of them."""
+"""The official repositories of each product. The installer on ghcr.io lacks the newer releases."""
 _EXTENSIONS = """
     amazon-ena amd-ucode amdgpu binfmt-misc bird2 bnx2-bnx2x btrfs chelsio-drivers chelsio-firmware
     cloudflared crun ctr drbd dvb-cx23885 dvb-m88ds3103 ecr-credential-provider fuse3 gasket-driver glibc
@@ -69,6 +69,8 @@ def find_pull_error(image: str) -> str:
     software = next(
         (name for name, pattern in _REPOSITORY_PATTERNS.items() if pattern.fullmatch(repository)), None
     )
+    if repository == LEGACY_INSTALLER and get_nearest_minor(tag).installer != LEGACY_INSTALLER:
+        return f"{image}: not found (this version's installer is published only by Image Factory)"
     if image in _read_declared_images() or (
         software and tag in (f"v{release}" for release in list_releases(software))
     ):

@@ -7,14 +7,13 @@ from collections.abc import Iterator
 
 from meshlab.emulate.image_catalog import (
     EXTENSIONS,
-    INSTALLER,
     PUBLISHED_ENV_VAR,
     find_pull_error,
     is_discontinued,
     list_releases,
 )
 from meshlab.emulate.network.addresses import PRIVATE_RANGES, find_private_range, loopback
-from meshlab.live.talos.config_schema.minors import MINORS
+from meshlab.live.talos.config_schema.minors import MINORS, get_nearest_minor
 from meshlab.model import LiveError, Topology
 from meshlab.model.suggestions import suggest_names
 from meshlab.review.compatibility import parse_version
@@ -61,7 +60,7 @@ def _find_address_problems(topology: Topology) -> Iterator[str]:
 def _find_version_problems(topology: Topology) -> Iterator[str]:
     versions = topology.versions
     for software, version, repository in (
-        ("talos", versions.talos, INSTALLER),
+        ("talos", versions.talos, get_nearest_minor(versions.talos).installer),
         ("kubernetes", versions.kubernetes, "ghcr.io/siderolabs/kubelet"),
     ):
         newest_by_minor = {parse_version(release)[:2]: f"v{release}" for release in list_releases(software)}

@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 from meshlab.live import permission
 from meshlab.live.key_pair import load_key_pair
+from meshlab.live.talos.config_schema.minors import MINORS, get_nearest_minor
 from meshlab.model.errors import LiveError
 
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
 
-ETCD_PORT = 2379
 _CHUNK_BYTES = 1 << 16
 
 
@@ -33,10 +33,12 @@ def stream_etcd_metrics(
     *,
     dial: Callable[[str], str] = lambda address: address,
     timeout_s: float = 5.0,
+    talos_version: str = "",
 ) -> Iterator[bytes]:
     """Yield the ``/metrics`` response of a node's etcd in chunks.
 
     etcd requires a client certificate (``--client-cert-auth``), so a 15-minute one is issued in memory from its CA.
+    The port of `talos_version` is tried first, then those of other versions, because an upgrade changes the port.
 
     Raises
     ------
@@ -56,16 +58,28 @@ def stream_etcd_metrics(
     )
     permission.check_allowed()
     pool = urllib3.PoolManager(ssl_context=context, server_hostname=address, retries=False)
+    ports = dict.fromkeys(
+        minor.etcd_http_port for minor in (get_nearest_minor(talos_version), *MINORS.values())
+    )
+    timeout = urllib3.Timeout(connect=timeout_s / 2, read=timeout_s)
+    failures = []
+    answered = False
     try:
-        response = pool.request(
-            "GET",
-            f"https://{dial(address)}:{ETCD_PORT}/metrics",
-            timeout=urllib3.Timeout(connect=timeout_s / 2, read=timeout_s),
-            preload_content=False,
+        for port in ports:
+            try:
+                url = f"https://{dial(address)}:{port}/metrics"
+                response = pool.request("GET", url, timeout=timeout, preload_content=False)
+            except urllib3.exceptions.HTTPError as error:
+                failures.append(f"port {port}: {_describe_cause(error)}")
+                continue
+            if response.status == 200:
+                yield from response.stream(_CHUNK_BYTES)
+                return
+            answered = True
+            failures.append(f"port {port}: HTTP {response.status}")
+        raise MetricsError(
+            f"cannot read etcd metrics on {address}: {'; '.join(failures)}", silent=not answered
         )
-        if response.status != 200:
-            raise MetricsError(f"etcd on {address} returned HTTP {response.status}")
-        yield from response.stream(_CHUNK_BYTES)
     except urllib3.exceptions.HTTPError as error:
         raise MetricsError(
             f"cannot read etcd metrics on {address}: {_describe_cause(error)}", silent=True

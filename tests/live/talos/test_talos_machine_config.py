@@ -162,9 +162,9 @@ def test_talos_1_12_uses_inline_kubespan_settings(
         validate(text.replace("v1.35.4", "v1.36.3"), version="v1.12.11")
 
 
-@pytest.mark.parametrize(("version", "why"), [("v1.14.0", "Image Factory"), ("v1.11.6", "1.12 and 1.13")])
-def test_unsupported_talos_version_is_rejected(bundle: SecretsBundle, version: str, why: str) -> None:
-    with pytest.raises(UnknownTalos, match=why):
+@pytest.mark.parametrize("version", ["v1.15.0", "v1.11.6"])
+def test_unsupported_talos_version_is_rejected(bundle: SecretsBundle, version: str) -> None:
+    with pytest.raises(UnknownTalos, match=r"1\.12 to 1\.14"):
         generate_machine_config(bundle, dataclasses.replace(CLUSTER, talos_version=version), WORKER)
 
 

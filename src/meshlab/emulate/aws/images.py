@@ -6,11 +6,11 @@ import hashlib
 import json
 from collections.abc import Sequence
 
+from meshlab.emulate.image_catalog import list_releases
+
 TALOS_OWNER = "540036508848"
 """The account under which Sidero Labs publishes Talos images. Source: Talos release ``cloud-images.json``."""
 
-LATEST_PATCHES = {"v1.12": 11, "v1.13": 9}
-"""The latest patch with an AMI, per minor release. Source: siderolabs/talos tags, September 2026."""
 ARCHITECTURES = {"amd64": "x86_64", "arm64": "arm64"}
 
 
@@ -31,9 +31,7 @@ def image_id(name: str) -> str:
 
 def build_catalog_json(region: str, versions: Sequence[str]) -> str:
     """Return moto's AMI file, covering all known Talos releases and the additional `versions`."""
-    released_versions = [
-        f"{minor}.{patch}" for minor, last_patch in LATEST_PATCHES.items() for patch in range(last_patch + 1)
-    ]
+    released_versions = [f"v{release}" for release in list_releases("talos")]
     rows = [
         _build_image_record(
             talos_image_name(version, region, arch),

@@ -70,6 +70,8 @@ class EtcdMember:
         Relays traffic from the machine's loopback address. If None, etcd listens there directly.
     flags
         Extra etcd flags without leading dashes, such as ``heartbeat-interval``.
+    http_port
+        A further port at which the fabric exposes the client listener, for ``/metrics`` and ``/health``.
 
     Attributes
     ----------
@@ -89,6 +91,7 @@ class EtcdMember:
         fabric: EtcdPortRelay | None = None,
         log: Path | None = None,
         flags: Mapping[str, str] | None = None,
+        http_port: int = CLIENT_PORT,
     ) -> None:
         self.name = name
         self.address = address
@@ -103,6 +106,7 @@ class EtcdMember:
         self._processes = processes
         self._fabric = fabric
         self._flags = dict(flags or {})
+        self._client_ports = sorted({CLIENT_PORT, http_port})
         self.progress_interval = "5s"
         self._child: ChildProcess | None = None
 
@@ -162,7 +166,8 @@ class EtcdMember:
             self.process_name, argv, env={"GOMAXPROCS": "2"}, log=self.log, machine=self.name
         )
         if self._fabric is not None:
-            await self._fabric.expose(self.name, CLIENT_PORT, client_address)
+            for port in self._client_ports:
+                await self._fabric.expose(self.name, port, client_address)
             await self._fabric.expose(self.name, PEER_PORT, peer_address)
         await self.set_metrics_exposed(True)
 
@@ -258,8 +263,8 @@ class EtcdMember:
 
     async def _withdraw(self) -> None:
         if self._fabric is not None:
-            await self._fabric.withdraw(self.name, CLIENT_PORT)
-            await self._fabric.withdraw(self.name, PEER_PORT)
+            for port in (*self._client_ports, PEER_PORT):
+                await self._fabric.withdraw(self.name, port)
         await self.set_metrics_exposed(False)
 
     def wipe(self) -> None:

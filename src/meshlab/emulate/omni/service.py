@@ -32,7 +32,7 @@ from meshlab.emulate.omni.middleware import get_metadata, wrap_service
 from meshlab.emulate.omni.resource_types import RESOURCE_TYPES
 from meshlab.emulate.omni.state import StateService
 from meshlab.emulate.omni.talos_proxy import TalosProxy
-from meshlab.emulate.omni.versions import iter_supported_versions
+from meshlab.emulate.omni.versions import DEFAULT_OMNI_VERSION, iter_supported_versions
 from meshlab.emulate.processes.tasks import cancel_and_wait
 from meshlab.emulate.talos.api.errors import TalosRpcError
 from meshlab.emulate.talos.environment import Site
@@ -43,8 +43,6 @@ from meshlab.live.omni.signature import InvalidSignature, ServiceAccount, verify
 from meshlab.review.compatibility import parse_version
 
 specs: Any = omni_specs_pb2
-
-VERSION = "v1.10.4"
 
 CLUSTER_RESOURCE_TYPES = (
     types.CLUSTER_STATUS,
@@ -99,16 +97,7 @@ class Omni:
         self._publish_initial_resources()
 
     def _publish_initial_resources(self) -> None:
-        self.set_version(VERSION)
-        catalog = specs.TalosExtensionsSpec(
-            items=[{"name": f"siderolabs/{name}"} for name in sorted(EXTENSIONS)]
-        )
-        for version, kubernetes_versions in iter_supported_versions():
-            version_spec = specs.TalosVersionSpec(
-                version=version, compatible_kubernetes_versions=kubernetes_versions
-            )
-            self.store.put(types.TALOS_VERSION, version, version_spec)
-            self.store.put(types.TALOS_EXTENSIONS, version, catalog)
+        self.set_version(DEFAULT_OMNI_VERSION)
         # A new account has no bucket. Omni still accepts a backup interval but takes no backups (s3store.go).
         backup_store_status = specs.EtcdBackupStoreStatusSpec(
             configuration_name="s3", configuration_error="not initialized"
@@ -120,6 +109,15 @@ class Omni:
         api = types.INSTALL_DISK_API_VERSION if parse_version(version) >= (1, 11) else 2
         spec = specs.SysVersionSpec(backend_version=version, instance_name="meshlab", backend_api_version=api)
         self.store.put(types.SYS_VERSION, "current", spec)
+        catalog = specs.TalosExtensionsSpec(
+            items=[{"name": f"siderolabs/{name}"} for name in sorted(EXTENSIONS)]
+        )
+        for talos, kubernetes_versions in iter_supported_versions(version):
+            version_spec = specs.TalosVersionSpec(
+                version=talos, compatible_kubernetes_versions=kubernetes_versions
+            )
+            self.store.put(types.TALOS_VERSION, talos, version_spec)
+            self.store.put(types.TALOS_EXTENSIONS, talos, catalog)
 
     def configure_backup_store(self) -> None:
         """Report a working S3 store, so that a cluster may ask for etcd backups. None is ever taken."""

@@ -56,6 +56,7 @@ from meshlab.emulate.talos.environment import MachineProcess
 from meshlab.emulate.talos.node_apply import NodeApplyController, NodeSpec
 from meshlab.emulate.talos.node_facts import build_node_facts, to_host_path
 from meshlab.live.talos import pki
+from meshlab.live.talos.config_schema.minors import get_minor
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.model.components import Networks
 
@@ -138,6 +139,7 @@ class ClusterHooks:
             fabric=self._fabric,
             log=self.get_etcd_log_path(machine),
             flags=machine.etcd.flags,
+            http_port=get_minor(machine.talos_version).etcd_http_port,
         )
         self._members[machine.name] = member
         cluster = machine.etcd.initial_cluster or {machine.name: member.peer_url}

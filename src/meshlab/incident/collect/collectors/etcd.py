@@ -19,7 +19,7 @@ def find_etcd_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
     get_ca, dial = sources.etcd
     for machine in sources.topology.control_plane:
         if machine.name not in sources.unresponsive_machines:
-            fetch = partial(_fetch_metrics, get_ca, dial, machine.address)
+            fetch = partial(_fetch_metrics, get_ca, dial, machine.address, sources.topology.versions.talos)
             artifact = Artifact(
                 f"etcd's metrics on {machine.name}", f"metrics/etcd-{machine.name}.txt", fetch
             )
@@ -27,8 +27,8 @@ def find_etcd_sources(sources: LiveSources) -> Iterable[ArtifactSource]:
 
 
 def _fetch_metrics(
-    get_ca: Callable[[], CertificateAndKey], dial: Callable[[str], str], address: str
+    get_ca: Callable[[], CertificateAndKey], dial: Callable[[str], str], address: str, talos_version: str
 ) -> Iterator[bytes]:
     from meshlab.live.metrics import stream_etcd_metrics
 
-    return stream_etcd_metrics(address, get_ca(), dial=dial)
+    return stream_etcd_metrics(address, get_ca(), dial=dial, talos_version=talos_version)

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema import keys, values
+from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.live.talos.config_schema.minors import TalosMinor, explain_version_mismatch, get_minor
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.settings import TALOS_VERSION
@@ -141,7 +142,11 @@ def _check_version_features(view: ConfigView, release: TalosMinor) -> Iterator[s
     talos = "Talos {}.{}".format(*release.number)
     for path in sorted(release.unsupported_keys):
         kind, _, key = path.partition(".")
-        if view.get_value(path) is not None or any(key in document for document in view.get_documents(kind)):
+        candidates = [
+            view.get_value(path),
+            *(read_path(document, key) for document in view.get_documents(kind)),
+        ]
+        if any(value is not None for value in candidates):
             yield f"unknown key {path} (it came after {talos})"
     if not release.allows_list_arguments:
         for component in _COMPONENTS_WITH_EXTRA_ARGS:

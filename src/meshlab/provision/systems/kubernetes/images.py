@@ -10,6 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from meshlab.live.checks import CheckResult
 from meshlab.live.registry import ImageReference, RegistryError, fetch_architectures, is_loopback
 from meshlab.live.registry_auth import RegistryLogin, read_logins
+from meshlab.live.talos.config_schema.minors import (
+    FLANNEL_IMAGE,
+    NETWORK_POLICY_IMAGE,
+    get_bundled_tags,
+    get_default_installer,
+)
 from meshlab.live.target import Target
 from meshlab.model import Machine
 from meshlab.model.errors import InputError
@@ -22,20 +28,6 @@ from meshlab.review.upgrade.bundled_etcd import find_bundled_etcd
 OFFLINE_VARIABLE = "MESHLAB_OFFLINE"
 _ARCHITECTURE_LABEL = "kubernetes.io/arch"
 _GRAVITON_PATTERN = re.compile(r"a1\.|[a-z]+\d+g")
-_FLANNEL_IMAGE = "ghcr.io/siderolabs/flannel"
-_NETWORK_POLICY_IMAGE = "registry.k8s.io/networking/kube-network-policies"
-_COREDNS_IMAGE = "registry.k8s.io/coredns/coredns"
-_PAUSE_IMAGE = "registry.k8s.io/pause"
-BUNDLED_TAGS = {
-    "v1.12.6": {_COREDNS_IMAGE: "v1.13.2", _PAUSE_IMAGE: "3.10", _FLANNEL_IMAGE: "v0.27.4"},
-    "v1.13.9": {
-        _COREDNS_IMAGE: "v1.14.6",
-        _PAUSE_IMAGE: "3.10.1",
-        _FLANNEL_IMAGE: "0.28.8",
-        _NETWORK_POLICY_IMAGE: "v1.1.0",
-    },
-}
-"""Tags that are compiled into a Talos release (pkg/images/list.go; ``talosctl image k8s-bundle``)."""
 _FIXES = {
     "invalid": "set `image` in the spec to [HOST/]REPOSITORY:TAG",
     "not-found": "push the image, or correct its name or version in the spec",
@@ -61,15 +53,15 @@ def list_required_images(builder: PlanBuilder) -> dict[str, list[Machine]]:
     if builder.mode == "direct":
         cloud_names = {machine.name for machine in builder.cloud_machines}
         on_premises = (machine for machine in topology.machines if machine.name not in cloud_names)
-        add(f"ghcr.io/siderolabs/installer:{versions.talos}", on_premises)
+        add(get_default_installer(versions.talos), on_premises)
     for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
         add(f"{repository}:{versions.kubernetes}", topology.machines)
     for component in ("apiserver", "controller-manager", "scheduler"):
         add(f"registry.k8s.io/kube-{component}:{versions.kubernetes}", topology.control_plane)
     if etcd := find_bundled_etcd(parse_version(versions.talos)):
         add(f"registry.k8s.io/etcd:v{format_version(etcd)}", topology.control_plane)
-    enabled = {_FLANNEL_IMAGE: versions.cni == "flannel", _NETWORK_POLICY_IMAGE: versions.flannel_policies}
-    for repository, tag in BUNDLED_TAGS.get(versions.talos, {}).items():
+    enabled = {FLANNEL_IMAGE: versions.cni == "flannel", NETWORK_POLICY_IMAGE: versions.flannel_policies}
+    for repository, tag in get_bundled_tags(versions.talos).items():
         if enabled.get(repository, True):
             add(f"{repository}:{tag}", topology.machines)
     if builder.target.real:
@@ -109,7 +101,7 @@ def check_images(context: OperationContext, builder: PlanBuilder) -> list[CheckR
     else:
         if builder.mode == "omni":
             unchecked.append("the installer image, which Omni chooses")
-        if (talos := builder.topology.versions.talos) not in BUNDLED_TAGS:
+        if not get_bundled_tags(talos := builder.topology.versions.talos):
             unchecked.append(f"the CoreDNS, flannel and pause images of Talos {talos}")
     if unchecked:
         detail = f"not checked: {'; '.join(unchecked)}"
