@@ -1,13 +1,21 @@
-"""Measure triage on incidents placed at random times inside a healthy cluster's support bundle.
+"""Measure triage on incidents placed inside a healthy cluster's support bundle.
 
     python scripts/bundle_accuracy.py BUNDLE CASES... [--seed N]
 
 BUNDLE is an unpacked `talosctl support` bundle. Each CASES folder holds one folder per incident, with its files and a
-``case.json``. A case's timestamps are shifted to a random time. If it concerns one node, its logs are merged into the
-bundle's logs of the same programs; other files are added beside them.
+``case.json``. Cases that bring their own bundle or node status describe another cluster, and are left out.
 
-Both triage (`--at`) and the baseline are given the time of the incident and 40 lines of output. The baseline is
-`grep -iE` for error words, from five minutes before that time, in chronological order.
+Kernel, service and container logs go where `talosctl support` writes them, and are merged into the bundle's own logs.
+Each service gets a ``.state`` file, each container a pod, and each further node a Ready Node. Talos collects only
+kube-system, so applications are placed there too. Command output, cloud events and journals stay beside the bundle.
+
+Each case is placed twice:
+
+- past: at a random time, with passing status checks. Triage runs with and without that time (`--at`).
+- current: ending at the capture. Each service or pod whose added lines contain an error word fails its check.
+
+The baseline is `grep -iE` for error words, from five minutes before the onset, in chronological order. Triage and
+the baseline each get 30 lines of output.
 """
 
 from __future__ import annotations
@@ -18,19 +26,21 @@ import math
 import random
 import re
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, NamedTuple
+
+import yaml
 
 from meshlab.commands.incidents.screen import render_screen
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import analyse_files
 
-SCREEN_LINES = 40
+SCREEN_LINES = 30
 GREP = re.compile(r"(?i:err|fail|fatal|panic|warn|crit|kill)|\b[EWF]\d{4} | [EWC] \|")
 DECISIVE = {
     "01": "sync duration of",
@@ -69,7 +79,25 @@ _TIME_FORMAT_BY_PATTERN = {
     r"(?<![\w.])1[5-8]\d{8}(?=(?:\d{3}){0,3}\b)": "",
 }
 _TIMESTAMP_PATTERN = re.compile("|".join(f"({pattern})" for pattern in _TIME_FORMAT_BY_PATTERN), re.MULTILINE)
-_NODE_LOG_PATTERN = re.compile(r"(.+)-((?:master|worker)-\d)\.log")
+_SERVICES = ("etcd", "kubelet")
+_STATIC_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+_APPLICATIONS = ("vault", "openbao", "geth", "agave", "tron", "ccm")
+_LOG_NAME_PATTERN = re.compile(
+    rf"(?:talosctl-(?:logs-)?)?(?P<program>{'|'.join(('dmesg', *_SERVICES, *_STATIC_PODS, *_APPLICATIONS))})"
+    r"(?:-(?P<node>(?:master|worker)-\d)|-(?P<replica>\d|leader|follower))?(?:-json)?\.(?:log|txt|jsonl)"
+)
+_CLUSTER_STATUS_FILES = ("nodes.json", "nodes.txt", "cluster-info-dump.txt")
+_NODES_FILE = "kubernetesResources/nodes.yaml"
+_PODS_FILE = "kubernetesResources/systemPods.yaml"
+_COLUMNS = (
+    "Past: cause first",
+    "Past: line quoted",
+    "Past, no --at: cause first",
+    "Past: line by grep",
+    "Current: cause first",
+    "Current: line quoted",
+    "Current: line by grep",
+)
 
 
 @dataclass(frozen=True)
@@ -81,6 +109,15 @@ class Case:
     time: float
     kinds: tuple[str, ...]
     decisive: str
+
+
+class NodeLog(NamedTuple):
+    """A file of a case that Talos would collect. `node` is the case's name for its node."""
+
+    file: str
+    program: str
+    node: str
+    replica: str
 
 
 def _read(path: Path) -> str:
@@ -128,11 +165,15 @@ def iter_timed_lines(text: str, reference_time: float) -> Iterator[tuple[float, 
 
 
 def load_cases(folders: list[Path]) -> Iterator[Case]:
-    """Yield the cases that describe a fault."""
+    """Yield the cases that describe a fault and can be placed in another cluster's bundle."""
     for path in sorted(path for folder in folders for path in folder.glob("*/case.json")):
         expect = json.loads(path.read_text(encoding="utf-8"))["expect"]
         name = path.parent.name
-        files = {file.name: _read(file) for file in sorted(path.parent.iterdir()) if file != path}
+        paths = sorted(file for file in path.parent.iterdir() if file.name not in ("case.json", "check"))
+        if any(file.is_dir() or file.name in _CLUSTER_STATUS_FILES for file in paths):
+            print(f"{name} is left out: it has its own cluster status")
+            continue
+        files = {file.name: _read(file) for file in paths}
         if "window_utc" in expect:
             time = datetime.fromisoformat(expect["window_utc"][0]).timestamp()
             yield Case(name, files, time, (expect["kind"],), DECISIVE.get(name[:2], ""))
@@ -149,26 +190,125 @@ def load_cases(folders: list[Path]) -> Iterator[Case]:
             yield Case(name, files, time, tuple(expect["kinds"]), re.escape(expect["key_line"]))
 
 
-def place(case: Case, bundle: Path, onset: float) -> None:
-    """Write a case into a copy of a bundle so that it begins at the Unix time `onset`."""
-    logs = {name: match for name in case.files if (match := _NODE_LOG_PATTERN.fullmatch(name))}
-    one_node = len(logs) == len(case.files) and len({match[2] for match in logs.values()}) == 1
-    for name, original in case.files.items():
-        text = (
-            shift_timestamps(original, case.time, round(onset - case.time))
-            if math.isfinite(case.time)
-            else original
+def measure_duration(case: Case) -> float:
+    """Return the seconds from a case's onset to the last timestamp in its logs."""
+    if not math.isfinite(case.time):
+        return 0.0
+    texts = [case.files[log.file] for log in list_node_logs(case)] or case.files.values()
+    last_time = max(time for text in texts for time, _ in iter_timed_lines(text, case.time))
+    return max(last_time - case.time, 0.0)
+
+
+def list_node_logs(case: Case) -> list[NodeLog]:
+    """Return the kernel, service and container logs of a case. Each replica of an application has its own node."""
+    matches = [match for name in case.files if (match := _LOG_NAME_PATTERN.fullmatch(name))]
+    default_node = min((match["node"] for match in matches if match["node"]), default="master-1")
+    return [
+        NodeLog(
+            match[0],
+            match["program"],
+            match["node"] or (f"worker-{match['replica']}" if match["replica"] else default_node),
+            match["replica"] or "0",
         )
-        target = min(bundle.rglob(f"{logs[name][1]}.log"), default=None) if one_node else None
-        if target:
-            lines = []
-            case_lines = list(iter_timed_lines(text, onset))
-            for time, line in iter_timed_lines(_read(target), onset):
-                while case_lines and case_lines[0][0] < time:
-                    lines.append(case_lines.pop(0)[1])
-                lines.append(line)
-            text = "\n".join([*lines, *(line for _, line in case_lines), ""])
-        (target or bundle / name).write_bytes(text.encode("latin-1"))
+        for match in matches
+    ]
+
+
+class Bundle:
+    """A copy of a support bundle to which logs and their status can be added."""
+
+    def __init__(self, folder: Path, captured_at: float) -> None:
+        self._folder = folder
+        self._captured_at = captured_at
+        self._nodes = yaml.load(_read(folder / _NODES_FILE), yaml.CSafeLoader)
+        self._pods = yaml.load(_read(folder / _PODS_FILE), yaml.CSafeLoader)
+
+    def place(self, case: Case, onset: float, *, current: bool) -> None:
+        """Add a case so that it begins at the Unix time `onset`. With `current`, what logs errors fails its check."""
+        texts = dict(case.files)
+        if math.isfinite(case.time):
+            shift_s = round(onset - case.time)
+            texts = {name: shift_timestamps(text, case.time, shift_s) for name, text in texts.items()}
+        logs = list_node_logs(case)
+        locations = self._assign_nodes(sorted({log.node for log in logs}))
+        for log in logs:
+            text = texts.pop(log.file)
+            healthy = not (current and GREP.search(text))
+            folder, node = locations[log.node]
+            if log.program == "dmesg":
+                target = folder / "dmesg.log"
+            elif log.program in _SERVICES:
+                target = folder / "service-logs" / f"{log.program}.log"
+                _write_service_state(target.with_suffix(".state"), healthy)
+            else:
+                target = folder / "kubernetes-logs" / "kube-system" / f"{log.program}.log"
+                self._set_pod_status(log, node, healthy, onset)
+            _merge_log(target, text, onset)
+        for name, text in texts.items():
+            (self._folder / name).write_bytes(text.encode("latin-1"))
+        for name, objects in ((_NODES_FILE, self._nodes), (_PODS_FILE, self._pods)):
+            (self._folder / name).write_bytes(yaml.dump(objects, Dumper=yaml.CSafeDumper).encode("latin-1"))
+
+    def _assign_nodes(self, names: Sequence[str]) -> dict[str, tuple[Path, str]]:
+        """Return the folder and Node name for each node of a case.
+
+        A single node becomes the bundle's first. Several nodes name each other in their logs, so they are added.
+        """
+        if len(names) == 1:
+            folder = min(self._folder.glob("*/dmesg.log")).parent
+            return {names[0]: (folder, self._find_node_name(folder.name))}
+        for name in names:
+            ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": _format_time(self._captured_at)}
+            self._nodes["items"].append({"metadata": {"name": name}, "status": {"conditions": [ready]}})
+            _write_service_state(self._folder / name / "service-logs" / "kubelet.state", healthy=True)
+        return {name: (self._folder / name, name) for name in names}
+
+    def _find_node_name(self, address: str) -> str:
+        for node in self._nodes["items"]:
+            if any(entry["address"] == address for entry in node["status"].get("addresses", ())):
+                return str(node["metadata"]["name"])
+        return address
+
+    def _set_pod_status(self, log: NodeLog, node: str, healthy: bool, onset: float) -> None:
+        name = f"{log.program}-{node if log.program in _STATIC_PODS else log.replica}"
+        ready = {"type": "Ready", "status": str(healthy)}
+        if not healthy:
+            ready["lastTransitionTime"] = _format_time(onset)
+        container = {"name": log.program, "ready": healthy, "restartCount": 0, "state": {"running": {}}}
+        pod = {
+            "metadata": {"name": name, "namespace": "kube-system"},
+            "spec": {"nodeName": node, "containers": [{"name": log.program}]},
+            "status": {"phase": "Running", "conditions": [ready], "containerStatuses": [container]},
+        }
+        others = [other for other in self._pods["items"] if other["metadata"]["name"] != name]
+        self._pods["items"] = [*others, pod]
+
+
+def _format_time(time: float) -> str:
+    return datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _write_service_state(path: Path, healthy: bool) -> None:
+    """Write the output of ``talosctl service`` for a running service."""
+    health, event = ("OK", "Health check successful") if healthy else ("Fail", "Health check failed")
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(
+        f"ID       {path.stem}\nSTATE    Running\nHEALTH   {health}\nEVENTS   [Running]: {event} (1s ago)\n",
+        encoding="utf-8",
+    )
+
+
+def _merge_log(path: Path, text: str, reference_time: float) -> None:
+    """Add lines to a log in chronological order, creating the log if necessary."""
+    added_lines = list(iter_timed_lines(text, reference_time))
+    lines = []
+    for time, line in iter_timed_lines(_read(path), reference_time) if path.exists() else ():
+        while added_lines and added_lines[0][0] < time:
+            lines.append(added_lines.pop(0)[1])
+        lines.append(line)
+    lines += [line for _, line in added_lines]
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes("\n".join([*lines, ""]).encode("latin-1"))
 
 
 @cache
@@ -178,16 +318,15 @@ def _find_error_lines(text: str, day: float) -> list[tuple[float, str]]:
 
 def grep(bundle: Path, case: Case, onset: float) -> str:
     """Return the first error lines from five minutes before `onset`. Untimed lines of the case come first."""
+    case_lines = {line for text in case.files.values() for line in text.split("\n")}
     errors = []
-    for path in sorted(
-        file for file in bundle.rglob("*") if file.suffix == ".log" or file.name in case.files
-    ):
-        keep_untimed = path.name in case.files
-        errors += [
-            error
-            for error in _find_error_lines(_read(path), onset - onset % 86400)
-            if error[0] >= onset - 300 or (keep_untimed and math.isinf(error[0]))
-        ]
+    for path in sorted(bundle.rglob("*")):
+        if path.suffix == ".log" or path.name in case.files:
+            errors += [
+                (time, line)
+                for time, line in _find_error_lines(_read(path), onset - onset % 86400)
+                if time >= onset - 300 or (math.isinf(time) and line in case_lines)
+            ]
     return "\n".join(line for _, line in sorted(errors)[:SCREEN_LINES])
 
 
@@ -206,51 +345,63 @@ def _has_decisive_line(case: Case, output: str) -> bool | None:
     return bool(re.search(case.decisive, " ".join(output.split()))) if case.decisive else None
 
 
+def run_case(
+    case: Case, bundle: Path, onset: float, captured_at: float, *, current: bool
+) -> tuple[dict[str, Any], bool | None]:
+    """Return the diagnosis of a bundle with a case added, and whether grep shows the decisive line."""
+    with TemporaryDirectory() as scratch:
+        copy = Path(shutil.copytree(bundle, Path(scratch) / "support"))
+        Bundle(copy, captured_at).place(case, onset, current=current)
+        report = analyse_files([copy], Path(scratch) / "incident").to_dict()
+        return report, _has_decisive_line(case, grep(copy, case, onset))
+
+
+def score_case(case: Case, bundle: Path, period: tuple[float, float], seed: int) -> tuple[bool | None, ...]:
+    """Return one result for each of `_COLUMNS`. `period` is the time that the bundle covers, in Unix seconds."""
+    start, captured_at = period
+    latest_onset = captured_at - measure_duration(case)
+    # A past incident ends at least an hour before the capture.
+    latest_past_onset = latest_onset - 3600
+    earliest_onset = min(max(start, captured_at - 7 * 86400), latest_past_onset)
+    onset = random.Random(f"{seed} {case.name}").uniform(earliest_onset, latest_past_onset)
+    past, past_by_grep = run_case(case, bundle, onset, captured_at, current=False)
+    current, current_by_grep = run_case(case, bundle, latest_onset, captured_at, current=True)
+    selected = select(past, at=onset) if math.isfinite(case.time) else past
+    return *score(case, selected), score(case, past)[0], past_by_grep, *score(case, current), current_by_grep
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("bundle", type=Path)
     parser.add_argument("cases", type=Path, nargs="+")
     parser.add_argument("--seed", type=int, default=0)
     options = parser.parse_args()
+    for pattern in (_NODES_FILE, _PODS_FILE, "*/dmesg.log"):
+        if not any(options.bundle.glob(pattern)):
+            parser.error(f"{options.bundle} is not an unpacked support bundle: it has no {pattern}")
     cases = list(load_cases(options.cases))
-    if not options.bundle.is_dir() or not cases:
-        parser.error("expected an unpacked bundle and at least one folder of cases")
+    if not cases:
+        parser.error("found no cases: expected folders that contain CASE/case.json")
     with TemporaryDirectory() as scratch:
         healthy_report = analyse_files([options.bundle], Path(scratch) / "incident").to_dict()
     destructive = any(
         item["destructive"] for episode in healthy_report["episodes"] for item in episode["advice"]
     )
     print(f"Bundle alone: ongoing {healthy_report['ongoing']}, destructive advice {destructive}\n")
-    bundle_start, bundle_end = (
+    start, captured_at = (
         datetime.fromisoformat(time).timestamp()
         for time in (healthy_report["from"], healthy_report["capture"]["at"])
     )
-    print(
-        "| Case | Cause first | Line quoted | Cause, no --at | Line, no --at | Line by grep |\n"
-        + "|---" * 6
-        + "|"
-    )
+    print(f"| Case | Files in node folders | {' | '.join(_COLUMNS)} |")
+    print("|---" * (len(_COLUMNS) + 2) + "|")
     results = []
     for case in cases:
-        time = random.Random(f"{options.seed} {case.name}").uniform(
-            max(bundle_start, bundle_end - 7 * 86400), bundle_end
-        )
-        with TemporaryDirectory() as scratch:
-            copy = Path(shutil.copytree(options.bundle, Path(scratch) / "support"))
-            place(case, copy, time)
-            report = analyse_files([copy], Path(scratch) / "incident").to_dict()
-            selected_report = select(report, at=time) if math.isfinite(case.time) else report
-            results.append(
-                (
-                    *score(case, selected_report),
-                    *score(case, report),
-                    _has_decisive_line(case, grep(copy, case, time)),
-                )
-            )
+        results.append(score_case(case, options.bundle, (start, captured_at), options.seed))
         marks = ({True: "yes", False: "NO", None: "-"}[item] for item in results[-1])
-        print(f"| {case.name} | {' | '.join(marks)} |", flush=True)
+        placed = f"{len(list_node_logs(case))} of {len(case.files)}"
+        print(f"| {case.name} | {placed} | {' | '.join(marks)} |", flush=True)
     totals = [(column.count(True), len(column) - column.count(None)) for column in zip(*results, strict=True)]
-    print(f"| Total | {' | '.join(f'{hits}/{count}' for hits, count in totals)} |")
+    print(f"| Total | | {' | '.join(f'{hits}/{count}' for hits, count in totals)} |")
     targets_met = totals[0][0] >= 0.85 * totals[0][1] and totals[1][0] >= 0.95 * totals[1][1]
     return 0 if targets_met and healthy_report["ongoing"] is False and not destructive else 1
 
