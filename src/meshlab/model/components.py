@@ -83,6 +83,7 @@ class Site(Component):
     provider: str = ""
     region: str = ""
     network: str = ""  # CIDR
+    vpc_id: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -93,6 +94,7 @@ class Zone(Component):
     site: str
     zone_id: str = ""
     subnet: str = ""
+    subnet_id: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -134,6 +136,8 @@ class Machine(Component):
 
     `not_ready` means that the node was NotReady when it was read. `observed` names the values that were read from the
     Node, which plans do not apply; see `meshlab.model.observed`.
+
+    For `patches`, `installer_image` and `extensions`, see `meshlab.model.spec.talos_options`.
     """
 
     kind: ClassVar[str] = "machine"
@@ -164,6 +168,9 @@ class Machine(Component):
     monthly_cost: float | None = None
     not_ready: bool = False
     observed: tuple[str, ...] = ()
+    patches: tuple[str, ...] = ()
+    installer_image: str = ""
+    extensions: tuple[str, ...] = ()
 
     @property
     def place(self) -> str:
@@ -310,6 +317,7 @@ class Workload(Component):
     audit_storage: float = 0.0
     snapshot_storage: float = 0.0
     snapshot_every: float = 0.0
+    consensus_image: str = ""
     grace_period: float = 0.0
     group: str = ""
     """The name of the Raft group that its pods form; empty if there is none."""
@@ -472,6 +480,9 @@ class MachineGroup(Component):
     technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = "pool"
     machines: tuple[str, ...] = ()
     provision: bool = False
+    patches: tuple[str, ...] = ()
+    installer_image: str = ""
+    extensions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -99,6 +99,10 @@ class Topology:
     inputs: Inputs = field(default=Inputs(), repr=False)
     profiles: tuple[PlatformProfile, ...] = ()
     """The user's own platform profiles, and the bundled ones that the user has changed."""
+    patches: tuple[str, ...] = ()
+    installer_image: str = ""
+    extensions: tuple[str, ...] = ()
+    """The Talos options of all machines; see `meshlab.model.spec.talos_options`."""
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)
 
     def __post_init__(self) -> None:
