@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 from collections.abc import Callable, Collection
 from dataclasses import asdict, dataclass
@@ -113,8 +112,9 @@ class StopPoints:
 
 def update_stops(directory: RunDirectory, plan: Plan, change: Callable[[StopPoints], StopPoints]) -> None:
     """Change a run's stop points under a lock: a terminal and a notebook may control the same run."""
-    with directory.stops.with_suffix(".lock").open("ab") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    from filelock import FileLock
+
+    with FileLock(directory.stops.with_suffix(".lock")):
         change(StopPoints.load(directory, plan)).save(directory)
 
 
