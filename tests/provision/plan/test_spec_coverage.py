@@ -29,11 +29,11 @@ from meshlab.provision.systems.talos.configuration import render_desired_config
 from meshlab.provision.unapplied import describe_unapplied_settings
 
 DESCRIPTIVE_FIELDS = {
-    "site": "provider",
-    "zone": "site",
+    "site": "provider vpc_id",
+    "zone": "site subnet_id",
     # on-premises hardware is discovered, not provisioned
     "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources"
-    " not_ready observed",
+    " not_ready observed patches installer_image extensions",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
@@ -41,11 +41,11 @@ DESCRIPTIVE_FIELDS = {
     "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
     "raft-group": "engine database_size",
     "service": "role members needs",
-    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of",
-    "group": "technology machines",
+    "workload": "group unscheduled max_replicas needs min_ready startup software leader part_of consensus_image",
+    "group": "technology machines patches installer_image extensions",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
-    "versions": "etcd omni",  # Talos bundles etcd, and meshlab does not install Omni
+    "versions": "etcd omni talos_contract images",  # Talos bundles etcd, and meshlab does not install Omni
 }
 """The fields that only describe a component, by kind. Every other field must affect the plan."""
 

@@ -27,6 +27,7 @@ from meshlab.model.parsing.limits import (
 )
 from meshlab.model.parsing.xml_text import Element, parse_xml
 from meshlab.model.parsing.yaml_text import (
+    PlainScalar,
     YamlList,
     YamlMap,
     is_yaml_string,
@@ -45,6 +46,7 @@ __all__ = [
     "Element",
     "Limits",
     "ParseTimer",
+    "PlainScalar",
     "YamlList",
     "YamlMap",
     "decode_text",

@@ -31,6 +31,20 @@ class YamlList(list[Any]):
         self.places: dict[str | int, tuple[int, int]] = {}
 
 
+class PlainScalar(str):
+    """The text of an unquoted scalar, such as ``0644`` or ``1.10``, whose type its final reader decides."""
+
+    __slots__ = ()
+
+    @property
+    def value(self) -> Any:
+        """The number, boolean or string that YAML 1.2 reads."""
+        from ruamel.yaml.nodes import ScalarNode
+
+        tag = str(_get_yaml_1_2_resolver()(ScalarNode, str(self), (True, False)))
+        return _convert_scalar(str(self), tag.removeprefix(_TAG_PREFIX))
+
+
 def strip_positions(node: Any) -> Any:
     """Copy a document to built-in dicts and lists, expanding aliases."""
     if isinstance(node, dict):
@@ -61,13 +75,21 @@ def parse_yaml(text: str, file: str, limits: Limits = YAML_LIMITS, *, unique: bo
     return documents[0] if documents else None
 
 
-def parse_yaml_documents(text: str, file: str) -> list[Any]:
-    """Parse a multi-document stream; see `parse_yaml`. The limits apply to the stream as a whole."""
-    return _parse_documents(text, file, None, YAML_LIMITS)
+def parse_yaml_documents(text: str, file: str, *, verbatim: bool = False) -> list[Any]:
+    """Parse a multi-document stream; see `parse_yaml`. The limits apply to the stream as a whole.
+
+    With `verbatim`, every unquoted scalar except null is a `PlainScalar`.
+    """
+    return _parse_documents(text, file, None, YAML_LIMITS, verbatim=verbatim)
 
 
 def _parse_documents(
-    text: str, file: str, max_documents: int | None, limits: Limits, unique: bool = True
+    text: str,
+    file: str,
+    max_documents: int | None,
+    limits: Limits,
+    unique: bool = True,
+    verbatim: bool = False,
 ) -> list[Any]:
     from ruamel.yaml import YAML as Ruamel
     from ruamel.yaml import events as ruamel_events
@@ -78,7 +100,12 @@ def _parse_documents(
         with suppress(*libyaml_events.errors):  # Fall back to ruamel, which parses it or reports the error.
             return list(
                 _Composer(
-                    libyaml_events, _get_yaml_1_2_resolver(), file, limits.with_env_overrides(), unique
+                    libyaml_events,
+                    _get_yaml_1_2_resolver(),
+                    file,
+                    limits.with_env_overrides(),
+                    unique,
+                    verbatim,
                 ).iter_documents(max_documents)
             )
     yaml = Ruamel(typ="safe", pure=True)
@@ -86,7 +113,7 @@ def _parse_documents(
         events = _ParserEvents(yaml.parse(text), ruamel_events)
         return list(
             _Composer(
-                events, yaml.resolver.resolve, file, limits.with_env_overrides(), unique
+                events, yaml.resolver.resolve, file, limits.with_env_overrides(), unique, verbatim
             ).iter_documents(max_documents)
         )
     except MarkedYAMLError as error:
@@ -149,7 +176,9 @@ class _Composer:
         file: str,
         limits: Limits,
         require_unique_keys: bool = True,
+        verbatim: bool = False,
     ) -> None:
+        self.verbatim = verbatim
         self.require_unique_keys = require_unique_keys
         self.events = events.stream
         self.resolve = resolve
@@ -282,7 +311,10 @@ class _Composer:
         if tag not in ("", "!") or event.style:
             return event.value
         resolved = str(self.resolve(ScalarNode, event.value, event.implicit))
-        return _convert_scalar(event.value, resolved.removeprefix(_TAG_PREFIX))
+        kind = resolved.removeprefix(_TAG_PREFIX)
+        if self.verbatim and kind != "null":
+            return PlainScalar(event.value)
+        return _convert_scalar(event.value, kind)
 
     def _count_values(self, values: int, line: int) -> None:
         previous_count = self.value_count

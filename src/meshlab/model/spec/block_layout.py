@@ -43,7 +43,24 @@ def _format_block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
             yield f"- {first_line}"
             yield from (f"  {line}" for line in other_lines)
         else:
-            yield f"- {format_yaml_scalar(item)}"
+            yield from format_list_item(item)
+
+
+def is_literal_block(value: Any) -> bool:
+    """Return whether a value is text, such as an inline patch, that a ``|`` block represents exactly."""
+    if not isinstance(value, str) or not value.endswith("\n") or value[0].isspace():
+        return False
+    lines = value[:-1].split("\n")
+    return bool(lines[-1].strip()) and all(line.isprintable() for line in lines)
+
+
+def format_list_item(item: Any) -> Iterator[str]:
+    """Yield the lines of a list item that is a scalar or is empty."""
+    if is_literal_block(item):
+        yield "- |"
+        yield from (f"  {line}" for line in item.splitlines())
+    else:
+        yield f"- {format_yaml_scalar(item)}"
 
 
 def _build_gap_comments(component: Mapping[str, Any]) -> dict[str, str]:

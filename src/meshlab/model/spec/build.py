@@ -42,6 +42,9 @@ def topology_from_spec(spec: schema.Spec, origin: str = "") -> Topology:
         origin=origin,
         tables=components.Tables(spec.prices, spec.growth, spec.requirements),
         profiles=profiles,
+        patches=spec.patches,
+        installer_image=spec.installer_image,
+        extensions=spec.extensions,
     )
 
 
@@ -52,7 +55,7 @@ def build_profile(spec: ProfileSpec) -> PlatformProfile:
 
 def _build_versions(spec: schema.VersionsSpec) -> components.Versions:
     """Return the versions with the ``v`` prefix that Talos and Kubernetes image tags use."""
-    values = spec.model_dump()
+    values = dict(spec)
     return components.Versions(
         **values | {key: f"v{values[key].removeprefix('v')}" for key in ("talos", "kubernetes")}
     )

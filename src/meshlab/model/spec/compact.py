@@ -6,7 +6,12 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.model.spec.block_layout import format_yaml_comment, format_yaml_scalar
+from meshlab.model.spec.block_layout import (
+    format_list_item,
+    format_yaml_comment,
+    format_yaml_scalar,
+    is_literal_block,
+)
 from meshlab.model.spec.plain_yaml import dump_portable_yaml
 
 _WIDTH = 120
@@ -53,6 +58,8 @@ def _format_entry(key: str, value: Any, indent: str, anchors: set[str]) -> Itera
 
 def _format_inline(start: str, value: Any, indent: str) -> list[str]:
     """Return a value in flow style, wrapped between its parts; nothing if it needs block style to be readable."""
+    if _has_literal_block(value):
+        return []
     line = f"{start} {_format_flow(value)}"
     if len(line) <= _WIDTH or not value or not isinstance(value, dict | list):
         return [line]
@@ -69,7 +76,18 @@ def _format_inline(start: str, value: Any, indent: str) -> list[str]:
     return lines if len(lines) <= _MAX_INLINE_LINES and max(map(len, lines)) <= _WIDTH else []
 
 
+def _has_literal_block(value: Any) -> bool:
+    if isinstance(value, dict):
+        return any(map(_has_literal_block, value.values()))
+    return isinstance(value, list) and any(
+        is_literal_block(item) or _has_literal_block(item) for item in value
+    )
+
+
 def _format_item(anchor: str, item: Any, indent: str, anchors: set[str]) -> Iterator[str]:
+    if is_literal_block(item):
+        yield from (indent + line for line in format_list_item(item))
+        return
     start = f"{indent}- &{anchor}" if anchor else f"{indent}-"
     if inline := _format_inline(start, item, f"{indent}   "):
         yield from inline

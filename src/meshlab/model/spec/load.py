@@ -34,6 +34,7 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     """Parse the text of a spec. `file` is the name used in error messages."""
     from meshlab.model.spec.build import topology_from_spec
     from meshlab.model.spec.checks import run_spec_checks
+    from meshlab.model.spec.inline_patch import capture_inline_patches
     from meshlab.model.spec.profile_file import read_profiles
     from meshlab.model.spec.repair import SchemaRecovery
     from meshlab.model.spec.source_map import YamlSourceMap
@@ -46,6 +47,7 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     source_map = YamlSourceMap(file, root)
     check_format("spec", root.get("meshlab"), file, source_map.locate(("meshlab",))[0])
     data = strip_positions(root)
+    capture_inline_patches(data, text, file)
     if isinstance(data.get("profiles"), str):
         data["profiles"] = read_profiles(Path(file).parent / Path(data["profiles"]).expanduser())
     recovery = SchemaRecovery(data, source_map)

@@ -13,6 +13,14 @@ from meshlab.model.observed import HARDWARE
 from meshlab.model.profiles import PROFILES
 from meshlab.model.spec.base import Name, SpecModel
 from meshlab.model.spec.profile_schema import MAX_VOLUME_REPLICAS, ProfileSpec
+from meshlab.model.spec.provisioning_values import (
+    ComponentImages,
+    Extensions,
+    Image,
+    Patches,
+    SubnetId,
+    VpcId,
+)
 from meshlab.model.spec.scheduling_values import (
     Cores,
     HostPort,
@@ -76,6 +84,7 @@ class ComponentSpec(SpecModel):
 class ZoneSpec(ComponentSpec):
     zone_id: str = Field("", description="AWS zone ID, such as use1-az1.")
     subnet: Prefix | Literal[""] = Field("", description="Subnet (CIDR).")
+    subnet_id: SubnetId = Field("", description="Existing subnet in the site's `vpc-id`.")
 
 
 class SiteSpec(ComponentSpec):
@@ -83,6 +92,7 @@ class SiteSpec(ComponentSpec):
     provider: str = Field("", description="Cloud provider, if not AWS.")
     region: str = Field("", description="Cloud region, such as us-east-1.")
     network: Prefix | Literal[""] = Field("", description="Private network (CIDR).")
+    vpc_id: VpcId = Field("", description="Existing VPC to use. meshlab never changes or deletes it.")
     zones: tuple[ZoneSpec, ...] = Field((), description="Availability zones.")
 
 
@@ -145,6 +155,9 @@ class MachineSpec(ComponentSpec):
     observed: tuple[ObservedValue, ...] = Field(
         (), description="Values read from the Node, such as `labels.disk`. Plans do not apply them."
     )
+    patches: Patches = Field((), description="Talos config patches, applied after those of its groups.")
+    installer_image: Image = Field("", description="Talos installer; overrides that of its groups.")
+    extensions: Extensions = Field((), description="Talos system extensions, in addition to its groups'.")
 
 
 class LinkSpec(ComponentSpec):
@@ -185,9 +198,7 @@ class OrchestratorSpec(ComponentSpec):
     hosted: Literal["saas", "self"] = Field("saas", description="SaaS or self-hosted.")
     disk_encryption: bool = Field(False, description="Omni holds the disk encryption keys.")
     backup_every: Duration = Field(0.0, description="etcd backup interval, 1h to 24h; 0: no backups.")
-    extensions: tuple[str, ...] = Field(
-        (), description="Talos system extensions for all machines, such as siderolabs/iscsi-tools."
-    )
+    extensions: Extensions = Field((), description="Added to the top-level `extensions`.")
     workers_at_once: int = Field(1, ge=1, description="Workers that Omni upgrades or configures in parallel.")
     monthly_cost: float = Field(0.0, ge=0, description="Subscription in USD per month.")
 
@@ -331,6 +342,7 @@ class WorkloadSpec(ApplicationSpec):
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = Field(
         "", description="Blockchain node mode; determines its resource needs."
     )
+    consensus_image: Image = Field("", description="Image of Ethereum's consensus client (Lighthouse).")
     chain_network: Name | Literal[""] = Field(
         "",
         description="Blockchain network, such as sepolia. The bundled sizes apply only to mainnet, the default.",
@@ -356,6 +368,9 @@ class GroupSpec(ComponentSpec):
         False,
         description="For `autoscaling-group`: create one group per machine, with scaling and replacement suspended.",
     )
+    patches: Patches = Field((), description="Talos config patches, applied after the cluster's.")
+    installer_image: Image = Field("", description="Talos installer; overrides the cluster's.")
+    extensions: Extensions = Field((), description="Talos system extensions, in addition to the cluster's.")
 
 
 class FirewallRuleSpec(SpecModel):
@@ -402,6 +417,13 @@ class VersionsSpec(SpecModel):
         default=False,
         description="Enforce network policies with flannel (kube-network-policies; Talos 1.13+).",
     )
+    talos_contract: str = Field(
+        default="",
+        description="Talos version that the cluster was created with, such as v1.13; selects the config layout.",
+    )
+    images: ComponentImages = Field(
+        default=(), description="Images by component, such as `etcd`; Kubernetes images take no tag."
+    )
 
 
 class NetworksSpec(SpecModel):
@@ -427,6 +449,11 @@ class Spec(SpecModel):
     versions: VersionsSpec = Field(VersionsSpec(), description="Software versions.")
     networks: NetworksSpec = Field(NetworksSpec(), description="Address ranges and API endpoint.")
     control_plane: ControlPlaneSpec = Field(ControlPlaneSpec(), description="Control-plane settings.")
+    patches: Patches = Field((), description="Talos config patches for all machines: mappings or file names.")
+    installer_image: Image = Field("", description="Talos installer image for all machines.")
+    extensions: Extensions = Field(
+        (), description="Talos system extensions for all machines, such as siderolabs/iscsi-tools."
+    )
     sites: tuple[SiteSpec, ...] = Field(min_length=1, description="Cloud regions and data centres.")
     hosts: tuple[HostSpec, ...] = Field((), description="Hypervisors.")
     machines: tuple[MachineSpec, ...] = Field(min_length=1, description="Talos nodes.")

@@ -196,7 +196,7 @@ def check_vault_storage(spec: Spec) -> Iterator[SpecViolation]:
 
 
 def check_omni_settings(spec: Spec) -> Iterator[SpecViolation]:
-    """Omni SaaS supports etcd backup intervals of 1 to 24 hours. Extension names must be valid and unique."""
+    """Omni SaaS supports etcd backup intervals of 1 to 24 hours."""
     omni = spec.orchestrator
     if omni is None:
         return
@@ -204,12 +204,20 @@ def check_omni_settings(spec: Spec) -> Iterator[SpecViolation]:
         yield SpecViolation(
             ("orchestrator", "backup-every"), "unsupported Omni backup interval", "use 1h to 24h"
         )
-    for i, name in enumerate(omni.extensions):
-        if name in omni.extensions[:i] or not re.fullmatch(r"[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", name):
-            hint = "list each Talos system extension once by its Image Factory name, such as siderolabs/iscsi-tools"
-            yield SpecViolation(
-                ("orchestrator", "extensions", i), f"duplicate or invalid extension {name}", hint
-            )
+
+
+def check_extension_names(spec: Spec) -> Iterator[SpecViolation]:
+    """The names in a list of system extensions must be valid and unique."""
+    lists: list[tuple[KeyPath, tuple[str, ...]]] = [((), spec.extensions)]
+    lists += [(("groups", i), group.extensions) for i, group in enumerate(spec.groups)]
+    lists += [(("machines", i), machine.extensions) for i, machine in enumerate(spec.machines)]
+    if spec.orchestrator:
+        lists.append((("orchestrator",), spec.orchestrator.extensions))
+    hint = "list each Talos system extension once by its Image Factory name, such as siderolabs/iscsi-tools"
+    for path, names in lists:
+        for i, name in enumerate(names):
+            if name in names[:i] or not re.fullmatch(r"[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", name):
+                yield SpecViolation((*path, "extensions", i), f"duplicate or invalid extension {name}", hint)
 
 
 def check_endpoint_urls(spec: Spec) -> Iterator[SpecViolation]:
@@ -300,6 +308,7 @@ RULES: tuple[Callable[[Spec], Iterator[SpecViolation]], ...] = (
     check_elastic_ips,
     check_vault_storage,
     check_omni_settings,
+    check_extension_names,
     check_endpoint_urls,
     check_version_syntax,
     check_nonzero_capacities,

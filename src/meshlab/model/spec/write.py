@@ -12,6 +12,7 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.platform.profiles import PlatformProfile, get_base_profile
 from meshlab.model.spec.block_layout import NOT_READY_HINT, iter_block_lines
 from meshlab.model.spec.compact import compact_lines
+from meshlab.model.spec.inline_patch import InlinePatch
 from meshlab.model.topology import Topology
 from meshlab.model.units import UNITS, Dimension
 
@@ -69,6 +70,9 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
         settings = _dump_fields(value)
         if settings:
             data[key] = settings
+    for name in ("installer_image", "extensions", "patches"):
+        if option := getattr(topology, name):
+            data[name.replace("_", "-")] = _dump_value(name, option)
     for cls, section in _SECTIONS.items():
         entries = [_dump_component(topology, component) for component in topology.get_components(cls)]
         if entries:
@@ -257,7 +261,9 @@ def _dump_value(name: str, value: Any) -> Any:
         return _format_quantity(value, "rate")
     if name == "ports":
         return value[0] if value[0] == value[1] else f"{value[0]}-{value[1]}"
-    if name == "labels":
+    if name == "patches":
+        return [patch.text if isinstance(patch, InlinePatch) else patch for patch in value]
+    if name in ("labels", "images"):
         return dict(value)
     if name == "extended_resources":
         return {key: int(amount) if amount == int(amount) else amount for key, amount in value}

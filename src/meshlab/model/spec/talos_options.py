@@ -1,0 +1,87 @@
+"""The Talos options that a spec sets for the cluster, a group or a machine: patches, installer image and extensions.
+
+A patch is an `InlinePatch`, or the name of a file relative to the spec. Files are read only when a plan needs them.
+"""
+
+from __future__ import annotations
+
+import copy
+import os
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from meshlab.model.components import Machine, MachineGroup
+from meshlab.model.spec.inline_patch import iter_patch_owners
+from meshlab.model.topology import Topology
+
+Scope = Topology | MachineGroup | Machine
+
+
+@dataclass(frozen=True)
+class TalosOptions:
+    """The options that are in effect for one machine. `installer_image` is empty if the spec sets none."""
+
+    patches: tuple[str, ...] = ()
+    installer_image: str = ""
+    extensions: tuple[str, ...] = ()
+
+
+def list_scopes(topology: Topology, machine: Machine) -> tuple[Scope, ...]:
+    """Return the cluster, the machine's groups in spec order, and the machine."""
+    groups = (group for group in topology.get_components(MachineGroup) if machine.name in group.machines)
+    return (topology, *groups, machine)
+
+
+def resolve_talos_options(topology: Topology, machine: Machine) -> TalosOptions:
+    """Return a machine's options. Patches and extensions accumulate, and the most specific installer image wins.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> cluster = replace(reference(), extensions=("siderolabs/iscsi-tools",))
+    >>> resolve_talos_options(cluster, cluster.machine("worker-1")).extensions
+    ('siderolabs/iscsi-tools',)
+    """
+    scopes = list_scopes(topology, machine)
+    extensions = (
+        *list_cluster_extensions(topology),
+        *(name for scope in scopes for name in scope.extensions),
+    )
+    return TalosOptions(
+        patches=tuple(patch for scope in scopes for patch in scope.patches),
+        installer_image=next(
+            (scope.installer_image for scope in reversed(scopes) if scope.installer_image), ""
+        ),
+        extensions=tuple(dict.fromkeys(extensions)),
+    )
+
+
+def list_cluster_extensions(topology: Topology) -> tuple[str, ...]:
+    """Return the extensions of all machines: those of the top level and those of `orchestrator`."""
+    omni_extensions = topology.orchestrator.extensions if topology.orchestrator else ()
+    return tuple(dict.fromkeys((*omni_extensions, *topology.extensions)))
+
+
+def without_patches(topology: Topology) -> Topology:
+    """Return a copy that is safe to store or display: inline patches can contain secrets."""
+    components = tuple(
+        replace(component, patches=())
+        if isinstance(component, Machine | MachineGroup) and component.patches
+        else component
+        for component in topology.components
+    )
+    return replace(topology, components=components, patches=())
+
+
+def relocate_patch_paths(spec: dict[str, Any], origin: str, folder: Path) -> dict[str, Any]:
+    """Return the data of a spec with its patch file names relative to the folder in which it will be saved."""
+    relocated = copy.deepcopy(spec)
+    for owner in iter_patch_owners(relocated):
+        owner["patches"] = [
+            patch
+            if "\n" in patch or patch.startswith(("/", "~"))
+            else os.path.relpath(Path(origin).parent / patch, folder)
+            for patch in owner["patches"]
+        ]
+    return relocated
