@@ -36,6 +36,15 @@ FORBIDDEN_PATCH_FIELDS = (
     "machine.acceptedCAs",
 )
 """Machine configuration fields that only Omni may set."""
+FORBIDDEN_PATCH_KINDS = (
+    "DiscoveryIdentityConfig",
+    "KubeAggregatorCAConfig",
+    "KubeAPIServerCAConfig",
+    "KubeClusterConfig",
+    "KubeEtcdEncryptionConfig",
+    "UnattendedInstallConfig",
+)
+"""Documents that only Omni may set (b1ea5df2 ``config_patch.go``)."""
 
 
 def has_install_disks(store: ResourceStore) -> bool:
@@ -194,7 +203,9 @@ def _check_config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Itera
         return
     for document in documents:
         if "kind" in document:
-            if types.LABEL_OWN_MACHINE in metadata.labels and not _is_safe_before_install(document):
+            if document["kind"] in FORBIDDEN_PATCH_KINDS:
+                yield f'the "{document["kind"]}" document is not allowed in the config patch'
+            elif types.LABEL_OWN_MACHINE in metadata.labels and not _is_safe_before_install(document):
                 yield (
                     f"the emulated Omni does not support {document['kind']}, which real Omni applies before "
                     "installation"
@@ -220,7 +231,13 @@ def _is_safe_before_install(document: Mapping[str, Any]) -> bool:
         return "system_disk" in str(_get_path(document, "provisioning.diskSelector.match"))
     if document["kind"] == "VolumeConfig":  # system volumes are created after installation
         return True
-    return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig", "RegistryAuthConfig")
+    return document["kind"] in (
+        "HostnameConfig",
+        "KubeletConfig",
+        "KubeNodeConfig",
+        "KubeSpanEndpointsConfig",
+        "RegistryAuthConfig",
+    )
 
 
 def _check_install_disk(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:

@@ -13,6 +13,7 @@ import yaml
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_schema.documents import find_document_key
 from meshlab.model.errors import LiveError
 
 # Go accepts tabs between tokens, as libyaml does and the pure Python parser does not.
@@ -24,10 +25,15 @@ class CannotEdit(LiveError):
 
 
 def with_scalar(config: Secret[str], path: str, value: str) -> Secret[str]:
-    """Replace the text of the scalar at a dotted path. `value` must be valid YAML without quotes."""
+    """Replace the text of the scalar at a dotted v1alpha1 path, or in the Talos 1.14 document that replaces it.
+
+    `value` must be valid YAML without quotes.
+    """
     text = config.reveal().removeprefix("\ufeff")  # libyaml does not count a byte order mark
     documents = _compose(text)
-    node = _find(documents, path)
+    kind, key = find_document_key(path) or ("", "")
+    replacement = _select(documents, kind)
+    node = _find(replacement, key) if replacement else _find(documents, path)
     if not isinstance(node, yaml.ScalarNode):
         raise CannotEdit(f"{path} in the machine config is not a string")
     old_value = node.value.strip()
@@ -41,10 +47,15 @@ def with_scalar(config: Secret[str], path: str, value: str) -> Secret[str]:
     return Secret(text[:start] + value + text[start + len(old_value) :], name="machine configuration")
 
 
-def with_entries(config: Secret[str], path: str, entries: Mapping[str, Any]) -> Secret[str]:
-    """Set entries of the mapping at a dotted path; None removes one. Scalars keep their text, but comments are lost."""
+def with_entries(
+    config: Secret[str], path: str, entries: Mapping[str, Any], *, kind: str = ""
+) -> Secret[str]:
+    """Set entries of the mapping at a dotted path; None removes one. Scalars keep their text, but comments are lost.
+
+    With `kind`, the path is in the document of that kind, and an empty path means the document itself.
+    """
     documents = _compose(config.reveal())
-    mapping = _find(documents, path)
+    mapping = _find(_select(documents, kind) if kind else documents, path)
     entries_to_set = {key: value for key, value in entries.items() if value is not None}
     (new_mapping,) = _compose(yaml_text.dump(entries_to_set))
     mapping.value = [
@@ -61,9 +72,18 @@ def _compose(text: str) -> list[Any]:
         raise CannotEdit("the machine config cannot be parsed as YAML") from None
 
 
+def _select(documents: list[Any], kind: str) -> list[Any]:
+    """Return the documents of a kind."""
+    return [
+        document
+        for document in documents
+        if any((name.value, value.value) == ("kind", kind) for name, value in document.value)
+    ]
+
+
 def _find(documents: list[Any], path: str) -> Any:
     for node in documents:
-        for key in path.split("."):
+        for key in filter(None, path.split(".")):
             entries = node.value if isinstance(node, yaml.MappingNode) else ()
             node = next((value for name, value in entries if name.value == key), None)
         if node is not None:

@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from typing import Any, Literal
 
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_schema.documents import fold_documents
+from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.live.talos.pki import CertificateAndKey
 
 
@@ -14,8 +16,9 @@ class ConfigView:
     """Accessors for the documents of a machine config. The repr omits their content."""
 
     def __init__(self, documents: list[Mapping[str, Any]]) -> None:
+        documents = fold_documents(documents)
         self._documents = documents
-        # The v1alpha1 document, which has the `machine` and `cluster` sections. Empty if absent.
+        # The v1alpha1 document, with the settings of the Talos 1.14 documents that replace its fields. Empty if absent.
         self.main: Mapping[str, Any] = next(
             (
                 document
@@ -30,10 +33,7 @@ class ConfigView:
 
     def get_value(self, path: str) -> Any:
         """Return the value at a dotted path in the v1alpha1 document, or None."""
-        value: Any = self.main
-        for part in path.split("."):
-            value = value.get(part) if isinstance(value, Mapping) else None
-        return value
+        return read_path(self.main, path)
 
     def get_documents(self, kind: str) -> list[Mapping[str, Any]]:
         """Return all documents of a kind."""

@@ -13,20 +13,12 @@ from typing import Any, Literal, get_args
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
+from meshlab.live.talos.config_schema.documents import fold_documents
+from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.model.errors import MeshlabError
 
 TOKEN_ALPHABET = string.digits + string.ascii_lowercase
-
-_DOCUMENTS_SINCE_1_14 = frozenset(
-    {
-        "DiscoveryIdentityConfig",
-        "KubeAggregatorCAConfig",
-        "KubeAPIServerCAConfig",
-        "KubeEtcdEncryptionConfig",
-        "KubeServiceAccountConfig",
-    }
-)
 
 
 class SecretsBundleError(MeshlabError, ValueError):
@@ -144,13 +136,7 @@ class SecretsBundle:
         SecretsBundleError
             An entry is missing, as in a worker's, or not what it should be.
         """
-        documents = yaml_text.load_all(text.reveal())
-        kinds = {str(entry.get("kind")) for entry in documents if isinstance(entry, Mapping)}
-        if unsupported_kinds := sorted(kinds & _DOCUMENTS_SINCE_1_14):
-            raise UnsupportedConfiguration(
-                f"this cluster keeps its keys in documents of Talos 1.14 or later ({', '.join(unsupported_kinds)}),"
-                " which meshlab cannot import yet"
-            )
+        documents = fold_documents(yaml_text.load_all(text.reveal()))
         v1alpha1_document = next(
             (entry for entry in documents if isinstance(entry, Mapping) and "machine" in entry), {}
         )
@@ -159,6 +145,10 @@ class SecretsBundle:
         if cluster.get("aescbcEncryptionSecret"):
             raise UnsupportedConfiguration(
                 "the API server of this cluster encrypts Secrets with aescbc; meshlab supports only secretbox"
+            )
+        if read_path(cluster, "ca.key") and not cluster.get("secretboxEncryptionSecret"):
+            raise UnsupportedConfiguration(
+                "the API server of this cluster has no secretbox key; meshlab supports no other encryption provider"
             )
         bundle = {
             "cluster": {"id": cluster.get("id"), "secret": cluster.get("secret")},
@@ -240,9 +230,7 @@ def _generate_token() -> str:
 
 
 def _read_string(document: Mapping[str, Any], path: str, *, required: bool = True) -> str:
-    value: Any = document
-    for part in path.split("."):
-        value = value.get(part) if isinstance(value, Mapping) else None
+    value = read_path(document, path)
     if value is None and not required:
         return ""
     if not isinstance(value, str) or not value:

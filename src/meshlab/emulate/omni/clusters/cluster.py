@@ -19,8 +19,11 @@ from meshlab.emulate.omni.kubernetes_proxy import KubernetesBackend
 from meshlab.emulate.omni.machine_classes import allocate
 from meshlab.emulate.omni.machines import FINALIZER, MachineRegistry
 from meshlab.emulate.talos.request import LifecycleRequest
+from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
+from meshlab.live.talos.config_schema.documents import OMNI_KINDS, split_v1alpha1
+from meshlab.live.talos.config_schema.minors import get_nearest_minor
 from meshlab.live.talos.config_schema.validation import ConfigError
 from meshlab.live.talos.machine_config import generate_machine_config
 from meshlab.live.talos.patch import apply_patches
@@ -65,6 +68,7 @@ class OmniCluster:
         self.talos_upgrade = TalosUpgradeController(name, store, nodes)
         self.kubernetes_upgrade = KubernetesUpgradeController(name, store, nodes)
         self._audit = EtcdAudit()
+        self._initial_talos_version = ""
         self._initial_kubernetes_versions: dict[str, str] = {}
         self._ca_rotation: CaRotationController | None = None
         self._store = store
@@ -125,6 +129,8 @@ class OmniCluster:
 
     async def reconcile(self) -> None:
         """Move the machines one step towards the desired state and publish the status."""
+        if not self._initial_talos_version and (spec := self._store.spec(types.CLUSTER, self.name)):
+            self._initial_talos_version = spec.talos_version
         if self._ca_rotation is None:
             self._ca_rotation = CaRotationController(
                 self.name, self._store, await asyncio.to_thread(SecretsBundle.generate)
@@ -285,7 +291,7 @@ class OmniCluster:
         """
         patches = self._list_patches(uuid)
         assert self._ca_rotation is not None
-        inputs = (self._ca_rotation.get_bundle(uuid), settings, node, patches)
+        inputs = (self._ca_rotation.get_bundle(uuid), settings, node, patches, self._initial_talos_version)
         cached = self._config_cache.get(uuid)
         if cached is None or cached[0] != inputs:
             cached = inputs, await asyncio.to_thread(_render_config, *inputs)
@@ -369,6 +375,7 @@ class OmniCluster:
             },
             phase=CLUSTER_PHASE_DESTROYING if self._is_tearing_down else active_phase,
             ready=ready,
+            initial_talos_version=self._initial_talos_version,
             controlplaneReady=bool(control_planes)
             and all(joined_machines.get(uuid) in healthy_machines for uuid in control_planes),
         )
@@ -402,9 +409,17 @@ class OmniCluster:
 
 
 def _render_config(
-    bundle: SecretsBundle, settings: ClusterSettings, node: NodeSettings, patches: list[str]
+    bundle: SecretsBundle,
+    settings: ClusterSettings,
+    node: NodeSettings,
+    patches: list[str],
+    initial_version: str,
 ) -> str:
-    return apply_patches(generate_machine_config(bundle, settings, node).reveal(), patches)
+    """Generate a config in the layout of the Talos version that the cluster was created with, and patch it."""
+    text = generate_machine_config(bundle, settings, node).reveal()
+    if get_nearest_minor(initial_version).generates_kubernetes_documents:
+        text = yaml_text.dump_all(split_v1alpha1(yaml_text.load_all(text), OMNI_KINDS))
+    return apply_patches(text, patches)
 
 
 def _accepts_config(machine: MachineProtocol) -> bool:

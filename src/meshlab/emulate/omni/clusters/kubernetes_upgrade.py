@@ -13,6 +13,7 @@ from meshlab.emulate.omni.clusters.nodes import NodeOperationError, OmniNodeClie
 from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
+from meshlab.live.talos.config_schema.documents import adapt_patch
 from meshlab.live.talos.resources import STATIC_POD_STATUS
 
 if TYPE_CHECKING:
@@ -102,7 +103,9 @@ class KubernetesUpgradeController:
         for part, section, image in COMPONENT_IMAGES[component]:
             images.setdefault(part, {}).setdefault(section, {})["image"] = f"{image}:{target_version}"
         labels = {types.LABEL_CLUSTER: self._name, types.LABEL_MACHINE: uuid, types.LABEL_SYSTEM_PATCH: ""}
-        data = pb.ConfigPatchSpec(data=yaml_text.dump(images))
+        status = self._store.spec(types.CLUSTER_STATUS, self._name)
+        documents = adapt_patch([images], status.initial_talos_version if status else "")
+        data = pb.ConfigPatchSpec(data=yaml_text.dump_all(documents))
         self._store.put(
             types.CONFIG_PATCH, f"900-cm-{uuid}-kubernetes-upgrade", data, labels=labels, owner=OWNER
         )

@@ -1,4 +1,4 @@
-"""The keys allowed in a Talos v1.13 machine config, as nested tables.
+"""The keys allowed in a Talos v1.14 machine config, as nested tables. `minors.py` lists those that older versions lack.
 
 Each key maps to a nested table, to a list containing the table for its elements, or to None for unchecked
 values (scalars, free-form maps, and Kubernetes structures that Talos passes through).
@@ -83,20 +83,72 @@ CLUSTER: Table = _keys(
 V1ALPHA1: Table = _keys("version debug persist", machine=MACHINE, cluster=CLUSTER)
 
 _PROVISIONING = _keys("grow minSize maxSize", diskSelector=_keys("match"))
-_ENCRYPTION = _keys("provider keys cipher keySize blockSize options")
+_ENCRYPTION = _keys("provider keys cipher keySize blockSize options allowDiscards")
+_CA = _keys("acceptedCAs", issuingCA=_keys("cert key"))
+
+_KEYS_SINCE_1_14: dict[str, Table] = {
+    "DiscoveryIdentityConfig": _keys("clusterID clusterSecret"),
+    "DiscoveryServiceConfig": _keys("name endpoint"),
+    "KubeAdmissionControlConfig": _keys("name configuration"),
+    "KubeAggregatorCAConfig": _CA,
+    "KubeAPIServerCAConfig": _CA,
+    "KubeAPIServerConfig": _keys("image extraArgs env resources apiPort certExtraSANs startupProbes"),
+    "KubeAuditPolicyConfig": _keys("configuration"),
+    "KubeAuthenticationConfig": _keys("configuration"),
+    "KubeAuthorizerConfig": _keys("name type webhook"),
+    "KubeClusterConfig": _keys("clusterName endpoint"),
+    "KubeControllerManagerConfig": _keys("enabled image extraArgs env resources"),
+    "KubeCoreDNSConfig": _keys("enabled image"),
+    "KubeCredentialProviderConfig": _keys("configuration"),
+    "KubeEtcdEncryptionConfig": _keys("config"),
+    "KubeExternalManifestConfig": _keys("name headers url"),
+    "KubeFlannelCNIConfig": _keys(
+        "backendType backendPort backendMTU backendExtraConfig resources extraArgs kubeNetworkPoliciesEnabled"
+    ),
+    "KubeInlineManifestConfig": _keys("name manifest"),
+    "KubeletConfig": _keys("image config extraArgs clusterDNS defaultRuntimeSeccompProfileEnabled"),
+    "KubeNetworkConfig": _keys(
+        "dnsDomain podSubnets serviceSubnets nodeCIDRMaskSizeIPv4 nodeCIDRMaskSizeIPv6"
+    ),
+    "KubeNodeConfig": _keys(
+        "skipNodeRegistration registerWithFQDN labels annotations taints", nodeIP=_keys("validSubnets")
+    ),
+    "KubePrismConfig": _keys("port tlsServerName"),
+    "KubeProxyConfig": _keys("enabled image mode config extraArgs resources"),
+    "KubeSchedulerConfig": _keys("enabled image config extraArgs env resources"),
+    "KubeServiceAccountConfig": _keys(
+        "", issuer=_keys("privateKey issuerURL"), accepted=_keys("publicKeys issuers audiences")
+    ),
+    "KubeStaticPodConfig": _keys("name pod"),
+    "KubeTalosAPIAccessConfig": _keys("allowedRoles allowedKubernetesNamespaces"),
+    "SecurityProfileConfig": _keys("workloadIsolation"),
+    "SysctlConfig": _keys("params"),
+    "UnattendedInstallConfig": _keys(
+        "reboot", installer=_keys("image"), provisioning=_keys("wipe", diskSelector=_keys("match"))
+    ),
+}
+DOCUMENT_KINDS_SINCE_1_14 = frozenset(_KEYS_SINCE_1_14) | frozenset(
+    _keys(
+        "BGPInstanceConfig CRIBaseRuntimeSpecConfig CRICustomizationConfig ContainerConfig EtcFileConfig"
+        " FilesystemScrubConfig FilesystemTrimConfig HTTPProbeConfig ImageCacheConfig KernelModuleConfig"
+        " LVMLogicalVolumeConfig LVMVolumeGroupConfig RAIDArrayConfig SysfsConfig UdevRulesConfig VethConfig"
+    )
+)
 
 KEYS_BY_DOCUMENT_KIND: dict[str, Table | None] = {
     "HostnameConfig": _keys("auto hostname"),
     "KubeSpanConfig": _keys(_KUBESPAN_KEYS, filters=_FILTERS),
     "KubeSpanEndpointsConfig": _keys("extraAnnouncedEndpoints"),
     "UserVolumeConfig": _keys(
-        "name volumeType",
+        "name volumeType trim scrub",
         provisioning=_PROVISIONING,
-        filesystem=_keys("type projectQuotaSupport"),
+        filesystem=_keys("type projectQuotaSupport xfs"),
         encryption=_ENCRYPTION,
         mount=_keys("disableAccessTime secure"),
     ),
-    "VolumeConfig": _keys("name", provisioning=_PROVISIONING, encryption=_ENCRYPTION, mount=None),
+    "VolumeConfig": _keys(
+        "name filesystem trim scrub", provisioning=_PROVISIONING, encryption=_ENCRYPTION, mount=None
+    ),
     "NetworkDefaultActionConfig": _keys("ingress"),
     "NetworkRuleConfig": _keys(
         "name", portSelector=_keys("ports protocol"), ingress=[_keys("subnet except")]
@@ -106,10 +158,11 @@ KEYS_BY_DOCUMENT_KIND: dict[str, Table | None] = {
     "KmsgLogConfig": _keys("name url"),
     "ExtensionServiceConfig": _keys("name environment", configFiles=[_keys("content mountPath")]),
     "TrustedRootsConfig": _keys("name certificates"),
+    **_KEYS_SINCE_1_14,
 }
 """Documents whose keys are checked."""
 
-UNCHECKED_DOCUMENT_KINDS = frozenset(
+UNCHECKED_DOCUMENT_KINDS = (DOCUMENT_KINDS_SINCE_1_14 - _KEYS_SINCE_1_14.keys()) | frozenset(
     _keys(
         "LinkConfig DHCPv4Config DHCPv6Config ResolverConfig TimeSyncConfig StaticHostConfig RoutingRuleConfig"
         " BlackholeRouteConfig VRFConfig VLANConfig BondConfig BridgeConfig DummyLinkConfig WireguardConfig"

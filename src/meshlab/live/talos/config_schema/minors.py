@@ -9,6 +9,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from meshlab.live.talos.config_schema.keys import DOCUMENT_KINDS_SINCE_1_14
 from meshlab.model.errors import MeshlabError
 from meshlab.review.compatibility import (
     find_compatibility_range,
@@ -64,6 +65,10 @@ class TalosMinor:
     reboots_to_apply
         `ApplyConfiguration` reboots for some changes. Since 1.14 it accepts every change without a reboot and
         rejects the mode `reboot` (v1.14.1 v1alpha1_server.go).
+    system_volumes
+        The names that a `VolumeConfig` may have (v1.14.1 config/types/block/volume_config.go).
+    filesystems
+        The filesystem types of a user volume.
     bundled_tags
         The image tags that are compiled into a patch release, by its number (pkg/images/list.go).
     """
@@ -79,6 +84,8 @@ class TalosMinor:
     etcd_http_port: int = 2383
     generates_kubernetes_documents: bool = True
     reboots_to_apply: bool = False
+    system_volumes: tuple[str, ...] = ("STATE", "EPHEMERAL", "IMAGECACHE", "ETCD", "CRI", "KUBELET", "LOG")
+    filesystems: tuple[str, ...] = ("xfs", "ext4", "btrfs")
     bundled_tags: Mapping[int, Mapping[str, str]] = field(default_factory=dict, hash=False)
 
 
@@ -96,21 +103,10 @@ _TALOS_1_14 = TalosMinor(
         }
     },
 )
-_DOCUMENTS_ADDED_IN_1_14 = """
-    BGPInstanceConfig CRIBaseRuntimeSpecConfig CRICustomizationConfig ContainerConfig DiscoveryIdentityConfig
-    DiscoveryServiceConfig EtcFileConfig FilesystemScrubConfig FilesystemTrimConfig HTTPProbeConfig ImageCacheConfig
-    KernelModuleConfig KubeAPIServerCAConfig KubeAPIServerConfig KubeAdmissionControlConfig KubeAggregatorCAConfig
-    KubeAuditPolicyConfig KubeAuthenticationConfig KubeAuthorizerConfig KubeClusterConfig KubeControllerManagerConfig
-    KubeCoreDNSConfig KubeCredentialProviderConfig KubeEtcdEncryptionConfig KubeExternalManifestConfig
-    KubeFlannelCNIConfig KubeInlineManifestConfig KubeNetworkConfig KubeNodeConfig KubePrismConfig KubeProxyConfig
-    KubeSchedulerConfig KubeServiceAccountConfig KubeStaticPodConfig KubeTalosAPIAccessConfig KubeletConfig
-    LVMLogicalVolumeConfig LVMVolumeGroupConfig RAIDArrayConfig SecurityProfileConfig SysctlConfig SysfsConfig
-    UdevRulesConfig UnattendedInstallConfig VethConfig
-"""
 _TALOS_1_13 = replace(
     _TALOS_1_14,
     number=(1, 13),
-    unsupported_documents=frozenset(_DOCUMENTS_ADDED_IN_1_14.split()),
+    unsupported_documents=DOCUMENT_KINDS_SINCE_1_14,
     unsupported_keys=frozenset(
         {
             "ResolverConfig.hostDNS",
@@ -128,6 +124,8 @@ _TALOS_1_13 = replace(
     etcd_http_port=2379,
     generates_kubernetes_documents=False,
     reboots_to_apply=True,
+    system_volumes=("STATE", "EPHEMERAL", "IMAGECACHE"),
+    filesystems=("xfs", "ext4"),
     bundled_tags={
         9: {
             COREDNS_IMAGE: "v1.14.6",

@@ -11,6 +11,11 @@ from urllib.parse import urlsplit
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.config_schema import keys, values
+from meshlab.live.talos.config_schema.documents import (
+    CONTROL_PLANE_KINDS,
+    iter_conflicts,
+    list_replacing_kinds,
+)
 from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.live.talos.config_schema.minors import TalosMinor, explain_version_mismatch, get_minor
 from meshlab.live.talos.config_view import ConfigView
@@ -35,6 +40,7 @@ _KUBERNETES_COMPONENTS = (
     "cluster.scheduler",
 )
 _COMPONENTS_WITH_EXTRA_ARGS = (*_KUBERNETES_COMPONENTS, "cluster.proxy", "cluster.etcd")
+_ALL_KINDS = keys.KEYS_BY_DOCUMENT_KIND.keys() | keys.UNCHECKED_DOCUMENT_KINDS
 
 
 class ConfigError(MeshlabError, ValueError):
@@ -65,18 +71,25 @@ def validate(text: str | Secret[str], *, mode: Mode = "metal", version: str = TA
     except ValueError as error:
         raise ConfigError([str(error)]) from None
     documents = [document for document in loaded if document is not None]
-    problems = list(_check_structure(documents, get_minor(version).unsupported_documents))
+    minor = get_minor(version)
+    problems = list(_check_structure(documents, minor.unsupported_documents))
     if problems:
         raise ConfigError(problems)
     view = ConfigView(documents)
     problems = [
-        *_check_version_features(view, get_minor(version)),
+        *_check_version_features(view, minor),
+        *_check_replacing_documents(documents, view),
         *_check_images(view, version),
-        *_check_semantics(view, mode),
+        *_check_semantics(view, mode, minor),
     ]
     if problems:
         raise ConfigError(problems)
     return view
+
+
+def is_known_kind(kind: str) -> bool:
+    """Return whether any supported Talos version has this kind of document."""
+    return kind in _ALL_KINDS
 
 
 def _check_structure(documents: list[Any], unsupported_kinds: Set[str]) -> Iterator[str]:
@@ -107,7 +120,7 @@ def _check_structure(documents: list[Any], unsupported_kinds: Set[str]) -> Itera
 def _check_document(
     document: Mapping[str, Any], version: str, kind: str, unsupported_kinds: Set[str]
 ) -> Iterator[str]:
-    known_kinds = (keys.KEYS_BY_DOCUMENT_KIND.keys() | keys.UNCHECKED_DOCUMENT_KINDS) - unsupported_kinds
+    known_kinds = _ALL_KINDS - unsupported_kinds
     if version != "v1alpha1" or kind not in known_kinds:
         yield f"{kind!r} {version!r}: not registered{_format_suggestion(kind, sorted(known_kinds))}"
         return
@@ -156,6 +169,18 @@ def _check_version_features(view: ConfigView, release: TalosMinor) -> Iterator[s
                     yield f"{component}.extraArgs.{name}: {talos} takes one value, not a list"
 
 
+def _check_replacing_documents(documents: list[Any], view: ConfigView) -> Iterator[str]:
+    """Check the documents that replace v1alpha1 fields. Their values are reported under the v1alpha1 paths."""
+    for kind, path in iter_conflicts(documents):
+        yield f"{kind}: {path} is there too; use either the v1alpha1 fields or the documents that replace them"
+    if view.role == "worker":
+        for kind in sorted(CONTROL_PLANE_KINDS):
+            if view.document(kind):
+                yield f"{kind}: only on a control plane"
+    if list_replacing_kinds(documents):
+        yield from values.check_values(view.main, "")
+
+
 def _check_images(view: ConfigView, talos: str) -> Iterator[str]:
     # A worker runs only the first component, the kubelet.
     for component in _KUBERNETES_COMPONENTS if view.role == "controlplane" else _KUBERNETES_COMPONENTS[:1]:
@@ -170,7 +195,7 @@ def _format_suggestion(word: str, candidates: Iterable[str]) -> str:
     return f" (did you mean {close_matches[0]}?)" if close_matches else ""
 
 
-def _check_semantics(view: ConfigView, mode: Mode) -> Iterator[str]:
+def _check_semantics(view: ConfigView, mode: Mode, minor: TalosMinor) -> Iterator[str]:
     if view.main.get("persist") is False:
         yield "persist: must not be false"
     if view.role not in ("controlplane", "worker"):
@@ -178,7 +203,7 @@ def _check_semantics(view: ConfigView, mode: Mode) -> Iterator[str]:
     yield from _check_machine(view, mode)
     yield from _check_cluster(view)
     yield from _check_role(view)
-    yield from _check_extra_documents(view)
+    yield from _check_extra_documents(view, minor)
 
 
 def _check_machine(view: ConfigView, mode: Mode) -> Iterator[str]:
@@ -195,7 +220,8 @@ def _check_machine(view: ConfigView, mode: Mode) -> Iterator[str]:
     if host_dns.get("forwardKubeDNSToHost") and not host_dns.get("enabled"):
         yield "machine.features.hostDNS.forwardKubeDNSToHost: needs hostDNS.enabled"
     for label in view.get_value("machine.nodeLabels") or {}:
-        if str(label).split("/")[0].endswith("node-role.kubernetes.io"):
+        # A control-plane node sets its labels with an administrator's certificate.
+        if view.role == "worker" and str(label).split("/")[0].endswith("node-role.kubernetes.io"):
             yield f"machine.nodeLabels: {label} is refused by the API server (NodeRestriction)"
 
 
@@ -237,7 +263,7 @@ def _check_role(view: ConfigView) -> Iterator[str]:
             yield f"machine.features.kubernetesTalosAPIAccess.allowedRoles: unknown role {role}"
 
 
-def _check_extra_documents(view: ConfigView) -> Iterator[str]:
+def _check_extra_documents(view: ConfigView, minor: TalosMinor) -> Iterator[str]:
     kubespan = view.kubespan
     if view.document("KubeSpanConfig") and view.get_value("machine.network.kubespan"):
         yield "KubeSpanConfig: machine.network.kubespan is there too; keep one of them"
@@ -257,13 +283,13 @@ def _check_extra_documents(view: ConfigView) -> Iterator[str]:
     if hostname.get("hostname") and view.get_value("machine.network.hostname"):
         yield "HostnameConfig: machine.network.hostname is there too; keep one of them"
     for volume in view.get_documents("UserVolumeConfig"):
-        yield from _check_user_volume(volume)
+        yield from _check_user_volume(volume, minor)
     for volume in view.get_documents("VolumeConfig"):
-        if volume.get("name") not in ("STATE", "EPHEMERAL", "IMAGECACHE"):
-            yield f"VolumeConfig {volume.get('name')!r}: the name must be STATE, EPHEMERAL or IMAGECACHE"
+        if volume.get("name") not in minor.system_volumes:
+            yield f"VolumeConfig {volume.get('name')!r}: the name must be one of {', '.join(minor.system_volumes)}"
 
 
-def _check_user_volume(volume: Mapping[str, Any]) -> Iterator[str]:
+def _check_user_volume(volume: Mapping[str, Any], minor: TalosMinor) -> Iterator[str]:
     name = str(volume.get("name") or "")
     if not re.fullmatch(r"[A-Za-z0-9-]{1,34}", name):
         yield f"UserVolumeConfig {name!r}: the name must be 1-34 letters, digits and dashes"
@@ -283,5 +309,5 @@ def _check_user_volume(volume: Mapping[str, Any]) -> Iterator[str]:
     max_bytes = values.parse_size_bytes(provisioning.get("maxSize"), float("inf"))
     if min_bytes > max_bytes:
         yield f"UserVolumeConfig {name}: minSize is greater than maxSize"
-    if (volume.get("filesystem") or {}).get("type", "xfs") not in ("xfs", "ext4"):
-        yield f"UserVolumeConfig {name}: filesystem.type is neither xfs nor ext4"
+    if (volume.get("filesystem") or {}).get("type", "xfs") not in minor.filesystems:
+        yield f"UserVolumeConfig {name}: filesystem.type is none of {', '.join(minor.filesystems)}"

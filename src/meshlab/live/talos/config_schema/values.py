@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from meshlab.live.talos.config_schema import selector
+from meshlab.live.talos.config_schema.key_paths import read_path
 from meshlab.model import units
 
 ValueCheck = Callable[[Any], str]
@@ -277,13 +278,6 @@ CHECKS_BY_KIND: Mapping[str, Mapping[str, ValueCheck]] = {
 def check_values(document: Mapping[str, Any], kind: str) -> Iterator[str]:
     """Yield an error for each invalid value, skipping absent keys. `kind` is empty for the v1alpha1 document."""
     for path, check in (CHECKS_BY_KIND.get(kind, {}) if kind else V1ALPHA1_CHECKS).items():
-        value = _get_path(document, path)
+        value = read_path(document, path)
         if value is not None and (error := check(value)):
             yield f"{kind}{'.' if kind else ''}{path}: {error}"
-
-
-def _get_path(document: Mapping[str, Any], path: str) -> Any:
-    value: Any = document
-    for part in path.split("."):
-        value = value.get(part) if isinstance(value, Mapping) else None
-    return value

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.config_schema.documents import split_kubernetes_cas
 from meshlab.live.talos.config_text import with_entries
+from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.secrets_bundle import advance_rotation, get_newest_ca, get_rotation_stage
 from meshlab.provision.state.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import OperationContext
@@ -29,6 +31,7 @@ if TYPE_CHECKING:
 
 CONFIG_SECTION_BY_CA: Mapping[str, str] = {"os": "machine", "kubernetes": "cluster"}
 """The section of the machine configuration that contains each CA."""
+_CA_DOCUMENT_KIND = "KubeAPIServerCAConfig"
 _TEST_CERTIFICATE_LIFETIME = timedelta(hours=1)
 
 
@@ -149,15 +152,16 @@ class UpdateMachineCas(Operation):
 
     def _build_updated_config(self, context: OperationContext, config: Secret[str]) -> Secret[str] | None:
         """Return the configuration with the stored CAs; None if it already has them."""
-        documents = [document for document in yaml_text.load_all(config.reveal()) if document]
-        section = next(document for document in documents if "machine" in document)[
-            CONFIG_SECTION_BY_CA[self._ca_name]
-        ]
+        view = ConfigView([document for document in yaml_text.load_all(config.reveal()) if document])
+        section = view.main[CONFIG_SECTION_BY_CA[self._ca_name]]
         desired = build_ca_config(
             context.connections.talos_secrets, self._ca_name, with_key=bool(self.settings["master"])
         )
         if extract_cas(section) == extract_cas(desired):
             return None
+        if self._ca_name == "kubernetes" and view.document(_CA_DOCUMENT_KIND):
+            entries = {"acceptedCAs": None, **split_kubernetes_cas(desired)}
+            return with_entries(config, "", entries, kind=_CA_DOCUMENT_KIND)
         return with_entries(config, CONFIG_SECTION_BY_CA[self._ca_name], {"acceptedCAs": None, **desired})
 
     def _check_in_effect(self, context: OperationContext, old_process_ids: Mapping[str, str]) -> Probe:

@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from meshlab.live.talos.config_schema.documents import find_document_key
+from meshlab.live.talos.config_schema.images import KUBERNETES_IMAGES
 from meshlab.provision.plan.field_diff import FieldDiff
 
-KUBERNETES_IMAGE_PATHS = frozenset(
-    (
-        "machine.kubelet.image",
-        "cluster.apiServer.image",
-        "cluster.controllerManager.image",
-        "cluster.proxy.image",
-        "cluster.scheduler.image",
-    )
-)
+KUBERNETES_IMAGE_PATHS = frozenset(image.path for image in KUBERNETES_IMAGES.values())
 """Config paths that set the Kubernetes version. `install.image` is omitted: it only affects the next installation."""
+_DOCUMENT_IMAGE_PATHS = frozenset(":".join(find_document_key(path) or ()) for path in KUBERNETES_IMAGE_PATHS)
+"""The same settings in the documents of Talos 1.14, as a config diff names them."""
 
 
 def describe_implicit_upgrades(edits: Iterable[FieldDiff]) -> Iterator[str]:
@@ -23,7 +19,7 @@ def describe_implicit_upgrades(edits: Iterable[FieldDiff]) -> Iterator[str]:
     tag_pairs = {
         (_get_tag(edit.current), _get_tag(edit.desired))
         for edit in edits
-        if edit.path in KUBERNETES_IMAGE_PATHS and edit.current is not None
+        if edit.path in KUBERNETES_IMAGE_PATHS | _DOCUMENT_IMAGE_PATHS and edit.current is not None
     }
     for live, desired in sorted(tag_pairs):
         if live != desired:
