@@ -11,6 +11,14 @@ profiles:
     stored-on: [longhorn-manager, workers]
     spreads-over-zones: true
     usable-share: 0.7
+    # Only an attached volume has a robustness. One that is attaching may be about to report a failed replica.
+    # Source: longhorn-manager 007fd6241f42, k8s/pkg/apis/longhorn/v1beta2/volume.go.
+    health-checks:
+      - api-version: longhorn.io/v1beta2
+        kind: Volume
+        expr: status.state in ['detached', 'deleting'] || status.robustness == 'healthy'
+        description: all replicas are healthy
+        optional: true
     note: node-down-pod-deletion-policy is assumed to be do-nothing
     source: https://github.com/longhorn/website/blob/1081d3c8810e/content/docs/1.8.0/references/settings.md
 
@@ -59,6 +67,21 @@ profiles:
     spans-workloads: true
     quorum: majority
     system: true
+    # Warnings that do not concern redundancy, such as an old crash, do not hold maintenance up. The status is
+    # refreshed periodically, so one from before the last reboot proves nothing. Source: CephStatus in Rook's API.
+    health-checks:
+      - api-version: ceph.rook.io/v1
+        kind: CephCluster
+        expr: >-
+          status.ceph.health == 'HEALTH_OK' || (status.ceph.health == 'HEALTH_WARN' &&
+          !status.ceph.details.exists(code, code.matches('_DOWN$|_DEGRADED$|^PG_AVAILABILITY$')))
+        description: no daemon is down and no data is degraded
+        optional: true
+      - api-version: ceph.rook.io/v1
+        kind: CephCluster
+        expr: timestamp(status.ceph.lastChecked) > lastNodeTransition
+        description: Rook has checked Ceph since a node last came back
+        optional: true
     note: Rook's replacement of a lost monitor is not modelled
     source: https://github.com/rook/rook/blob/072426a49595/Documentation/Storage-Configuration/Advanced/ceph-mon-health.md
 
@@ -167,6 +190,15 @@ profiles:
     switchover: 10s  # estimate
     operator: cloudnative-pg-operator
     leader-selector: cnpg.io/instanceRole=primary
+    # A hibernated cluster has no pods. Source: ClusterStatus in CloudNativePG's api/v1.
+    health-checks:
+      - api-version: postgresql.cnpg.io/v1
+        kind: Cluster
+        expr: >-
+          status.conditions.exists(c, c.type == 'cnpg.io/hibernation' && c.status == 'True') ||
+          (status.readyInstances >= spec.instances && status.currentPrimary == status.targetPrimary)
+        description: all instances are ready and no switchover is in progress
+        optional: true
     note: available means that a primary accepts writes; replication is assumed to be asynchronous
     source: https://github.com/cloudnative-pg/cloudnative-pg/blob/03178b2140ac/docs/src/failover.md
 

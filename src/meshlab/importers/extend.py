@@ -40,6 +40,11 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
     InputError
         The result is not a valid spec.
     """
+    return extend_and_map_names(base, partial_spec)[0]
+
+
+def extend_and_map_names(base: Topology, partial_spec: PartialSpec) -> tuple[Topology, dict[str, str]]:
+    """Return the result of `extend_topology`, and the name in it of each workload of `partial_spec`."""
     base_machines = tuple(
         PartialComponent(
             Machine,
@@ -65,12 +70,14 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
     ]
     updated_names: set[str] = set()
     new_names: dict[str, str] = {}
+    kept_names: dict[str, str] = {}
     for partial_component in (*partial_spec.find_all(Workload), *partial_spec.find_all(Application)):
         partial_component = map_nodes_to_machines(partial_component, names)
         if existing_workload := next(_find_existing_workloads(base, partial_component), None):
             notes.append(
                 f"{partial_component.location}: already in the spec as {existing_workload.name}, which was kept"
             )
+            kept_names[partial_component.name] = existing_workload.name
             continue
         application = _build_application(partial_component, components, updated_names)
         application = replace(application, part_of=new_names.get(application.part_of, ""))
@@ -87,10 +94,8 @@ def extend_topology(base: Topology, partial_spec: PartialSpec) -> Topology:
         has_unread_nodes = any(gap.startswith((f"{NODES}:", f"{NODE_STATES}:")) for gap in partial_spec.gaps)
         all_matched = not has_unread_nodes and len(pairs) == len(partial_spec.find_all(Machine))
         topology = without_gaps(topology, GAP_KEYS if all_matched else set(GAP_KEYS) - {NODES})
-    return with_workload_gaps(
-        topology,
-        _coverage_gaps(base, partial_spec, {partial_component.name for partial_component, _ in pairs}),
-    )
+    gaps = _coverage_gaps(base, partial_spec, {partial_component.name for partial_component, _ in pairs})
+    return with_workload_gaps(topology, gaps), kept_names | new_names
 
 
 def _coverage_gaps(base: Topology, partial_spec: PartialSpec, matched: set[str]) -> Iterator[str]:

@@ -142,6 +142,8 @@ class TargetTimeouts:
     chains_ready: float = 14400.0
     deletion: float = 900.0
     retries: float = 120.0
+    replicas_healthy: float = 3600.0
+    """The wait for applications and storage to recover before the next node goes down."""
 
     @classmethod
     def short(cls) -> TargetTimeouts:
@@ -161,6 +163,7 @@ class TargetTimeouts:
             vault_voters=300.0,
             chains_ready=300.0,
             deletion=300.0,
+            replicas_healthy=300.0,
         )
 
     @classmethod

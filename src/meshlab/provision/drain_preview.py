@@ -9,16 +9,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Literal
 
-from meshlab.model.errors import MeshlabError
 from meshlab.model.failover import failover_assumptions, initial_placement
 from meshlab.model.sanitize import join_truncated
 from meshlab.model.serving import list_dependency_edges
 
 if TYPE_CHECKING:
-    from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.model.scheduling.scheduler import Pod, Scheduler
     from meshlab.provision.plan.plan import Plan
@@ -77,32 +75,10 @@ class NodeDrain:
         return f"{self.action} {join_truncated(self.machines)}: {'; '.join(clauses) or 'no pods to move'}"
 
 
-def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
-    """Return the plan with the cluster's workloads for its preview; unchanged if a part of them cannot be read."""
-    from meshlab.importers.from_snapshot import with_workloads
-    from meshlab.live.kubernetes_snapshot import read_kubernetes
-    from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
-    from meshlab.provision.systems.session import open_context
-
-    if not any(_iter_batches(plan, topology)):
-        return plan
-    try:
-        with open_context(target, topology.name) as context:
-            api = context.connections.kubernetes
-            if not api.ready():  # each list would wait for its timeout
-                return plan
-            snapshot = read_kubernetes(api, WORKLOAD_KINDS)
-        if not all(snapshot.covers(kind) for kind in WORKLOAD_KINDS):
-            return plan
-        return replace(plan, observed_topology=with_workloads(topology, snapshot))
-    except MeshlabError:  # a reboot must be possible without Kubernetes; the preview names its source
-        return plan
-
-
 def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
     """Return the predicted effect of each drain and reboot. DaemonSet and static pods stay and are not listed."""
     topology = plan.observed_topology or topology
-    batches = list(_iter_batches(plan, topology))
+    batches = list(iter_batches(plan, topology))
     if not batches or not topology.all_workloads:
         return ()
     scheduler = initial_placement(topology).scheduler()
@@ -112,7 +88,9 @@ def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
         for _, dependency in list_dependency_edges(topology, workload):
             dependents.setdefault(dependency, []).append(workload.name)
     for steps, machines, action in batches:
-        pods, stopped_workloads = _take_down(scheduler, topology, machines, action)
+        pods, stopped_workloads = take_down(
+            scheduler, topology, machines, action, paces_replicas=not plan[steps[0]].until
+        )
         affected_dependents = (
             dependent
             for name in stopped_workloads
@@ -153,7 +131,7 @@ def format_drain_notices(plan: Plan, topology: Topology) -> list[str]:
         for drain in drains
         for pod in drain.pods
     ):
-        lines.append("a reboot does not drain the node, so PodDisruptionBudgets do not delay it")
+        lines.append("a reboot ignores PodDisruptionBudgets: add --drain to respect them")
     return [*lines, *failover_assumptions(topology), *_warn_missing_waits(plan)]
 
 
@@ -165,7 +143,7 @@ def _warn_missing_waits(plan: Plan) -> list[str]:
     return []
 
 
-def _iter_batches(
+def iter_batches(
     plan: Plan, topology: Topology
 ) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], DrainAction]]:
     """Yield the step ids, machines and action of each group of machines that go down together."""
@@ -178,17 +156,25 @@ def _iter_batches(
                 yield (step.id,), (machine,), "drain" if machine in uncordoned_nodes else "remove"
             elif step.operation == "omni.version" and step.settings["software"] == "talos":
                 yield (step.id,), (machine,), "drain"
-            elif step.operation == "talos.reboot":
+            elif step.operation == "talos.reboot" and machine not in uncordoned_nodes:
                 # Reboots with the same dependencies run together.
                 reboots.setdefault(tuple(step.needs), {})[step.id] = machine
     for batch in reboots.values():
         yield tuple(batch), tuple(batch.values()), "reboot"
 
 
-def _take_down(
-    scheduler: Scheduler, topology: Topology, machines: Sequence[str], action: DrainAction
+def take_down(
+    scheduler: Scheduler,
+    topology: Topology,
+    machines: Sequence[str],
+    action: DrainAction,
+    *,
+    paces_replicas: bool = True,
 ) -> tuple[tuple[PodOutcome, ...], list[str]]:
-    """Simulate one batch going down. Return its pods, and the workloads that drop below their ready minimum."""
+    """Simulate one batch going down. Return its pods, and the workloads that drop below their ready minimum.
+
+    meshlab's drain moves the replicas of a stateful workload one by one (`paces_replicas`); Omni's does not.
+    """
     cluster = scheduler.cluster
     nodes = [cluster.node_index[name] for name in machines]
     was_schedulable = scheduler.open[nodes]
@@ -204,7 +190,7 @@ def _take_down(
     stopped_workloads = set[int]()
     displaced: dict[Pod, int] = {}
     # Each round evicts what the budgets allow, then waits for the replacements.
-    while evicted := [pod for pod in remaining_pods if _evict(scheduler, topology, pod, action)]:
+    while evicted := _evict_round(scheduler, topology, list(remaining_pods), action, paces_replicas):
         stopped_workloads |= _find_below_minimum(scheduler, topology, evicted)
         displaced = scheduler.run(evicted) | displaced
         remaining_pods = {pod: node for pod, node in remaining_pods.items() if pod not in displaced}
@@ -239,6 +225,21 @@ def _find_below_minimum(scheduler: Scheduler, topology: Topology, pods: Sequence
         if running < max(group.min_ready, topology.pods_needed(workload)):
             below_minimum.add(workload_index)
     return below_minimum
+
+
+def _evict_round(
+    scheduler: Scheduler, topology: Topology, pods: Sequence[Pod], action: DrainAction, paces_replicas: bool
+) -> list[Pod]:
+    evicted = []
+    moving_groups = set()
+    for pod in pods:
+        workload = scheduler.cluster.workloads[pod[0]]
+        group = workload.part_of or workload.name
+        if group not in moving_groups and _evict(scheduler, topology, pod, action):
+            evicted.append(pod)
+            if paces_replicas and action != "reboot" and workload.controller == "statefulset":
+                moving_groups.add(group)
+    return evicted
 
 
 def _evict(scheduler: Scheduler, topology: Topology, pod: Pod, action: DrainAction) -> bool:

@@ -30,7 +30,7 @@ OPTION_NAMES = {
 
 The Python API also accepts the field names as options, so they cannot change.
 """
-_MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image")
+_MODIFIER_FIELDS = ("lost", "snapshot", "leave_out", "aws_only", "installer_image", "drain")
 """Fields that modify an operation. Every other field selects one."""
 
 
@@ -80,6 +80,8 @@ class PlanRequest:
         Installer images for a Talos upgrade, each as ``[MACHINE=]IMAGE``.
     adopt
         Whether to take ownership of existing resources that this state did not create.
+    drain
+        Whether to drain each node before its reboot.
     """
 
     reboot: tuple[str, ...] = ()
@@ -102,6 +104,7 @@ class PlanRequest:
     aws_only: bool = False
     installer_image: tuple[str, ...] = ()
     adopt: bool = False
+    drain: bool = False
 
     def __post_init__(self) -> None:
         if not (self.recover or self.save) and str(self.snapshot) in get_args(RecoverySystem):
@@ -133,6 +136,12 @@ class PlanRequest:
         if self.installer_image and self.upgrade != "talos":
             raise InputError.single(
                 "--installer-image", "applies only to a Talos upgrade", "add --upgrade talos"
+            )
+        if self.drain and not self.reboot:
+            raise InputError.single(
+                "--drain",
+                "applies only to a reboot; upgrades and removals always drain",
+                "add --reboot MACHINE",
             )
         if self.snapshot and not self.recover:
             raise InputError.single(
@@ -190,7 +199,7 @@ class PlanRequest:
         return (
             cls(upgrade=upgrade_target[0])
             if upgrade_target
-            else cls(reboot=tuple(reboot.get_rebooted_machines(plan)))
+            else cls(reboot=tuple(reboot.get_rebooted_machines(plan)), drain=reboot.drains_nodes(plan))
         )
 
     def plan(
@@ -205,7 +214,7 @@ class PlanRequest:
         compare_live
             Whether a new plan is compared with the live systems.
         """
-        from meshlab.provision.drain_preview import with_running_pods
+        from meshlab.provision.protection.running_pods import with_running_pods
 
         plan = self._build_plan(topology, target, mode, compare_live)
         return with_running_pods(plan, topology, target) if compare_live else plan
@@ -237,7 +246,7 @@ class PlanRequest:
                 compare_live=compare_live,
             )
         if self.reboot:
-            return reboot.plan_reboot(topology, target, self.reboot)
+            return reboot.plan_reboot(topology, target, self.reboot, drain=self.drain)
         if self.retire:
             return retire.plan_retirement(topology, target, self.retire, self.lost)
         if self.rekey:

@@ -120,10 +120,10 @@ def test_an_explicit_image_is_never_ignored(plan_with):
 @pytest.mark.parametrize(
     ("software", "field", "version"),
     [
-        ("talos", "talos", "v1.14.0"),
+        ("talos", "talos", "v1.15.0"),
         ("talos", "talos", "v1.11.6"),
-        ("kubernetes", "kubernetes", "v1.37.0"),
-        ("kubernetes", "talos", "v1.14.1"),
+        ("kubernetes", "kubernetes", "v1.38.0"),
+        ("kubernetes", "talos", "v1.15.1"),
     ],
 )
 def test_a_version_that_apply_cannot_manage_is_refused(cluster, target, mode, software, field, version):

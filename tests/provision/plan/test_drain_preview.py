@@ -84,7 +84,7 @@ def test_notices_list_blocked_node_first() -> None:
         workers=30,
     )
     lines = format_approval_notices(build_maintenance_plan(topology, "upgrade", *names), topology)
-    assert len(lines) <= 10 and "w29" in lines[1] and "ledger" in lines[1]
+    assert len(lines) <= 11 and "w29" in lines[1] and "ledger" in lines[1]
 
 
 @pytest.mark.parametrize("mode", ["direct", "omni"])

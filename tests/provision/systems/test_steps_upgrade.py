@@ -257,7 +257,7 @@ class FakeDrainApi:
     def __init__(self, *pods: dict[str, Any], protected: str = "") -> None:
         self.pods = {pod["metadata"]["name"]: pod for pod in pods}
         self.protected = protected
-        self.node: dict[str, Any] = {"spec": {}}
+        self.node: dict[str, Any] = {"metadata": {"name": "master-2"}, "spec": {}}
 
     def find(self, *_: str) -> dict[str, Any]:
         return self.node

@@ -31,6 +31,7 @@ from meshlab.provision.plan.builder import CannotPlan, Mode
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import format_monthly_cost, format_seconds, preview
+from meshlab.provision.protection.prediction import predict_interruptions
 from meshlab.provision.request import PlanRequest
 from meshlab.provision.run.approval_summary import format_cautions, format_change_count
 from meshlab.provision.run.attach import RunHandle, attach
@@ -75,7 +76,7 @@ def plan(
         ``"talos"`` or ``"kubernetes"``: a rolling upgrade to the version in the design.
         ``installer_image=`` names the Talos installer: one image, or a dict by machine.
     reboot
-        Machines to reboot, one at a time.
+        Machines to reboot, one at a time. With ``drain=True``, their pods are evicted first.
     destroy
         Delete the cluster and all its data; ``leave_out=`` names unreachable machines that are not wiped.
         With ``aws_only=True``, only the AWS resources are deleted, without contacting Omni or any machine.
@@ -379,6 +380,35 @@ class ClusterPlan(Result):
         )
         text_columns = dict.fromkeys(("machine", "action", "workload", "outcome", "target", "reason"), str)
         return build_frame(rows, {**text_columns, "interrupted": bool})
+
+    def interruptions(self) -> pd.DataFrame:
+        """Predict how long this plan interrupts each application that has pods on its machines.
+
+        Returns
+        -------
+        pandas.DataFrame
+            Indexed by application. ``predicted_s`` is the time with fewer than ``required`` Ready pods, during the
+            maintenance of ``machines``. ``handover_s`` is the time without a primary at each leader change.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().plan(reboot="worker-1").interruptions().loc["solana", "machines"]
+        'worker-1'
+        """
+        rows = (
+            (
+                row.application,
+                row.replicas,
+                row.required,
+                ", ".join(row.machines),
+                row.seconds,
+                row.handover_s,
+            )
+            for row in predict_interruptions(self.plan, self.topology)
+        )
+        counts = {"application": str, "replicas": int, "required": int}
+        return build_frame(rows, counts | {"machines": str, "predicted_s": float, "handover_s": float})
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per step, in plan order, indexed by step id.

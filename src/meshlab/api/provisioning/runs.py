@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from dataclasses import astuple
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api.arguments import Duration, explain_missing_extras, parse_duration
@@ -15,6 +16,7 @@ from meshlab.api.result import Result, Table, build_frame, finish_plot
 from meshlab.model import LiveError, Timeline
 from meshlab.provision.notices import describe_remaining_resources
 from meshlab.provision.plan.phases import phases
+from meshlab.provision.protection.summary import format_observed_interruptions
 from meshlab.provision.run.attach import RunHandle
 from meshlab.provision.run.interactive import watch
 from meshlab.provision.run.progress import format_step_status, is_check
@@ -259,6 +261,20 @@ class Run(Result):
             f"{frame['passed'].sum()} of {len(frame)} checks passed" if rows else "Not verified yet", frame
         )
 
+    def interruptions(self) -> pd.DataFrame:
+        """Return the predicted and the observed interruption of each application that the run has affected so far.
+
+        Returns
+        -------
+        pandas.DataFrame
+            Indexed by application. ``predicted_s`` and ``observed_s`` are the time with fewer than ``required``
+            Ready pods, and ``fewest_ready`` is the lowest count seen. Nothing is known about ``unobserved_s``, in which
+            the runner or the Kubernetes API was down.
+        """
+        counts = {"application": str, "replicas": int, "required": int}
+        measurements = {"predicted_s": float, "observed_s": float, "fewest_ready": int, "unobserved_s": float}
+        return build_frame(map(astuple, self._handle.interruptions()), counts | measurements)
+
     def timeline(self) -> Timeline:
         """Return the state of each component over the run so far, in seconds from its first event."""
         return self._handle.timeline()
@@ -286,12 +302,13 @@ class Run(Result):
 
     @property
     def notes(self) -> Sequence[str]:
-        """The next step and warnings of a paused run, or why it stopped."""
+        """The next step and warnings of a paused run, or why it stopped, and the applications' interruptions."""
         status = self._handle.read_status()
         notes = [
             *([status.text] if status.outcome.final and status.text else []),
             *status.format_pause_notes(),
             *describe_remaining_resources(status.plan),
+            *format_observed_interruptions(self._handle.interruptions()),
         ]
         if status.open and status.in_process:
             notes.append(

@@ -41,6 +41,9 @@ Store = Literal["etcd", "vault"] | None
 Reboot = Annotated[
     Machines, _maintenance_option("--reboot", "reboot machines one at a time (repeatable)", "MACHINE")
 ]
+Drain = Annotated[
+    bool, _maintenance_option("--drain", "with --reboot: evict the pods first, respecting disruption budgets")
+]
 Upgrade = Annotated[Software, _maintenance_option("--upgrade", "rolling upgrade to the version in the spec")]
 Retire = Annotated[
     Machines,

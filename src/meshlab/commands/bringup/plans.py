@@ -8,7 +8,7 @@ them from ``locals()``.
 from __future__ import annotations
 
 import sys
-from dataclasses import fields
+from dataclasses import asdict, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -81,6 +81,7 @@ def plan(
     aws_only: options.AwsOnly = False,
     adopt: options.Adopt = False,
     installer_image: options.InstallerImage = None,
+    drain: options.Drain = False,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -89,6 +90,7 @@ def plan(
     from meshlab.provision.drain_preview import preview_drains
     from meshlab.provision.guard.live_membership import evaluate_plan
     from meshlab.provision.plan.preview import build_step_rows, summarize_plan
+    from meshlab.provision.protection.prediction import predict_interruptions
     from meshlab.provision.run.approval_summary import format_cautions
     from meshlab.provision.run.status import read_run_status
     from meshlab.provision.systems.operations import create_operation
@@ -152,10 +154,11 @@ def plan(
             _format_approval_hint(run_plan, request.format_command(str(spec), target), open_run is not None),
         ]
     )
-    drains = [drain.to_dict() for drain in preview_drains(run_plan, topology)] if as_json else []
-    print_result(
-        _build_plan_document(run_plan, step_rows) | ({"drains": drains} if drains else {}), as_json, text
-    )
+    document = _build_plan_document(run_plan, step_rows)
+    if as_json and (node_drains := preview_drains(run_plan, topology)):
+        document["drains"] = [node_drain.to_dict() for node_drain in node_drains]
+        document["interruptions"] = list(map(asdict, predict_interruptions(run_plan, topology)))
+    print_result(document, as_json, text)
 
 
 def apply(
@@ -188,6 +191,7 @@ def apply(
     skip_check: options.SkipCheck = None,
     adopt: options.Adopt = False,
     installer_image: options.InstallerImage = None,
+    drain: options.Drain = False,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 
@@ -411,6 +415,7 @@ def _get_approval_phrase(
 
 def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message: str) -> None:
     """Print how the run ended, or where it is paused and how to continue it."""
+    from meshlab.provision.protection.summary import format_observed_interruptions
     from meshlab.provision.systems import verify
 
     run_status = run.read_status()
@@ -428,8 +433,11 @@ def _print_outcome(run: RunHandle, command: str, as_json: bool, success_message:
     )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
     document["checks"] = verify.list_checks(run.results().get(verify.VERIFY_STEP_ID, {}))
+    if interruptions := run.interruptions():
+        document["interruptions"] = list(map(asdict, interruptions))
+    done_lines = [success_message, *format_observed_interruptions(interruptions)]
     pause_lines = [
         *plan_text.format_run_status(run_status),
         f"to continue: {command} (add --step or --until STEP to pause again)",
     ]
-    print_result(document, as_json, "\n".join(pause_lines) if run_status.open else success_message)
+    print_result(document, as_json, "\n".join(pause_lines if run_status.open else done_lines))

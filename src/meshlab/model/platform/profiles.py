@@ -15,6 +15,7 @@ from typing import Any, Literal, NamedTuple
 from meshlab.model.components import Controller, Workload
 from meshlab.model.constraints import Labels, VolumeType, matches_selector
 from meshlab.model.data_files import data_file
+from meshlab.model.platform.health_checks import HealthCheck
 from meshlab.model.units import parse_with_unit
 
 NO_SOFTWARE = "none"
@@ -62,6 +63,7 @@ class PlatformProfile:
     raw_devices: bool = False
     usable_share: float = 1.0
     needs: tuple[str, ...] = ()
+    health_checks: tuple[HealthCheck, ...] = ()
     note: str = ""
     source: str = ""
 
@@ -113,6 +115,11 @@ def _build_profile(entry: Mapping[str, Any]) -> PlatformProfile:
     for key, value in entry.items():
         if key in _DURATION_KEYS:
             value = parse_with_unit(value, "duration")
+        elif key == "health-checks":
+            value = [
+                HealthCheck(**{name.replace("-", "_"): part for name, part in check.items()})
+                for check in value
+            ]
         values[key.replace("-", "_")] = tuple(value) if isinstance(value, list) else value
     return PlatformProfile(**values)
 

@@ -4,16 +4,51 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import Field, StringConstraints
+from pydantic import AfterValidator, Field, StringConstraints
 
 from meshlab.model.components import Controller
 from meshlab.model.constraints import VolumeType
+from meshlab.model.platform.health_checks import HealthCheck, compile_expression
 from meshlab.model.spec.base import Name, SpecModel
 from meshlab.model.spec.scheduling_values import Selector
 from meshlab.model.spec.values import Duration, Share
 
 MAX_VOLUME_REPLICAS = 100
 Pattern = Annotated[str, StringConstraints(min_length=1, max_length=253)]
+
+
+def _check_expression(text: str) -> str:
+    compile_expression(text)
+    return text
+
+
+def _refuse_secrets(kind: str) -> str:
+    if kind == "Secret":
+        raise ValueError("meshlab does not read Secrets")
+    return kind
+
+
+class HealthCheckSpec(SpecModel):
+    """A condition that must hold before maintenance takes a node down."""
+
+    api_version: str = Field(
+        pattern=r"^([a-z0-9][a-z0-9.-]*/)?[a-z][a-z0-9]*$", description="API version, such as `apps/v1`."
+    )
+    kind: Annotated[str, AfterValidator(_refuse_secrets)] = Field(
+        pattern=r"^[A-Z][A-Za-z0-9]*$", description="Kind of the objects, such as `Deployment`."
+    )
+    expr: Annotated[str, AfterValidator(_check_expression)] = Field(
+        max_length=2000, description="CEL expression that each object must satisfy."
+    )
+    namespace: Name | Literal[""] = Field("", description="Checks only this namespace.")
+    name: str = Field("", description="Checks only the object with this name.")
+    selector: Selector = Field("", description="Checks only the objects with these labels.")
+    description: str = Field("", description="The requirement in words, shown while the run waits.")
+    optional: bool = Field(False, description="It passes if the cluster has no such object.")
+
+
+def _build_health_check(spec: HealthCheckSpec) -> HealthCheck:
+    return HealthCheck(**dict(spec))
 
 
 class ProfileSpec(SpecModel):
@@ -52,5 +87,8 @@ class ProfileSpec(SpecModel):
     raw_devices: bool = Field(False, description="It cannot use the system disk.")
     usable_share: Share = Field(1.0, description="Share of a disk that it fills by default, such as 70%.")
     needs: tuple[Name, ...] = Field((), description="Profiles of the workloads that its volumes depend on.")
+    health_checks: tuple[Annotated[HealthCheckSpec, AfterValidator(_build_health_check)], ...] = Field(
+        (), description="Conditions that must hold before maintenance takes a node down."
+    )
     note: str = Field("", description="An assumption, shown with results that rely on the profile.")
     source: str = Field("", description="The vendor's description of this behaviour.")

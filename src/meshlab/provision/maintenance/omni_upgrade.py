@@ -27,8 +27,8 @@ NODE_UPGRADE_S, EMULATED_NODE_UPGRADE_S = 360.0, 8.0
 COMPONENT_UPGRADE_S = 30.0
 
 _ORDER_WARNING = (
-    "Omni controls the order and does not wait for workloads between nodes, so only PodDisruptionBudgets protect"
-    " them. meshlab checks them after the last node."
+    "Omni controls the order, so the application guard and the health checks apply only before the first node."
+    " Between nodes, only PodDisruptionBudgets and Omni's own health checks protect workloads."
 )
 _SEALED_WARNING = (
     "Vault pods restart sealed, and Omni does not unseal them. This run does so within seconds; until then Vault"

@@ -9,6 +9,7 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
 from meshlab.provision.maintenance.rejoin_waits import (
     add_control_plane_waits,
+    add_drain_step,
     add_machine_wait,
     add_recovery_waits,
     add_vault_and_chain_recovery,
@@ -24,7 +25,13 @@ from meshlab.provision.systems.talos.steps import REBOOT_DURATION
 
 
 def plan_reboot(
-    topology: Topology, target: Target, machines: Sequence[str], *, at_once: bool = False, fresh: bool = False
+    topology: Topology,
+    target: Target,
+    machines: Sequence[str],
+    *,
+    at_once: bool = False,
+    fresh: bool = False,
+    drain: bool = False,
 ) -> Plan:
     """Plan rebooting machines one at a time, or return the unfinished plan with the same reboots.
 
@@ -36,14 +43,18 @@ def plan_reboot(
         Reboot all of them in parallel. The quorum guard rejects this if it would lose quorum.
     fresh
         Create a new plan even if an unfinished one exists.
+    drain
+        Evict each node's pods first, within their disruption budgets, and uncordon it afterwards.
 
     Raises
     ------
     UnknownComponent
         A machine is not in the topology.
     InputError
-        A machine is listed twice.
+        A machine is listed twice, or `drain` is combined with `at_once`.
     """
+    if drain and at_once:
+        raise InputError.single("--drain", "needs the machines to be rebooted one at a time")
     for number, name in enumerate(machines):
         if name in machines[:number]:
             raise InputError.single("--reboot", f"{name} is listed twice", "list each machine once")
@@ -52,19 +63,23 @@ def plan_reboot(
     is_only_machine = len(selected_machines) == 1
 
     def add_steps(builder: PlanBuilder, observed: ObservedState) -> None:
-        if is_only_machine and _only_talos_is_bound(observed):
+        if is_only_machine and not drain and _only_talos_is_bound(observed):
             _add_talos_only_reboot(builder, selected_machines[0])
         elif at_once and not is_only_machine:
             _add_parallel_reboots(builder, selected_machines)
         else:
             prerequisites: list[str] = []
             for machine in selected_machines:
-                baseline_step = add_workload_baseline(
-                    builder, [machine], *prerequisites, repair=is_only_machine
+                last_step = add_workload_baseline(
+                    builder, [machine], *prerequisites, repair=is_only_machine and not drain
                 )
-                reboot = add_reboot_step(builder, machine, [baseline_step])
+                if drain:
+                    last_step = add_drain_step(builder, machine, last_step)
+                reboot = add_reboot_step(builder, machine, [last_step])
                 prerequisites = [
-                    add_recovery_waits(builder, machine, reboot, is_only_machine=is_only_machine)
+                    add_recovery_waits(
+                        builder, machine, reboot, is_only_machine=is_only_machine, drained=drain
+                    )
                 ]
 
     def matches_request(plan: Plan) -> bool:
@@ -77,6 +92,7 @@ def plan_reboot(
         return (
             [replace(step, needs=()).work for step in reboots] == [step.work for step in expected.steps]
             and is_parallel == (at_once or is_only_machine)
+            and drain == drains_nodes(plan)
             and not any(step.operation == "talos.clock" for step in plan)
         )
 
@@ -113,6 +129,11 @@ def _add_parallel_reboots(builder: PlanBuilder, machines: Sequence[Machine]) -> 
             builder, machine, add_machine_wait(builder, machine, last_step)
         )
     add_workload_wait(builder, machines, *last_steps)
+
+
+def drains_nodes(plan: Plan) -> bool:
+    """Return whether a plan drains the nodes that it reboots."""
+    return any(step.operation == "kubernetes.drain" for step in plan)
 
 
 def get_rebooted_machines(plan: Plan) -> list[str]:

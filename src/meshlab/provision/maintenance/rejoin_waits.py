@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshlab.model import Machine
+from meshlab.model import Machine, State
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.builder import PlanBuilder
 from meshlab.provision.plan.durations import StepDuration
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.protection.health import list_checked_resources
 from meshlab.provision.systems.chains.pods import get_machines_by_stateful_set
 from meshlab.provision.systems.chains.steps import STARTUP_DURATIONS
 from meshlab.provision.systems.kubernetes.steps import API_DURATION
@@ -21,12 +23,17 @@ from meshlab.provision.systems.vault.steps import VOTERS_DURATION, add_unseal_st
 BASELINE_DURATION = StepDuration(2.0, 0.5, 0.3)
 NODE_READY_DURATION = StepDuration(30.0, 0.5, 2.0)
 WORKLOADS_READY_DURATION = StepDuration(30.0, 0.8, 2.0)
+DRAIN_DURATION = StepDuration(60.0, 0.7, 6.0)
+UNCORDON_DURATION = StepDuration(1.0, 0.5, 0.3)
 
 
 def add_workload_baseline(
     builder: PlanBuilder, machines: Sequence[Machine], *prerequisites: str, repair: bool = False
 ) -> str:
-    """Add the step that `add_workload_wait` compares with. A `repair` proceeds even if Kubernetes is unreachable."""
+    """Add the step that `add_workload_wait` compares with. A `repair` proceeds even if Kubernetes is unreachable.
+
+    The application guard checks the next step that takes each of the machines down.
+    """
     return builder.add(
         _get_baseline_step_id(machines),
         "kubernetes.baseline",
@@ -35,7 +42,38 @@ def add_workload_baseline(
         BASELINE_DURATION,
         *prerequisites,
         intent="check",
-        settings={"machines": {machine.name: machine.address for machine in machines}, "repair": repair},
+        settings={
+            "machines": {machine.name: machine.address for machine in machines},
+            "repair": repair,
+            "checked_resources": list_checked_resources(builder.topology),
+        },
+    )
+
+
+def add_drain_step(builder: PlanBuilder, machine: Machine, *prerequisites: str) -> str:
+    """Add the drain of a node that comes back. Pass `drained` to `add_recovery_waits` to uncordon it."""
+    return builder.add(
+        f"kubernetes/drain-{machine.name}",
+        "kubernetes.drain",
+        f"Drain {machine.name}",
+        "Stops pods gracefully, within their disruption budgets. Replicas of a stateful application move one by one.",
+        DRAIN_DURATION,
+        *prerequisites,
+        settings={"node": machine.name, "address": machine.address},
+        preconditions=("etcd and Vault keep quorum without this node", "applications can spare this node"),
+        effects=(Effect(machine.name, during=State.DOWN),),
+    )
+
+
+def _add_uncordon_step(builder: PlanBuilder, machine: Machine, last_step: str) -> str:
+    return builder.add(
+        f"kubernetes/uncordon-{machine.name}",
+        "kubernetes.uncordon",
+        f"Uncordon {machine.name}",
+        "Pods with local volumes on this node stay Pending until it is uncordoned.",
+        UNCORDON_DURATION,
+        last_step,
+        settings={"node": machine.name, "address": machine.address},
     )
 
 
@@ -95,7 +133,12 @@ def add_workload_wait(
 
 
 def add_recovery_waits(
-    builder: PlanBuilder, machine: Machine, last_step: str, *, is_only_machine: bool = False
+    builder: PlanBuilder,
+    machine: Machine,
+    last_step: str,
+    *,
+    is_only_machine: bool = False,
+    drained: bool = False,
 ) -> str:
     """Add all the waits that follow a reboot, and return the step after which the next machine may go down."""
     ready_step = add_machine_wait(
@@ -104,8 +147,9 @@ def add_recovery_waits(
         add_control_plane_waits(builder, machine, last_step),
         is_only_machine=is_only_machine,
     )
+    last_step = _add_uncordon_step(builder, machine, ready_step) if drained else ready_step
     return add_workload_wait(
-        builder, [machine], *add_vault_and_chain_recovery(builder, machine, ready_step), ready_step=ready_step
+        builder, [machine], *add_vault_and_chain_recovery(builder, machine, last_step), ready_step=ready_step
     )
 
 

@@ -15,11 +15,9 @@ from meshlab.provision.maintenance.installers import (
 )
 from meshlab.provision.maintenance.omni_upgrade import add_omni_kubernetes_upgrade, add_omni_talos_upgrade
 from meshlab.provision.maintenance.rejoin_waits import (
-    add_control_plane_waits,
-    add_machine_wait,
-    add_vault_and_chain_recovery,
+    add_drain_step,
+    add_recovery_waits,
     add_workload_baseline,
-    add_workload_wait,
 )
 from meshlab.provision.maintenance.running_versions import RunningVersions, read_running_versions
 from meshlab.provision.maintenance.upgrade_path import (
@@ -45,7 +43,6 @@ SOFTWARE_BY_OPERATION: dict[str, Software] = {"talos.upgrade": "talos", "kuberne
 """The operations that identify an upgrade plan. Omni steps have a `software` setting instead."""
 
 PULL_DURATION = StepDuration(60.0, 0.4, 2.0)
-DRAIN_DURATION = StepDuration(60.0, 0.7, 6.0)
 CALL_DURATION = StepDuration(1.0, 0.5, 0.3)
 COMPONENT_DURATION = StepDuration(30.0, 0.5, 4.0)
 
@@ -184,17 +181,7 @@ def _add_talos_upgrade(
         settings=settings,
         caution=format_extension_warning(name, installation, explicit_image),
     )
-    last_step = builder.add(
-        f"kubernetes/drain-{name}",
-        "kubernetes.drain",
-        f"Drain {name}",
-        "Stops pods gracefully: a chain node that is killed loses unflushed data and must replay it.",
-        DRAIN_DURATION,
-        add_workload_baseline(builder, [machine], install_step),
-        settings={"node": name},
-        preconditions=("etcd and Vault keep quorum without this node",),
-        effects=(Effect(name, during=State.DOWN),),
-    )
+    last_step = add_drain_step(builder, machine, add_workload_baseline(builder, [machine], install_step))
     if machine.role == "control-plane":
         last_step = builder.add(
             f"talos/forfeit-{name}",
@@ -225,17 +212,7 @@ def _add_talos_upgrade(
         last_step,
         settings={"address": machine.address, "place": INSTALLER_IMAGE_PATH, "version": target_version},
     )
-    last_step = add_machine_wait(builder, machine, add_control_plane_waits(builder, machine, config_step))
-    last_step = builder.add(
-        f"kubernetes/uncordon-{name}",
-        "kubernetes.uncordon",
-        f"Uncordon {name}",
-        "Pods with local volumes on this node stay Pending until it is uncordoned.",
-        CALL_DURATION,
-        last_step,
-        settings={"node": name},
-    )
-    return [add_workload_wait(builder, [machine], *add_vault_and_chain_recovery(builder, machine, last_step))]
+    return [add_recovery_waits(builder, machine, config_step, drained=True)]
 
 
 def _add_kubernetes_upgrade(builder: PlanBuilder, machines: Sequence[Machine], target_version: str) -> None:

@@ -25,6 +25,7 @@ from meshlab.model import MeshlabError, Timeline, Topology
 from meshlab.provision.guard.live_membership import open_live_guard
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.protection.observation import ObservedInterruption, read_interruptions
 from meshlab.provision.run.runner_thread import RunnerThread, mark_in_process
 from meshlab.provision.run.status import RunStatus, compute_step_states
 from meshlab.provision.run.stops import StopPoints, check_stop, next_steps, update_stops
@@ -461,6 +462,10 @@ class RunHandle:
     def timeline(self) -> Timeline:
         """Return the timeline of the steps executed so far."""
         return build_executed_timeline(self.plan, self.topology, self.records())
+
+    def interruptions(self) -> list[ObservedInterruption]:
+        """Return the predicted and the observed interruption of each application that the run affected."""
+        return read_interruptions(self._directory.path)
 
     def _open_journal(self) -> Journal:
         if self._workspace.journal.exists():

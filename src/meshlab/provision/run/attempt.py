@@ -19,6 +19,7 @@ from meshlab.model.errors import LiveError
 from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.ownership import check_step
 from meshlab.provision.plan.step import Step
+from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.run.resolve import resolve
 from meshlab.provision.run.tokens import client_token
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
@@ -43,7 +44,7 @@ class StepAttempt:
     """Run one step to completion or failure, with retries, journaling each stage.
 
     `run` is the run's id. `boundary` is called before and after the intent and result records are written, and
-    after the side effect. Without a `gate`, quorum is not checked.
+    after the side effect. Without a `gate`, quorum is not checked; without an `application_gate`, workloads are not.
     """
 
     def __init__(
@@ -54,7 +55,9 @@ class StepAttempt:
         journal: Journal,
         boundary: BoundaryHook,
         gate: QuorumGate | None = None,
+        application_gate: ApplicationGate | None = None,
     ) -> None:
+        self._application_gate = application_gate
         self._gate = gate
         self._run = run
         self._step = step
@@ -211,6 +214,11 @@ class StepAttempt:
                 backoff_s = self._back_off(backoff_s, str(error))
 
     def _enter_gate(self) -> AbstractContextManager[None]:
+        if self._application_gate is None:
+            return self._enter_quorum_gate()
+        return self._application_gate.admit(self._step, self._make_context(), self._enter_quorum_gate)
+
+    def _enter_quorum_gate(self) -> AbstractContextManager[None]:
         if self._gate is None:
             return nullcontext()
         edits = self._operation.pending_edits(self._make_context())

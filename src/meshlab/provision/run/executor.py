@@ -15,6 +15,7 @@ from meshlab.provision.guard.gate import QuorumGate, StepRefused
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.protection.gate import ApplicationGate
 from meshlab.provision.run.attempt import BoundaryHook, StepAttempt, VerificationFailed
 from meshlab.provision.run.stops import StopPoints
 from meshlab.provision.state.journal import Fenced, Journal, JournalError
@@ -42,6 +43,8 @@ class Executor:
         The maximum number of concurrent steps.
     topology, guard
         Used to check quorum safety just before each change. Without them, as in tests, nothing is checked.
+    application_gate
+        Checks the workloads just before a node goes down.
     boundary
         Called with (boundary name, step id) around each step's journal writes and side effect, for crash tests.
     waits_on_hold
@@ -68,7 +71,9 @@ class Executor:
         permit: Callable[[], None] = lambda: None,
         stops: Callable[[], StopPoints] = StopPoints,
         on_pause: Callable[[], None] = lambda: None,
+        application_gate: ApplicationGate | None = None,
     ) -> None:
+        self._application_gate = application_gate
         self._plan = plan
         self._context = context
         self._journal = journal
@@ -200,7 +205,9 @@ class Executor:
         context = self._context.with_changes(
             results=results, report_progress=report_progress, journal=self._journal
         )
-        attempt = StepAttempt(self._plan.run, step, context, self._journal, self._boundary, self._gate)
+        attempt = StepAttempt(
+            self._plan.run, step, context, self._journal, self._boundary, self._gate, self._application_gate
+        )
         with permission.guard_requests(self._ensure_lease):
             return (
                 attempt.execute()

@@ -21,6 +21,8 @@ from meshlab.provision.guard.live_membership import create_guard
 from meshlab.provision.ownership import check_plan
 from meshlab.provision.plan.builder import CannotPlan
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.protection.gate import ApplicationGate
+from meshlab.provision.protection.observation import Observer
 from meshlab.provision.run.attempt import BoundaryHook, StepAttempt
 from meshlab.provision.run.distributed_lease import DistributedLease
 from meshlab.provision.run.executor import Executor, ignore_boundary
@@ -129,6 +131,7 @@ def execute_run(
                 with suppress(SecretStoreError, JournalDamaged):
                     seal(journal, store)
 
+            observer = Observer(plan, topology, context, directory.path, ensure_leases_held)
             executor = Executor(
                 plan,
                 context,
@@ -140,6 +143,7 @@ def execute_run(
                 permit=ensure_leases_held,
                 stops=lambda: StopPoints.load(directory, plan, required=has_stops),
                 on_pause=seal_journal,
+                application_gate=ApplicationGate(plan, topology, observer),
             )
             try:
                 if problem := _find_account_problem(plan, context, journal) or _find_destroy_problem(
@@ -151,6 +155,7 @@ def execute_run(
                 with ExitStack() as stack:
                     for distributed_lease in distributed_leases:
                         stack.enter_context(distributed_lease)
+                    stack.enter_context(observer)
                     outcome = executor.run()
                 seal_journal()
                 return outcome

@@ -14,6 +14,8 @@ from meshlab.provision.systems.kubernetes.reading import is_static
 
 CONTROLLERS = ("ReplicaSet", "Deployment", "StatefulSet", "DaemonSet")
 KINDS = ("Node", "Pod", *CONTROLLERS)
+GUARD_KINDS = (*KINDS, "PodDisruptionBudget", "PersistentVolume", "PersistentVolumeClaim", "StorageClass")
+"""The kinds from which the application guard simulates the loss of a node."""
 
 
 @dataclass(frozen=True)
@@ -53,7 +55,7 @@ class Baseline:
                 continue
             counts[workload] += 1
             if pod.node in boot_ids:
-                containers.append(_hash_containers(pod))
+                containers.append(hash_containers(pod))
                 if _is_replaced(pod):
                     affected_workloads.add(workload)
         return cls(
@@ -75,7 +77,7 @@ class Baseline:
         for workload, pod in _iter_serving_pods(snapshot):
             health = snapshot.health(pod)
             # After a quick reboot, a pod stays Ready in the API until the kubelet reports it again.
-            stale = pod.node in rebooted_nodes and _hash_containers(pod) in containers
+            stale = pod.node in rebooted_nodes and hash_containers(pod) in containers
             if health.state == "up" and not stale:
                 counts[workload] += 1
                 continue
@@ -128,7 +130,8 @@ def _count_required_pods(snapshot: Snapshot, workload: str, baseline_count: int)
     return 1 if kind == "DaemonSet" else min(baseline_count, replica_counts(kind, controller.data)[1])
 
 
-def _hash_containers(pod: Record) -> str:
+def hash_containers(pod: Record) -> str:
+    """Return a digest that changes when a container of the pod restarts."""
     statuses = pod.status.get("containerStatuses") or ()
     container_starts = [
         (status.get("containerID"), dig(status, "state", "running", "startedAt")) for status in statuses

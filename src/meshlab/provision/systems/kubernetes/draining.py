@@ -2,24 +2,75 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from meshlab.model.snapshot import Record
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.model.snapshot.records import Key
+from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import translate_kubernetes_errors
 from meshlab.provision.systems.kubernetes.reading import MIRROR_ANNOTATION as MIRROR_ANNOTATION
-from meshlab.provision.systems.kubernetes.reading import is_static, read_kinds
+from meshlab.provision.systems.kubernetes.reading import (
+    find_node,
+    get_read_permissions,
+    is_static,
+    read_kinds,
+)
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission, allow_kubernetes
 from meshlab.provision.systems.talos.cluster_operations import tolerate_transient_errors
+
+_STATELESS_CONTROLLERS = ("ReplicaSet", "ReplicationController", "Job")
+
+
+class ReplicaPacer:
+    """Holds back a stateful pod's eviction until the replica that was evicted before it is Ready again.
+
+    A replacement that cannot be scheduled is not awaited, because it needs this node back. The application guard has
+    already checked that the workload can spare it.
+
+    Parameters
+    ----------
+    pods
+        The pods of the node before the drain.
+    read_pods
+        Returns a snapshot of the pods in a namespace.
+    """
+
+    def __init__(self, pods: Sequence[Record], read_pods: Callable[[str], Snapshot]) -> None:
+        self._read_pods = read_pods
+        owners = Counter(
+            pod.owner for pod in pods if pod.owner and pod.owner[0] not in _STATELESS_CONTROLLERS
+        )
+        self._settled_before = {
+            owner: self._count_settled(owner) for owner, count in owners.items() if count > 1
+        }
+
+    def must_wait(self, pod: Record) -> bool:
+        """Return whether the pod's workload has fewer settled pods than before the drain."""
+        owner = pod.owner
+        return owner in self._settled_before and self._count_settled(owner) < self._settled_before[owner]
+
+    def _count_settled(self, owner: Key) -> int:
+        """Count the pods that are Ready or unschedulable, and not terminating."""
+        snapshot = self._read_pods(owner[1])
+        return sum(
+            snapshot.health(pod).state == "up"
+            or pod.condition("PodScheduled").get("reason") == "Unschedulable"
+            for pod in snapshot.get_records("Pod")
+            if pod.owner == owner and not pod.get("metadata", "deletionTimestamp")
+        )
 
 
 class DrainNode(Operation):
     """Cordon a node and evict its pods like `kubectl drain`, respecting disruption budgets and grace periods.
 
     DaemonSet pods, static pods and finished pods stay. A pod without a controller would not be recreated, so it
-    stops the step until the user deals with it. Settings: `node`.
+    stops the step until the user deals with it. The replicas of a stateful workload are evicted one by one, even
+    without a budget. Settings: `node`, and optionally the `address` by which a Node of another name is found.
     """
 
     name = "kubernetes.drain"
@@ -27,16 +78,14 @@ class DrainNode(Operation):
 
     def permissions(self) -> set[Permission]:
         pod_permissions = allow_kubernetes("list", "pods") | allow_kubernetes("create", "pods/eviction")
-        return pod_permissions | allow_kubernetes("get patch", "nodes", "", self.settings["node"])
+        return pod_permissions | _get_node_permissions(self.settings)
 
     def probe(self, context: OperationContext) -> Probe:
-        with translate_kubernetes_errors(self.step.title):
-            api = context.connections.kubernetes
-            node = api.find("v1", "Node", str(self.settings["node"]))
-            if node is None:
-                # `said` is the step's result message.
-                return Found({"said": "the node is not in the cluster"})
-        remaining_pods = self._list_evictable_pods(context)
+        node = _find_node(context, self.step)
+        if node is None:
+            # `said` is the step's result message.
+            return Found({"said": "the node is not in the cluster"})
+        remaining_pods = self._list_evictable_pods(context, node["metadata"]["name"])
         if not node["spec"].get("unschedulable"):
             return Absent("the node is not cordoned")
         return (
@@ -46,30 +95,39 @@ class DrainNode(Operation):
         )
 
     def perform(self, context: OperationContext) -> Result:
-        name = str(self.settings["node"])
+        name = _get_node_name(context, self.step)
+        pods = self._list_evictable_pods(context, name)
+        if unmanaged := [pod.name for pod in pods if pod.owner is None]:
+            raise StepFailed(
+                f"{self.step.title}: no controller would recreate these pods: {', '.join(unmanaged)}. Delete them"
+                " or move them to a Deployment, then resume",
+                "needs-you",
+            )
+        pacer = ReplicaPacer(
+            pods, lambda namespace: read_kinds(context, self.step.title, "Pod", namespace=namespace)
+        )
         with translate_kubernetes_errors(self.step.title):
-            api = context.connections.kubernetes
-            unmanaged = [pod.name for pod in self._list_evictable_pods(context) if pod.owner is None]
-            if unmanaged:
-                raise StepFailed(
-                    f"{self.step.title}: no controller would recreate these pods: {', '.join(unmanaged)}. Delete them"
-                    " or move them to a Deployment, then resume",
-                    "needs-you",
-                )
-            api.cordon(name)
+            context.connections.kubernetes.cordon(name)
 
         def evict_remaining() -> Probe:
-            with translate_kubernetes_errors(self.step.title):
-                api = context.connections.kubernetes
-                remaining_pods = self._list_evictable_pods(context)
-                not_terminating = [
-                    pod for pod in remaining_pods if not pod.get("metadata", "deletionTimestamp")
-                ]
-                blocked_pods = [
-                    pod.name for pod in not_terminating if not _try_evict(api, pod.namespace, pod.name)
-                ]
+            remaining_pods = self._list_evictable_pods(context, name)
+            blocked_pods = []
+            held_pods = []
+            for pod in remaining_pods:
+                if pod.get("metadata", "deletionTimestamp"):
+                    continue
+                if pacer.must_wait(pod):
+                    held_pods.append(pod.name)
+                    continue
+                with translate_kubernetes_errors(self.step.title):
+                    if not _try_evict(context.connections.kubernetes, pod.namespace, pod.name):
+                        blocked_pods.append(pod.name)
             if blocked_pods:
                 return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(blocked_pods)}")
+            if held_pods:
+                return Absent(
+                    f"waiting for another replica to be Ready before evicting {', '.join(held_pods)}"
+                )
             return (
                 Absent(f"terminating: {', '.join(pod.name for pod in remaining_pods)}")
                 if remaining_pods
@@ -82,12 +140,10 @@ class DrainNode(Operation):
             self.step.title,
         )
 
-    def _list_evictable_pods(self, context: OperationContext) -> list[Record]:
+    def _list_evictable_pods(self, context: OperationContext, node: str) -> list[Record]:
         return [
             pod
-            for pod in read_kinds(context, self.step.title, "Pod", node=self.settings["node"]).get_records(
-                "Pod"
-            )
+            for pod in read_kinds(context, self.step.title, "Pod", node=node).get_records("Pod")
             if not is_static(pod)
             and pod.health.state != "finished"
             and not any(kind == "DaemonSet" for kind, _, _ in pod.owners)
@@ -95,27 +151,27 @@ class DrainNode(Operation):
 
     def undo(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
-            context.connections.kubernetes.cordon(str(self.settings["node"]), on=False)
+            context.connections.kubernetes.cordon(_get_node_name(context, self.step), on=False)
         return {}
 
 
 class UncordonNode(Operation):
-    """Make a node schedulable again. Settings: `node`."""
+    """Make a node schedulable again. Settings: those of `DrainNode`."""
 
     name = "kubernetes.uncordon"
     repeatable = True
 
     def permissions(self) -> set[Permission]:
-        return allow_kubernetes("get patch", "nodes", "", self.settings["node"])
+        return _get_node_permissions(self.settings)
 
     def probe(self, context: OperationContext) -> Probe:
         with translate_kubernetes_errors(self.step.title):
-            node = context.connections.kubernetes.get("v1", "Node", str(self.settings["node"]))
+            node = context.connections.kubernetes.get("v1", "Node", _get_node_name(context, self.step))
         return Absent("the node is cordoned") if node["spec"].get("unschedulable") else Found()
 
     def perform(self, context: OperationContext) -> Result:
         with translate_kubernetes_errors(self.step.title):
-            context.connections.kubernetes.cordon(str(self.settings["node"]), on=False)
+            context.connections.kubernetes.cordon(_get_node_name(context, self.step), on=False)
         return {}
 
 
@@ -139,6 +195,27 @@ class NodeObject(Operation):
         with translate_kubernetes_errors(self.step.title):
             context.connections.kubernetes.delete("v1", "Node", str(self.settings["node"]))
         return {}
+
+
+def _get_node_permissions(settings: Mapping[str, Any]) -> set[Permission]:
+    lookup = get_read_permissions("Node") if "address" in settings else set()
+    return lookup | allow_kubernetes("get patch", "nodes", "", settings["node"])
+
+
+def _find_node(context: OperationContext, step: Step) -> dict[str, Any] | None:
+    """Return the step's Node. In an adopted cluster, its name can differ from the machine's."""
+    name = str(step.settings["node"])
+    with translate_kubernetes_errors(step.title):
+        node = context.connections.kubernetes.find("v1", "Node", name)
+    if node is not None or "address" not in step.settings:
+        return node
+    record = find_node(read_kinds(context, step.title, "Node"), name, step.settings["address"])
+    return record.data if record else None
+
+
+def _get_node_name(context: OperationContext, step: Step) -> str:
+    node = _find_node(context, step)
+    return str(node["metadata"]["name"] if node else step.settings["node"])
 
 
 def _try_evict(api: Any, namespace: str, pod: str) -> bool:

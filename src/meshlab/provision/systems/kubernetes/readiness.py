@@ -12,7 +12,7 @@ from meshlab.model.sanitize import join_truncated
 from meshlab.model.snapshot import Record, Snapshot
 from meshlab.provision.systems.context import OperationContext
 from meshlab.provision.systems.interface import WaitOperation
-from meshlab.provision.systems.kubernetes.baseline import KINDS, Baseline, get_boot_id
+from meshlab.provision.systems.kubernetes.baseline import GUARD_KINDS, KINDS, Baseline, get_boot_id
 from meshlab.provision.systems.kubernetes.reading import find_node, get_read_permissions, read_kinds
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.permissions import Permission
@@ -95,9 +95,20 @@ class _WorkloadCheck(WaitOperation):
 
 
 class RecordWorkloads(_WorkloadCheck):
-    """Record a `Baseline` as the step's result. With the setting `repair`, an unreachable API does not stop the run."""
+    """Record a `Baseline` as the step's result. With the setting `repair`, an unreachable API does not stop the run.
+
+    The setting `checked_resources` turns the application guard on, and lists what its health checks read.
+    """
 
     name = "kubernetes.baseline"
+
+    def permissions(self) -> set[Permission]:
+        if "checked_resources" not in self.settings:
+            return super().permissions()
+        checked = {
+            Permission("kubernetes", "list", resource) for resource in self.settings["checked_resources"]
+        }
+        return get_read_permissions(*GUARD_KINDS) | checked
 
     def check(self, context: OperationContext) -> Probe:
         baseline = Baseline.from_snapshot(*self.read(context))

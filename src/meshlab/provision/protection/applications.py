@@ -1,0 +1,107 @@
+"""The workloads that run on a cluster now, as a topology in which only Ready pods have a machine."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
+
+from meshlab.importers.configs.kubectl import import_snapshot
+from meshlab.importers.configs.kubernetes.controllers import pod_sets
+from meshlab.importers.configs.kubernetes.objects import Index
+from meshlab.importers.configs.normalize import normalize_name
+from meshlab.importers.extend import extend_and_map_names
+from meshlab.model import Topology, Workload
+from meshlab.model.components import Application
+from meshlab.model.platform.platform import ServingGroup
+from meshlab.model.snapshot import Record, Snapshot
+
+
+@dataclass(frozen=True)
+class RunningApplications:
+    """The spec's machines and profiles, with the workloads of a snapshot.
+
+    Attributes
+    ----------
+    workload_by_controller
+        The name in `topology` of each controller's workload, by ``NAMESPACE/NAME``.
+    """
+
+    topology: Topology
+    workload_by_controller: Mapping[str, str]
+
+    @classmethod
+    def from_snapshot(cls, spec: Topology, snapshot: Snapshot) -> RunningApplications:
+        """Import a snapshot. Applications of the spec that do not run are left out.
+
+        Raises
+        ------
+        InputError
+            An object is malformed.
+        """
+        partial_spec = import_snapshot(snapshot, running=True)
+        topology, names = extend_and_map_names(spec, partial_spec)
+        workload_by_controller: dict[str, str] = {}
+        for component in partial_spec.components:
+            if component.name in names:
+                key = f"{component.get('namespace', 'default')}/{component.ids['controller']}"
+                workload_by_controller.setdefault(key, names[component.name])
+        absent = {application.name for application in topology.applications} - set(names.values())
+        components = tuple(
+            replace(component, needs=tuple(name for name in component.needs if name not in absent))
+            if isinstance(component, Application)
+            else component
+            for component in topology
+            if component.name not in absent
+        )
+        return cls(replace(topology, components=components), workload_by_controller)
+
+
+def unbind_unready_pods(snapshot: Snapshot, draining_node: str = "") -> Snapshot:
+    """Return a snapshot in which pods that are not Ready have no node, so an import counts them as unscheduled.
+
+    If the drain of `draining_node` has begun, the pods that it left Pending count as still on that node.
+    """
+    pods = snapshot.get_records("Pod")
+    draining_owners = {pod.owner for pod in pods if pod.node == draining_node and is_ready(snapshot, pod)}
+
+    def rebind(pod: Record) -> Record:
+        if is_ready(snapshot, pod):
+            return pod
+        node = draining_node if not pod.node and pod.owner in draining_owners else ""
+        return replace(pod, data={**pod.data, "spec": {**(pod.get("spec") or {}), "nodeName": node}})
+
+    return Snapshot(
+        (rebind(record) if record.kind == "Pod" else record for record in snapshot), snapshot.reads
+    )
+
+
+def is_ready(snapshot: Snapshot, pod: Record) -> bool:
+    """Return whether a pod serves. A terminating pod can still report Ready."""
+    return snapshot.health(pod).state == "up" and not pod.get("metadata", "deletionTimestamp")
+
+
+def iter_controller_pods(snapshot: Snapshot) -> Iterator[tuple[str, Record]]:
+    """Yield each unfinished pod, with the key of `RunningApplications.workload_by_controller`."""
+    for pod_set in pod_sets(Index(snapshot)):
+        for pod in pod_set.pods:
+            yield f"{pod_set.namespace}/{normalize_name(pod_set.name)}", pod
+
+
+def list_services(topology: Topology) -> list[ServingGroup]:
+    """Return the groups of workloads that can be interrupted. Per-node pods and Jobs are expected to stop."""
+    return [group for group in topology.platform.groups if group.replicas and _is_service(group.members[0])]
+
+
+def _is_service(workload: Workload) -> bool:
+    return workload.controller in ("deployment", "statefulset")
+
+
+def count_required_pods(topology: Topology, group: ServingGroup) -> int:
+    """Return how many pods of a group must be Ready for it to serve."""
+    return max(group.min_ready, topology.pods_needed(group.members[0]))
+
+
+def is_replicated_and_stateful(group: ServingGroup) -> bool:
+    """Return whether a group's pods hold copies of data or form a quorum, so that they must go down one by one."""
+    has_quorum = group.profile is not None and group.profile.quorum == "majority"
+    return group.replicas > 1 and (group.members[0].controller == "statefulset" or has_quorum)

@@ -1,0 +1,243 @@
+"""Measure each application's interruption during a run by polling the readiness of its pods.
+
+The run's directory gets one JSON line with the prediction, and then one line per sample with the counts that changed.
+Time without samples, such as while the runner was dead, is reported as unobserved and never as healthy.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, replace
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+from meshlab.live import permission
+from meshlab.model import MeshlabError, Topology
+from meshlab.model.snapshot import Snapshot
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.protection.applications import (
+    RunningApplications,
+    count_required_pods,
+    is_ready,
+    iter_controller_pods,
+    list_services,
+)
+from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
+from meshlab.provision.systems.context import OperationContext
+from meshlab.provision.systems.kubernetes.baseline import hash_containers
+from meshlab.provision.systems.kubernetes.reading import find_node, read_kinds
+
+FILE_NAME = "interruptions.jsonl"
+MIN_INTERVAL_S = 1.0
+MAX_GAP_INTERVALS = 4
+"""A longer time between two samples counts as unobserved."""
+_REBOOT_OPERATIONS = ("talos.reboot", "talos.upgrade")
+
+
+@dataclass(frozen=True)
+class ObservedInterruption:
+    """The prediction for one application, and what the run's samples showed.
+
+    Attributes
+    ----------
+    observed_s
+        The time with fewer than `required` Ready pods.
+    fewest_ready
+        The lowest number of Ready pods in any sample.
+    unobserved_s
+        The time without samples. An interruption in that time is not counted.
+    """
+
+    application: str
+    replicas: int
+    required: int
+    predicted_s: float
+    observed_s: float
+    fewest_ready: int
+    unobserved_s: float
+
+
+class Observer:
+    """Samples a run's applications in a background thread, from the guard's first check until the run stops.
+
+    `permit` raises once the runner has lost its lease.
+    """
+
+    def __init__(
+        self,
+        plan: Plan,
+        topology: Topology,
+        context: OperationContext,
+        folder: Path,
+        permit: Callable[[], None],
+    ) -> None:
+        self._plan = plan
+        self._topology = topology
+        self._context = context
+        self._path = folder / FILE_NAME
+        self._permit = permit
+        self._interval_s = max(context.target.timeouts.poll, MIN_INTERVAL_S)
+        self._lock = threading.Lock()
+        self._stop = threading.Event()
+        self._thread: threading.Thread | None = None
+        self._application_by_controller: Mapping[str, str] = {}
+        self._counts: dict[str, int] = {}
+        self._snapshot = Snapshot()
+        self._stopped_containers: set[str] = set()
+        """The containers of rebooted nodes, whose pods stay Ready in the API until Kubernetes notices."""
+
+    def __enter__(self) -> Observer:
+        if lines := _read_lines(self._path):
+            self._start(lines[0])
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stop.set()
+        if self._thread is not None:
+            self._thread.join()
+
+    def begin(self, snapshot: Snapshot) -> None:
+        """Store the prediction for the workloads of a snapshot and start sampling, unless that was done before."""
+        # The guard reports objects that cannot be imported. Without a prediction, the run has no table.
+        with self._lock, suppress(MeshlabError):
+            if self._thread is None:
+                header = self._build_header(RunningApplications.from_snapshot(self._topology, snapshot))
+                self._append(header)
+                self._start(header)
+                self._record(snapshot)
+
+    @contextmanager
+    def track(self, step: Step) -> Iterator[None]:
+        """Count the pods of a node as down from the moment that a step reboots it."""
+        containers = set()
+        for effect in step.effects if step.operation in _REBOOT_OPERATIONS else ():
+            node = find_node(self._snapshot, effect.component, str(step.settings["address"]))
+            pods = self._snapshot.get_records("Pod")
+            containers |= {hash_containers(pod) for pod in pods if node and pod.node == node.name}
+        self._stopped_containers |= containers
+        try:
+            yield
+        except BaseException:
+            self._stopped_containers -= containers  # the node may not have rebooted
+            raise
+
+    def _build_header(self, running: RunningApplications) -> dict[str, Any]:
+        topology = running.topology
+        predictions = {
+            group.name: PredictedInterruption(
+                group.name, group.replicas, count_required_pods(topology, group)
+            )
+            for group in list_services(topology)
+        }
+        affected = predict_interruptions(replace(self._plan, observed_topology=topology), topology)
+        predictions |= {prediction.application: prediction for prediction in affected}
+        groups = {
+            controller: topology.platform.get_group(workload).name
+            for controller, workload in running.workload_by_controller.items()
+        }
+        controllers = {controller: name for controller, name in groups.items() if name in predictions}
+        return {
+            "interval_s": self._interval_s,
+            "controllers": controllers,
+            "affected": [prediction.application for prediction in affected],
+            "predictions": [asdict(predictions[name]) for name in dict.fromkeys(controllers.values())],
+        }
+
+    def _start(self, header: Mapping[str, Any]) -> None:
+        self._application_by_controller = header["controllers"]
+        self._thread = threading.Thread(target=self._sample_until_stopped, name="observer", daemon=True)
+        self._thread.start()
+
+    def _sample_until_stopped(self) -> None:
+        with permission.guard_requests(self._permit):
+            while not self._stop.wait(self._interval_s):
+                self._sample()
+            if not self._context.stop.is_set():
+                self._sample()  # so that the last recovery is seen
+
+    def _sample(self) -> None:
+        with suppress(MeshlabError, OSError):  # the gap is reported as unobserved
+            snapshot = read_kinds(self._context, "observing the applications", "Node", "Pod")
+            with self._lock:
+                self._record(snapshot)
+
+    def _record(self, snapshot: Snapshot) -> None:
+        counts = dict.fromkeys(self._application_by_controller.values(), 0)
+        for controller, pod in iter_controller_pods(snapshot):
+            application = self._application_by_controller.get(controller)
+            if (
+                application
+                and is_ready(snapshot, pod)
+                and hash_containers(pod) not in self._stopped_containers
+            ):
+                counts[application] += 1
+        changed = {name: count for name, count in counts.items() if self._counts.get(name) != count}
+        self._append({"at": round(time.time(), 2), "ready": changed})
+        self._counts, self._snapshot = counts, snapshot
+
+    def _append(self, entry: Mapping[str, Any]) -> None:
+        with self._path.open("a") as file:
+            # The leading newline ends a line that a killed runner left incomplete.
+            file.write(f"\n{json.dumps(entry)}")
+
+
+def read_interruptions(folder: Path) -> list[ObservedInterruption]:
+    """Return the applications that a run was expected to affect or did affect, longest interruption first."""
+    lines = _read_lines(folder / FILE_NAME)
+    if len(lines) < 2:
+        return []
+    header, samples = lines[0], [line for line in lines if "at" in line]
+    spans = [later["at"] - earlier["at"] for earlier, later in pairwise(samples)] + [0.0]
+    max_gap_s = MAX_GAP_INTERVALS * header["interval_s"]
+    unobserved_s = round(sum(span for span in spans if span > max_gap_s), 1)
+    results = []
+    for prediction in header["predictions"]:
+        name = prediction["application"]
+        counts = list(_iter_counts(samples, name))
+        if not counts or (name not in header["affected"] and min(counts) >= counts[0]):
+            continue
+        observed_s = sum(
+            span
+            for count, span in zip(counts, spans[-len(counts) :], strict=True)
+            if count < prediction["required"] and span <= max_gap_s
+        )
+        results.append(
+            ObservedInterruption(
+                name,
+                prediction["replicas"],
+                prediction["required"],
+                prediction["seconds"],
+                round(observed_s, 1),
+                min(counts),
+                unobserved_s,
+            )
+        )
+    return sorted(results, key=lambda result: (-result.observed_s, -result.predicted_s, result.application))
+
+
+def _iter_counts(samples: list[dict[str, Any]], application: str) -> Iterator[int]:
+    count = None
+    for sample in samples:
+        count = sample["ready"].get(application, count)
+        if count is not None:
+            yield count
+
+
+def _read_lines(path: Path) -> list[dict[str, Any]]:
+    """Return the intact lines from the last header on; empty if there is no header."""
+    entries: list[dict[str, Any]] = []
+    with suppress(FileNotFoundError):
+        for line in path.read_text(errors="replace").splitlines():
+            with suppress(ValueError):
+                match json.loads(line):
+                    case {"interval_s": _, "controllers": _, "affected": _, "predictions": _} as header:
+                        entries = [header]
+                    case {"at": int() | float(), "ready": dict()} as sample if entries:
+                        entries.append(sample)
+    return entries

@@ -1,0 +1,97 @@
+"""Decide whether the applications can lose a node now.
+
+An interruption that neither waiting nor a drain could avoid, such as that of a single replica, is allowed: the plan
+predicted it. Vault is left to the quorum guard, and blockchain nodes to their own waits.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from meshlab.model import Topology
+from meshlab.model.failover import initial_placement
+from meshlab.model.platform.platform import ServingGroup
+from meshlab.provision.drain_preview import DrainAction, take_down
+from meshlab.provision.protection.applications import (
+    count_required_pods,
+    is_replicated_and_stateful,
+    list_services,
+)
+
+
+@dataclass(frozen=True)
+class Objection:
+    """A reason not to take a node down. `lasting` means that waiting will not remove it."""
+
+    subject: str
+    reason: str
+    lasting: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.subject} ({self.reason})"
+
+
+def find_objections(
+    topology: Topology, machine: str, action: DrainAction, *, paces_replicas: bool = True
+) -> list[Objection]:
+    """Simulate the loss of a machine. In `topology`, only the Ready pods have a machine."""
+    groups = [
+        group
+        for group in list_services(topology)
+        if not group.members[0].is_managed and _count_ready(group, machine)
+    ]
+    if recovering := [
+        objection for group in groups if (objection := _check_recovery(topology, group, machine))
+    ]:
+        return recovering
+    concentrated = [
+        group for group in groups if is_replicated_and_stateful(group) and _count_ready(group, machine) > 1
+    ]
+    # Where Omni drains, the plan warns instead: the placement will differ by the time that it reaches this machine.
+    if not concentrated or not paces_replicas or len(topology.machines) == 1:
+        return []
+    stopped_by_action = _simulate(topology, machine, action)
+    stopped_by_drain = _simulate(topology, machine, "drain") if action == "reboot" else stopped_by_action
+    return [
+        Objection(
+            group.name,
+            f"{_count_ready(group, machine)} of its {group.replicas} replicas are on {machine}, and it needs"
+            f" {count_required_pods(topology, group)}; "
+            + (
+                "they cannot move" if group.name in stopped_by_drain else "--drain would move them one by one"
+            ),
+            lasting=True,
+        )
+        for group in concentrated
+        if group.name in stopped_by_action
+    ]
+
+
+def _simulate(topology: Topology, machine: str, action: DrainAction) -> set[str]:
+    """Return the groups that drop below their minimum of Ready pods."""
+    _, stopped = take_down(initial_placement(topology).scheduler(), topology, [machine], action)
+    return {topology.platform.get_group(name).name for name in stopped}
+
+
+def _count_ready(group: ServingGroup, machine: str = "") -> int:
+    """Count a group's Ready pods, on one machine or on all."""
+    nodes = [node for member in group.members for node in member.bound if node]
+    return nodes.count(machine) if machine else len(nodes)
+
+
+def _check_recovery(topology: Topology, group: ServingGroup, machine: str) -> Objection | None:
+    """Object if pods elsewhere are not Ready, and the group cannot spare those on the machine as well."""
+    ready = _count_ready(group)
+    if ready >= group.replicas:
+        return None
+    lost = _count_ready(group, machine)
+    budget = group.members[0].disruption_budget
+    if ready - lost < count_required_pods(topology, group):
+        can_spare = False
+    elif budget is not None:
+        can_spare = budget.count_allowed_evictions(group.replicas, ready) >= lost
+    else:
+        can_spare = not is_replicated_and_stateful(group)
+    if can_spare:
+        return None
+    return Objection(group.name, f"{ready} of {group.replicas} pods Ready, {lost} of them on {machine}")

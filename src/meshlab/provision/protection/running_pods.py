@@ -1,0 +1,32 @@
+"""Read the running workloads when a plan is made, so that its predictions start from them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from meshlab.live.target import Target
+from meshlab.model import MeshlabError, Topology
+from meshlab.provision.drain_preview import iter_batches
+from meshlab.provision.plan.plan import Plan
+
+
+def with_running_pods(plan: Plan, topology: Topology, target: Target) -> Plan:
+    """Return the plan with the cluster's workloads for its preview; unchanged if a part of them cannot be read."""
+    from meshlab.live.kubernetes_snapshot import read_kubernetes
+    from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+    from meshlab.provision.protection.applications import RunningApplications
+    from meshlab.provision.systems.session import open_context
+
+    if not any(iter_batches(plan, topology)):
+        return plan
+    try:
+        with open_context(target, topology.name) as context:
+            api = context.connections.kubernetes
+            if not api.ready():  # each list would wait for its timeout
+                return plan
+            snapshot = read_kubernetes(api, WORKLOAD_KINDS)
+        if not all(snapshot.covers(kind) for kind in WORKLOAD_KINDS):
+            return plan
+        return replace(plan, observed_topology=RunningApplications.from_snapshot(topology, snapshot).topology)
+    except MeshlabError:  # a reboot must be possible without Kubernetes; the preview names its source
+        return plan

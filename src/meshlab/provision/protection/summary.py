@@ -1,0 +1,86 @@
+"""Describe the application guard's predictions before a run, and its observations afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from meshlab.model import Topology
+from meshlab.model.sanitize import join_truncated
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.preview import format_seconds
+from meshlab.provision.protection.applications import is_replicated_and_stateful, list_services
+from meshlab.provision.protection.health import list_health_checks
+from meshlab.provision.protection.observation import ObservedInterruption
+from meshlab.provision.protection.prediction import PredictedInterruption, predict_interruptions
+from meshlab.provision.protection.scope import find_guarded_steps
+
+_MAX_APPLICATIONS = 8
+
+
+def format_protection_notices(plan: Plan, topology: Topology) -> list[str]:
+    """Return the predicted interruptions, and what the guard cannot enforce in this plan."""
+    guarded_steps = find_guarded_steps(plan).values()
+    if not guarded_steps:
+        return []
+    lines = []
+    if predictions := predict_interruptions(plan, topology):
+        interrupted = [
+            prediction for prediction in predictions if prediction.seconds or prediction.handover_s
+        ]
+        parts = (
+            [join_truncated(map(_format_prediction, interrupted), _MAX_APPLICATIONS)] if interrupted else []
+        )
+        if serving := [prediction.application for prediction in predictions if prediction not in interrupted]:
+            parts.append(f"none for {join_truncated(serving, 5)}")
+        lines.append(f"predicted interruptions: {'; '.join(parts)}")
+    if required := [name for name, check in list_health_checks(topology) if not check.optional]:
+        lines.append(f"your health checks must pass first: {join_truncated(dict.fromkeys(required), 5)}")
+    if any(guarded.step.until for guarded in guarded_steps):
+        lines += _warn_unprotected(plan.observed_topology or topology)
+    return lines
+
+
+def _format_prediction(prediction: PredictedInterruption) -> str:
+    if not prediction.seconds:
+        return f"{prediction.application} {format_seconds(prediction.handover_s)} per leader change"
+    machines = join_truncated(prediction.machines, 3)
+    return f"{prediction.application} {format_seconds(prediction.seconds)} ({machines})"
+
+
+def _warn_unprotected(topology: Topology) -> list[str]:
+    unprotected = [
+        group.name
+        for group in list_services(topology)
+        if is_replicated_and_stateful(group)
+        and not group.members[0].is_managed
+        and group.members[0].disruption_budget is None
+    ]
+    if not unprotected:
+        return []
+    return [
+        f"without a PodDisruptionBudget, Omni can take several replicas of {join_truncated(unprotected, 5)} down"
+        " together: add one before approving"
+    ]
+
+
+def format_observed_interruptions(results: Sequence[ObservedInterruption]) -> list[str]:
+    """Return a line for each of the most affected applications, with the prediction beside the observation."""
+    lines = [
+        f"{result.application}: {_format_downtime(result.observed_s)} observed,"
+        f" {_format_downtime(result.predicted_s)} predicted; at least {result.fewest_ready} of {result.replicas}"
+        " pods Ready"
+        for result in results[:_MAX_APPLICATIONS]
+    ]
+    if len(results) > _MAX_APPLICATIONS:
+        lines.append(
+            f"{len(results) - _MAX_APPLICATIONS} more applications are in the JSON output and in run.interruptions()"
+        )
+    if results and results[0].unobserved_s:
+        lines.append(
+            f"not observed for {format_seconds(results[0].unobserved_s)}: the runner or the Kubernetes API was down"
+        )
+    return lines
+
+
+def _format_downtime(seconds: float) -> str:
+    return f"{format_seconds(seconds)} down" if seconds else "no interruption"
