@@ -12,7 +12,7 @@ class Versions:
     """Software versions. Set `etcd` only to override the version in Talos, and `omni` only if self-hosted.
 
     `flannel_policies` adds kube-network-policies, because flannel alone does not enforce network policies.
-    `talos_contract` is the Talos version that the cluster was created with. `images` has (component, image) pairs.
+    `images` has (component, image) pairs.
     """
 
     talos: str = "v1.13.9"
@@ -22,7 +22,6 @@ class Versions:
     etcd: str = ""
     omni: str = ""
     flannel_policies: bool = False
-    talos_contract: str = ""
     images: Labels = ()
 
     @property

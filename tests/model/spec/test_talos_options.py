@@ -65,6 +65,13 @@ def test_inline_values_keep_their_spelling_when_saved(compact: bool) -> None:
     assert parse(SPEC.replace("0644", "644")) != cluster
 
 
+def test_component_images_and_profile_images_are_saved() -> None:
+    cluster = parse(
+        SPEC + "versions: {images: {etcd: 'acme/etcd:v3'}}\nprofiles: [{name: db, images: [acme/db]}]\n"
+    )
+    assert parse(dump(cluster)) == cluster
+
+
 def test_inline_patch_is_not_displayed() -> None:
     cluster = parse(SPEC)
     shown = (repr(cluster), json.dumps(cluster.patches), repr(asdict(cluster.machines[1])))

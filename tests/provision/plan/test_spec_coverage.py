@@ -45,7 +45,7 @@ DESCRIPTIVE_FIELDS = {
     "group": "technology machines patches installer_image extensions",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
-    "versions": "etcd omni talos_contract images",  # Talos bundles etcd, and meshlab does not install Omni
+    "versions": "etcd omni images",  # Talos bundles etcd, and meshlab does not install Omni
 }
 """The fields that only describe a component, by kind. Every other field must affect the plan."""
 

@@ -417,10 +417,6 @@ class VersionsSpec(SpecModel):
         default=False,
         description="Enforce network policies with flannel (kube-network-policies; Talos 1.13+).",
     )
-    talos_contract: str = Field(
-        default="",
-        description="Talos version that the cluster was created with, such as v1.13; selects the config layout.",
-    )
     images: ComponentImages = Field(
         default=(), description="Images by component, such as `etcd`; Kubernetes images take no tag."
     )

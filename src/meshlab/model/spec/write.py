@@ -67,23 +67,23 @@ def to_spec_dict(topology: Topology) -> dict[str, Any]:
         ("networks", topology.networks),
         ("control-plane", topology.settings),
     ):
-        settings = _dump_fields(value)
+        settings = dump_fields(value)
         if settings:
             data[key] = settings
     for name in ("installer_image", "extensions", "patches"):
         if option := getattr(topology, name):
-            data[name.replace("_", "-")] = _dump_value(name, option)
+            data[name.replace("_", "-")] = dump_value(name, option)
     for cls, section in _SECTIONS.items():
         entries = [_dump_component(topology, component) for component in topology.get_components(cls)]
         if entries:
             data[section] = entries[0] if section in _SINGLETON_SECTIONS else entries
     if topology.drawn:
-        data["drawn"] = [_dump_fields(edge) for edge in topology.drawn]
+        data["drawn"] = [dump_fields(edge) for edge in topology.drawn]
     for key, table in vars(topology.tables).items():
         if table:
             data[key] = table if isinstance(table, str) else [dict(row) for row in table]
     if topology.profiles:
-        data["profiles"] = [_dump_profile(profile) for profile in topology.profiles]
+        data["profiles"] = [dump_profile(profile) for profile in topology.profiles]
     if topology.left_out:
         data["left-out"] = list(topology.left_out)
     return data
@@ -132,10 +132,10 @@ def _with_hints(topology: Topology, comments: Mapping[str, str]) -> dict[str, st
 
 
 def _dump_component(topology: Topology, component: components.Component) -> dict[str, Any]:
-    entry = _dump_fields(component)
+    entry = dump_fields(component)
     match component:
         case components.Site():
-            zones = [_dump_fields(zone) for zone in topology.zones if zone.site == component.name]
+            zones = [dump_fields(zone) for zone in topology.zones if zone.site == component.name]
             for zone in zones:
                 zone.pop("site")
             if zones:
@@ -150,31 +150,31 @@ def _dump_component(topology: Topology, component: components.Component) -> dict
     return entry
 
 
-def _dump_profile(profile: PlatformProfile) -> dict[str, Any]:
+def dump_profile(profile: PlatformProfile) -> dict[str, Any]:
     """Return the keys in which a profile differs from the bundled one with its name, or from the defaults."""
     base = vars(get_base_profile(profile.name))
     return {
-        key.replace("_", "-"): _dump_value(key, value)
+        key.replace("_", "-"): dump_value(key, value)
         for key, value in vars(profile).items()
         if key == "name" or value != base[key]
     }
 
 
-def _dump_fields(value: Any) -> dict[str, Any]:
+def dump_fields(value: Any) -> dict[str, Any]:
     """Return a dataclass's non-default fields, with the name first and reliability and provenance last."""
     data: dict[str, Any] = {}
     trailing: dict[str, Any] = {}
     for field in fields(value):
         field_value = getattr(value, field.name)
         if field.name == "reliability":
-            trailing.update(_dump_reliability(field_value))
+            trailing.update(dump_reliability(field_value))
         elif field_value is not None and (
             field_value != field.default or _has_other_default(value, field.name)
         ):
             target = trailing if field.name in ("source", "gaps") and "name" in data else data
             is_port_list = isinstance(value, components.LoadBalancer) and field.name == "ports"
             target[field.name.replace("_", "-")] = (
-                list(field_value) if is_port_list else _dump_value(field.name, field_value)
+                list(field_value) if is_port_list else dump_value(field.name, field_value)
             )
     return data | trailing
 
@@ -190,7 +190,7 @@ def _has_other_default(value: Any, name: str) -> bool:
     )
 
 
-def _dump_reliability(reliability: components.Reliability | None) -> dict[str, Any]:
+def dump_reliability(reliability: components.Reliability | None) -> dict[str, Any]:
     if reliability is None:
         return {}
     data: dict[str, Any] = {"fails": _format_frequency(reliability.rate)}
@@ -242,7 +242,7 @@ def _dump_distribution(distribution: Distribution) -> Any:
     return data | ({"source": distribution.source} if distribution.source else {})
 
 
-def _dump_value(name: str, value: Any) -> Any:
+def dump_value(name: str, value: Any) -> Any:
     if isinstance(value, Distribution):
         return _dump_distribution(value)
     if name in _DURATION_FIELDS:
@@ -263,14 +263,15 @@ def _dump_value(name: str, value: Any) -> Any:
         return value[0] if value[0] == value[1] else f"{value[0]}-{value[1]}"
     if name == "patches":
         return [patch.text if isinstance(patch, InlinePatch) else patch for patch in value]
-    if name in ("labels", "images"):
+    # `versions.images` has pairs, whereas the `images` of a profile are patterns.
+    if name == "labels" or (name == "images" and any(isinstance(item, tuple) for item in value)):
         return dict(value)
     if name == "extended_resources":
         return {key: int(amount) if amount == int(amount) else amount for key, amount in value}
     if name == "disruption_budget":
-        return _dump_fields(value)
+        return dump_fields(value)
     if name in ("affinity", "anti_affinity", "spread"):
-        return [term if len(term) > 1 else term["topology"] for term in map(_dump_fields, value)]
+        return [term if len(term) > 1 else term["topology"] for term in map(dump_fields, value)]
     if isinstance(value, tuple):
-        return [_dump_fields(item) if hasattr(item, "__dataclass_fields__") else item for item in value]
+        return [dump_fields(item) if hasattr(item, "__dataclass_fields__") else item for item in value]
     return value
